@@ -82,10 +82,14 @@ async function readAll(engine: Engine, records: RecordSums): Promise<void> {
 /** Space and epoch: what comes before the machine's own key. */
 const PREFIX_LENGTH = 5
 
-type Space = { readonly sums: Map<string, readonly [number, number]>; a: number; b: number }
+/** Two lanes of 32 bits. */
+type Sum = { a: number; b: number }
+type Summand = Sum & { readonly keyHash: number; readonly space: Sum }
 
 class RecordSums {
-  readonly #spaces = new Map<string, Space>()
+  readonly #spaces = new Map<string, Sum>()
+  /** By the engine's key. */
+  readonly #records = new Map<string, Summand>()
 
   apply(operation: EngineOperation): void {
     switch (operation.kind) {
@@ -96,11 +100,8 @@ class RecordSums {
         this.#remove(operation.key)
         return
       case 'deleteRange':
-        for (const [prefix, { sums }] of this.#spaces) {
-          for (const key of [...sums.keys()]) {
-            const whole = prefix + key
-            if (whole >= operation.from && whole < operation.to) this.#remove(whole)
-          }
+        for (const key of this.#records.keys()) {
+          if (key >= operation.from && key < operation.to) this.#remove(key)
         }
     }
   }
@@ -117,28 +118,33 @@ class RecordSums {
   }
 
   #put(engineKey: string, value: string): void {
-    this.#remove(engineKey)
+    const record = this.#records.get(engineKey) ?? this.#add(engineKey)
+    const hash = crc32(value, record.keyHash)
+    change(record, hash | 0, Math.imul(hash ^ (hash >>> 15), record.keyHash | 1))
+  }
+
+  /** A record that counts for nothing yet. */
+  #add(engineKey: string): Summand {
     const prefix = engineKey.slice(0, PREFIX_LENGTH)
-    const key = engineKey.slice(PREFIX_LENGTH)
-    let space = this.#spaces.get(prefix)
-    if (space === undefined) {
-      space = { sums: new Map(), a: 0, b: 0 }
-      this.#spaces.set(prefix, space)
-    }
-    const hash = crc32(value, crc32(key))
-    const other = crc32(key, (hash ^ 0x9e37_79b9) >>> 0)
-    space.sums.set(key, [hash, other])
-    space.a = (space.a + hash) >>> 0
-    space.b = (space.b + other) >>> 0
+    const space = this.#spaces.get(prefix) ?? { a: 0, b: 0 }
+    this.#spaces.set(prefix, space)
+    const record = { a: 0, b: 0, keyHash: crc32(engineKey.slice(PREFIX_LENGTH)), space }
+    this.#records.set(engineKey, record)
+    return record
   }
 
   #remove(engineKey: string): void {
-    const space = this.#spaces.get(engineKey.slice(0, PREFIX_LENGTH))
-    const key = engineKey.slice(PREFIX_LENGTH)
-    const sums = space?.sums.get(key)
-    if (space === undefined || sums === undefined) return
-    space.sums.delete(key)
-    space.a = (space.a - sums[0]) >>> 0
-    space.b = (space.b - sums[1]) >>> 0
+    const record = this.#records.get(engineKey)
+    if (record === undefined) return
+    this.#records.delete(engineKey)
+    change(record, 0, 0)
   }
+}
+
+function change(record: Summand, a: number, b: number): void {
+  const { space } = record
+  space.a = (space.a - record.a + a) | 0
+  space.b = (space.b - record.b + b) | 0
+  record.a = a
+  record.b = b
 }

@@ -355,7 +355,7 @@ export class SimNode {
     if (this.#watched.some((one) => one.group === group)) checker.crashed(options.id)
     this.#watched = [...this.#watched.filter((one) => one.group !== group), { group, id: options.id, raft }]
     try {
-      return watchRaft(raft, state, whileAlive(checker, this.#watch))
+      return watchRaft(raft, state, checker, this.#watch)
     } catch (error) {
       this.#report(error)
       throw error
@@ -397,30 +397,4 @@ function backupWorld(bucket: SimObjectStore | null, watch: CallWatch): Pick<Worl
   if (bucket === null) return {}
   const open = async (): Promise<ObjectStore> => watchStore(bucket.connect(), watch)
   return { backups: { stores: { open }, compression: STILL_COMPRESSION } }
-}
-
-/** What a process still does in the turn in which it died is nobody's business. */
-function whileAlive(checker: RaftChecker, watch: CallWatch): RaftChecker {
-  const tell =
-    <Given extends readonly unknown[]>(report: (...given: Given) => void) =>
-    (...given: Given): void => {
-      if (watch.isAlive) report(...given)
-    }
-  return {
-    get commit() {
-      return checker.commit
-    },
-    get elections() {
-      return checker.elections
-    },
-    started: tell((id, state) => checker.started(id, state)),
-    crashed: tell((id) => checker.crashed(id)),
-    observed: tell((raft) => checker.observed(raft)),
-    readyTaken: tell((raft, ready) => checker.readyTaken(raft, ready)),
-    persisted: tell((id, readyNumber) => checker.persisted(id, readyNumber)),
-    sent: tell((message) => checker.sent(message)),
-    applied: tell((id, index, digest) => checker.applied(id, index, digest)),
-    readAsked: tell((id, context) => checker.readAsked(id, context)),
-    readGranted: tell((id, grant) => checker.readGranted(id, grant)),
-  }
 }

@@ -26,21 +26,26 @@ const CALLS_PER_FULL_CHECK = 256
 /** Of no read that travels: those count up from 1. */
 const IMMEDIATE_CONTEXT = -1
 
-export function watchRaft(raft: Raft, state: RaftState, checker: RaftChecker): Raft {
-  return new WatchedRaft(raft, state, checker)
+/** Of the process that has the replica. */
+type Life = { readonly isAlive: boolean }
+
+export function watchRaft(raft: Raft, state: RaftState, checker: RaftChecker, life: Life): Raft {
+  return new WatchedRaft(raft, state, checker, life)
 }
 
 class WatchedRaft implements Raft {
   readonly id: ReplicaId
   readonly #raft: Raft
-  readonly #checker: RaftChecker
+  readonly #groupChecker: RaftChecker
+  readonly #life: Life
   readonly #afterPersist = new Map<number, readonly Message[]>()
   #calls = 0
 
-  constructor(raft: Raft, state: RaftState, checker: RaftChecker) {
+  constructor(raft: Raft, state: RaftState, checker: RaftChecker, life: Life) {
     this.id = raft.id
     this.#raft = raft
-    this.#checker = checker
+    this.#groupChecker = checker
+    this.#life = life
     checker.started(raft.id, state)
   }
 
@@ -113,7 +118,7 @@ class WatchedRaft implements Raft {
   // ---- What the checker hears of.
 
   readIndex(context: number): boolean {
-    this.#checker.readAsked(this.id, context)
+    this.#checker?.readAsked(this.id, context)
     return this.#observed(this.#raft.readIndex(context))
   }
 
@@ -121,17 +126,17 @@ class WatchedRaft implements Raft {
     const index = this.#raft.soleReadIndex()
     if (index === null) return null
     // Asked and granted at once.
-    this.#checker.readAsked(this.id, IMMEDIATE_CONTEXT)
-    this.#checker.readGranted(this.id, { context: IMMEDIATE_CONTEXT, index })
+    this.#checker?.readAsked(this.id, IMMEDIATE_CONTEXT)
+    this.#checker?.readGranted(this.id, { context: IMMEDIATE_CONTEXT, index })
     return index
   }
 
   takeReady(): Ready {
     const ready = this.#raft.takeReady()
     const checker = this.#checker
-    checker.readyTaken(this.#raft, ready)
-    for (const message of ready.messages) checker.sent(message)
-    for (const grant of ready.reads) checker.readGranted(this.id, grant)
+    checker?.readyTaken(this.#raft, ready)
+    for (const message of ready.messages) checker?.sent(message)
+    for (const grant of ready.reads) checker?.readGranted(this.id, grant)
     if (ready.messagesAfterPersist.length > 0)
       this.#afterPersist.set(ready.number, ready.messagesAfterPersist)
     return ready
@@ -139,11 +144,11 @@ class WatchedRaft implements Raft {
 
   persisted(number: number): void {
     this.#raft.persisted(number)
-    this.#checker.persisted(this.id, number)
+    this.#checker?.persisted(this.id, number)
     this.#observed(undefined)
     const messages = this.#afterPersist.get(number)
     if (messages === undefined) return
-    for (const message of messages) this.#checker.sent(message)
+    for (const message of messages) this.#checker?.sent(message)
     this.#afterPersist.delete(number)
   }
 
@@ -209,11 +214,16 @@ class WatchedRaft implements Raft {
     this.#observed(this.#raft.reportUnreachable(to))
   }
 
+  /** What a process still does in the turn in which it died is nobody's business. */
+  get #checker(): RaftChecker | null {
+    return this.#life.isAlive ? this.#groupChecker : null
+  }
+
   /** The call that gave `result` is over. */
   #observed<Result>(result: Result): Result {
     this.#calls += 1
     if (this.#calls % CALLS_PER_FULL_CHECK === 0) this.#raft.checkInvariants()
-    this.#checker.observed(this.#raft)
+    this.#checker?.observed(this.#raft)
     return result
   }
 }

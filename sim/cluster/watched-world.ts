@@ -11,6 +11,7 @@ import type { Disk } from '../../src/env/disk.ts'
 import type { Engine, EngineStore } from '../../src/env/engine.ts'
 import type { Connection, Listener, Network } from '../../src/env/network.ts'
 import type { ObjectStore } from '../../src/env/object-store.ts'
+import { TappedConnection } from '../network/tapped-connection.ts'
 
 export type CallFamily = 'disk' | 'engine' | 'network'
 export type CrashPoint = {
@@ -22,7 +23,7 @@ export type CrashPoint = {
   readonly die: (call: string) => void
 }
 
-const CALLS_REMEMBERED = 16
+const CALLS_REMEMBERED = 32
 
 export class CallWatch {
   /** Calls without an answer yet. */
@@ -30,11 +31,14 @@ export class CallWatch {
   timers = 0
   #isAlive = true
   #crashPoint: CrashPoint | null = null
-  #latest: string[] = []
+  /** A ring: the call with the number n is at n modulo its size. */
+  readonly #latest: string[] = []
+  #calls = 0
 
   /** The last calls, oldest first. */
   get latest(): readonly string[] {
-    return this.#latest
+    const oldest = this.#calls % CALLS_REMEMBERED
+    return [...this.#latest.slice(oldest), ...this.#latest.slice(0, oldest)]
   }
 
   get isAlive(): boolean {
@@ -95,8 +99,7 @@ export class CallWatch {
   }
 
   #remember(name: string): void {
-    this.#latest.push(name)
-    if (this.#latest.length > 2 * CALLS_REMEMBERED) this.#latest = this.#latest.slice(-CALLS_REMEMBERED)
+    this.#latest[this.#calls++ % CALLS_REMEMBERED] = name
   }
 }
 
@@ -156,23 +159,14 @@ export function watchNetwork(network: Network, watch: CallWatch): Network {
 function watchConnection(connection: Connection, watch: CallWatch): Connection {
   const { remote } = connection
   const writeName = `write to ${remote.host}`
-  return {
-    remote,
-    get bufferedBytes() {
-      return connection.bufferedBytes
-    },
-    handle: (handler) => connection.handle(handler),
-    write: (bytes) => {
+  return new TappedConnection(
+    connection,
+    (bytes) => {
       if (watch.passes('network', writeName)) connection.write(bytes)
       else watch.run('network', writeName, () => connection.write(bytes))
     },
-    pause: () => connection.pause(),
-    resume: () => connection.resume(),
-    end: () => connection.end(),
-    destroy: () => {
-      watch.run('network', `close ${remote.host}`, () => connection.destroy())
-    },
-  }
+    () => void watch.run('network', `close ${remote.host}`, () => connection.destroy()),
+  )
 }
 
 /** Counts the timers that are neither due nor cancelled. */
@@ -210,14 +204,14 @@ function watched<Target extends object>(
   where: string,
   wrap: (result: unknown, name: string, firstArgument: string) => unknown = (result) => result,
 ): Target {
-  const methods = new Map<string, unknown>()
+  const methods = new Map<string | symbol, unknown>()
   return new Proxy(target, {
     get: (_target, name) => {
+      const known = methods.get(name)
+      if (known !== undefined) return known
       assert(typeof name === 'string' || name === Symbol.toStringTag)
       const member: unknown = Reflect.get(target, name, target)
       if (typeof member !== 'function' || typeof name !== 'string') return member
-      const known = methods.get(name)
-      if (known !== undefined) return known
       const method = (...given: unknown[]): Promise<unknown> => {
         if (!watch.isAlive) return never()
         const first = typeof given[0] === 'string' ? given[0] : ''

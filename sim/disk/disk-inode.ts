@@ -2,20 +2,22 @@
  * One file's bytes on the simulated disk, and per 512-byte sector what a crash may make of them.
  *
  * `#bytes` is what a reader sees. A sector that was written since its last sync has a list of
- * versions, the synced one first; `crash` picks one of them. `null` stands for a sector of zeros.
+ * versions, the synced one first; `crash` picks one of them. They are byte strings, which cost a
+ * fraction of buffers to make.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
+import type { ByteString } from '../../src/base/bytes.ts'
 import type { SimRandom } from '../world/random.ts'
 
 export const SECTOR_BYTES = 512
-const ZERO_SECTOR = Buffer.alloc(SECTOR_BYTES)
+const ZERO_SECTOR = '\0'.repeat(SECTOR_BYTES)
 /** A read of this much is no copy; the file makes one before it changes, which most files never do again. */
 const SHARED_READ_BYTES_MIN = 4096
 
 type Version = {
   readonly sequence: number
-  readonly bytes: Buffer | null
+  readonly bytes: ByteString
   /** A datasync that covered it failed: no later sync makes it durable. */
   isLost: boolean
 }
@@ -90,8 +92,8 @@ export class SimInode {
         const version = versions[at] as Version
         if (version.sequence <= point && !version.isLost) covered = at
       }
-      versions.splice(0, covered)
-      if (versions.length === 1) this.#dirty.delete(sector)
+      if (covered === versions.length - 1) this.#dirty.delete(sector)
+      else versions.splice(0, covered)
     }
     while (this.#sizes.length > 0 && (this.#sizes[0]?.sequence as number) <= point) {
       this.#syncedSize = (this.#sizes.shift() as { size: number }).size
@@ -117,7 +119,7 @@ export class SimInode {
       const survivor = keep === 0 ? (versions[0] as Version) : version
       const at = sector * SECTOR_BYTES
       const room = Math.min(SECTOR_BYTES, this.#bytes.length - at)
-      this.#bytes.set((survivor.bytes ?? ZERO_SECTOR).subarray(0, room), at)
+      this.#bytes.latin1Write(survivor.bytes, at, room)
     }
     this.#dirty.clear()
     this.#resize(size)
@@ -184,13 +186,11 @@ export class SimInode {
     this.#dirty.get(sector)?.push({ sequence: this.#sequence, bytes: this.#copy(sector), isLost: false })
   }
 
-  #copy(sector: number): Buffer | null {
+  #copy(sector: number): ByteString {
     const at = sector * SECTOR_BYTES
-    const view = this.#bytes.subarray(at, at + SECTOR_BYTES)
-    if (view.equals(ZERO_SECTOR.subarray(0, view.length))) return null
-    if (view.length === SECTOR_BYTES) return Buffer.from(view)
-    const copy = Buffer.alloc(SECTOR_BYTES)
-    copy.set(view)
-    return copy
+    const end = Math.min(at + SECTOR_BYTES, this.#bytes.length)
+    const copy = this.#bytes.latin1Slice(at, end).padEnd(SECTOR_BYTES, '\0')
+    // New segments are all zeros: they share one.
+    return copy === ZERO_SECTOR ? ZERO_SECTOR : copy
   }
 }

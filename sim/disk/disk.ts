@@ -452,6 +452,6 @@ class IncarnationFile implements DiskFile {
   }
 
   #mustBeOpen(): void {
-    assert(!this.#isClosed, `${this.path} is closed`)
+    if (this.#isClosed) assert.fail(`${this.path} is closed`)
   }
 }

@@ -222,7 +222,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
       edit(
         'src/replica/transport/frame.ts',
         'if (actual !== expected) throw',
-        'if (actual !== expected && checked.length < 1) throw',
+        'if (actual !== expected && bytes.length < 1) throw',
       ),
     ],
   },

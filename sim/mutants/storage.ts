@@ -65,7 +65,7 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         'src/storage/log/segment-scan.ts',
-        'const isRight = crc32(frame.subarray(FRAME_HEADER_BYTES, end), crc) === header.frameCrc',
+        'const isRight = crc32OfRange(frame, FRAME_HEADER_BYTES, end, crc) === header.frameCrc',
         'const isRight = end >= FRAME_HEADER_BYTES',
       ),
     ],

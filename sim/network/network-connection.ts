@@ -10,8 +10,8 @@
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { crc32 } from 'node:zlib'
 import type { ByteString } from '../../src/base/bytes.ts'
+import { crc32 } from '../../src/base/checksum.ts'
 import {
   type Address,
   type Connection,

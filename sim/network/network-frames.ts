@@ -16,6 +16,7 @@ import type { Connection, Network } from '../../src/env/network.ts'
 import { FrameType } from '../../src/replica/transport/frame.ts'
 import type { SimRandom } from '../world/random.ts'
 import { eventTag, type Scheduler } from '../world/scheduler.ts'
+import { TappedConnection } from './tapped-connection.ts'
 
 /** Each the share of frames that it happens to. */
 export type FrameFaults = {
@@ -55,7 +56,7 @@ export class FrameMeddler {
   readonly #sent = new Map<string, Buffer[]>()
   #sentCount = 0
 
-  /** `remembers`: whether frames may come again; it costs a copy of each. */
+  /** `remembers`: whether frames may come again. */
   constructor(scheduler: Scheduler, random: SimRandom, peerPort: number, remembers: boolean) {
     this.#scheduler = scheduler
     this.#random = random
@@ -121,18 +122,7 @@ export class FrameMeddler {
         if (recording !== null && this.#random.chance(faults.replay)) this.#replay(connection, recording.host)
       }
     }
-    return {
-      remote: connection.remote,
-      get bufferedBytes() {
-        return connection.bufferedBytes
-      },
-      handle: (handler) => connection.handle(handler),
-      write,
-      pause: () => connection.pause(),
-      resume: () => connection.resume(),
-      end: () => connection.end(),
-      destroy: () => connection.destroy(),
-    }
+    return new TappedConnection(connection, write)
   }
 
   #replay(connection: Connection, host: string): void {
@@ -142,7 +132,8 @@ export class FrameMeddler {
 
   #record(recording: Recording, bytes: Uint8Array): void {
     if (!this.#remembers || bytes.length > REMEMBERED_FRAME_BYTES_MAX) return
-    const frame = Buffer.from(bytes)
+    // No copy: bytes that were written never change.
+    const frame = Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes)
     if (recording.bytes + frame.length <= RECORDING_BYTES_MAX) {
       recording.frames.push(frame)
       recording.bytes += frame.length

@@ -204,11 +204,9 @@ class Checker implements RaftChecker {
     const first = entries[0]
     const leads = raft.role === 'leader'
     if (leads && shadow.ledTerm === raft.term) {
-      assert(snapshot === null, `leader ${raft.id} replaced its log`)
-      assert(
-        first === undefined || first.index === shadow.handed.lastIndex + 1,
-        `leader ${raft.id} rewrote its log`,
-      )
+      if (snapshot !== null) assert.fail(`leader ${raft.id} replaced its log`)
+      if (first !== undefined && first.index !== shadow.handed.lastIndex + 1)
+        assert.fail(`leader ${raft.id} rewrote its log`)
     }
     shadow.ledTerm = leads ? raft.term : 0
     if (snapshot !== null) {
@@ -259,7 +257,8 @@ class Checker implements RaftChecker {
         assert.fail(
           `${message.from} acknowledged ${message.index} to the leader of an earlier term than it has there`,
         )
-      assert(message.term <= shadow.hardState.term, `${message.from} acknowledged in a term it may forget`)
+      if (message.term > shadow.hardState.term)
+        assert.fail(`${message.from} acknowledged in a term it may forget`)
     }
   }
 

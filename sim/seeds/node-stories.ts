@@ -21,7 +21,8 @@ type Told = Pick<Raft, 'role' | 'term' | 'leader'> & { readonly membership: Memb
 export class NodeStories {
   readonly #cluster: SimCluster
   readonly #events = new Map<string, StoryEvent[]>()
-  readonly #processes = new Map<SimNode, string>()
+  /** When the present process began; null: there is none. */
+  readonly #processes = new Map<SimNode, number | null>()
   /** By replica, of its present process. */
   readonly #replicas = new WeakMap<Raft, Told>()
 
@@ -32,15 +33,20 @@ export class NodeStories {
   /** To be called again and again: what lasts shorter than the pause in between is missed. */
   observe(): void {
     for (const node of this.#cluster.nodes) {
-      const process = node.isUp ? `process up since ${node.startedMs.toFixed(0)}` : 'process down'
-      if (this.#processes.get(node) !== process) this.#note(node, process)
-      this.#processes.set(node, process)
+      this.#observeProcess(node)
       for (const { group, raft } of node.replicas) this.#observeReplica(node, group, raft)
     }
   }
 
   tell(): string {
     return this.#cluster.nodes.map((node) => this.#tellOf(node)).join('\n')
+  }
+
+  #observeProcess(node: SimNode): void {
+    const startedMs = node.isUp ? node.startedMs : null
+    if (this.#processes.get(node) === startedMs) return
+    this.#processes.set(node, startedMs)
+    this.#note(node, startedMs === null ? 'process down' : `process up since ${startedMs.toFixed(0)}`)
   }
 
   #observeReplica(node: SimNode, group: GroupId, raft: Raft): void {

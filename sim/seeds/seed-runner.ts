@@ -23,6 +23,12 @@ export type SeedOutcome =
 
 export type SeedOrder = { readonly seed: number; readonly limits: PlanLimits }
 
+/**
+ * Seeds leave little behind, and much of it at once: fewer, larger collections. Code that only every tenth seed
+ * runs is not to be forgotten in between, and compiled again.
+ */
+const V8_FLAGS = ['--max-semi-space-size=64', '--initial-old-space-size=512', '--no-flush-bytecode']
+
 /** One seed at a time. */
 export interface SeedRunner {
   run(seed: number, limits?: PlanLimits): Promise<SeedOutcome>
@@ -52,8 +58,8 @@ export function failureOf(error: unknown): Extract<SeedOutcome, { kind: 'failed'
 
 class ProcessRunner implements SeedRunner {
   readonly #child: ChildProcess = fork(path.join(import.meta.dirname, 'seed-worker.ts'), {
-    // As this process, but no test runner; seeds leave little behind, and much of it at once: fewer, larger collections.
-    execArgv: [...process.execArgv.filter((flag) => !flag.startsWith('--test')), '--max-semi-space-size=64'],
+    // As this process, but no test runner.
+    execArgv: [...process.execArgv.filter((flag) => !flag.startsWith('--test')), ...V8_FLAGS],
   })
   #waiting: { resolve(outcome: SeedOutcome): void; reject(error: Error): void } | null = null
   #end: string | null = null

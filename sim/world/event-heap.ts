@@ -83,7 +83,7 @@ export class EventHeap {
       let childIndex = index * 2 + 1
       if (childIndex >= length) break
       let child = events[childIndex] as SimEvent
-      const right = events[childIndex + 1]
+      const right = childIndex + 1 < length ? events[childIndex + 1] : undefined
       if (right !== undefined && isBefore(right, child)) {
         child = right
         childIndex++

@@ -42,7 +42,7 @@ class Xoshiro implements SimRandom {
       mixed = Math.imul(mixed, 0x21f0_aaad)
       mixed ^= mixed >>> 15
       mixed = Math.imul(mixed, 0x735a_2d97)
-      return (mixed ^ (mixed >>> 15)) >>> 0
+      return mixed ^ (mixed >>> 15)
     }
     this.#a = seedWord()
     this.#b = seedWord()
@@ -68,7 +68,7 @@ class Xoshiro implements SimRandom {
   }
 
   below(limit: number): number {
-    assert(Number.isSafeInteger(limit) && limit > 0, `no whole number below ${limit}`)
+    if (!(Number.isSafeInteger(limit) && limit > 0)) assert.fail(`no whole number below ${limit}`)
     return Math.floor(this.next() * limit)
   }
 

@@ -12,9 +12,11 @@ export class MalformedBytes extends Error {
 
 export class ByteReader {
   readonly #buffer: Buffer
-  #at = 0
+  #at: number
 
-  constructor(bytes: Uint8Array) {
+  /** Reads from `position` on. */
+  constructor(bytes: Uint8Array, position: number = 0) {
+    this.#at = position
     this.#buffer = Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
   }
 

@@ -7,6 +7,7 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import type { ByteString } from './bytes.ts'
+import { crc32OfRange } from './checksum.ts'
 
 const INITIAL_BYTES = 256
 const NONE = Buffer.alloc(0)
@@ -102,6 +103,11 @@ export class ByteWriter {
   /** What was written so far, without handing it over: valid until the next write. */
   view(from: number = 0): Buffer {
     return this.#buffer.subarray(from, this.#length)
+  }
+
+  /** CRC32 of what was written from `from` on. */
+  crc32(from: number): number {
+    return crc32OfRange(this.#buffer, from, this.#length)
   }
 
   takeBytes(): Buffer {

@@ -5,6 +5,7 @@
  * A checksum algorithm that isn't known is an error, and so is an expected checksum that is empty
  * or malformed: neither may ever count as a match.
  */
+import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { crc32 as zlibCrc32 } from 'node:zlib'
 import { storageError } from './errors.ts'
@@ -14,7 +15,7 @@ export type ChecksumName = (typeof CHECKSUM_NAMES)[number]
 
 /** Unsigned 32 bits. `seed` is the checksum of the bytes before, so that a record can be checked in parts. */
 export function crc32(bytes: Uint8Array, seed: number = 0): number {
-  return zlibCrc32(bytes, seed)
+  return crc32OfRange(bytes, 0, bytes.length, seed)
 }
 
 const CRC32_POLYNOMIAL = 0xedb88320
@@ -23,6 +24,20 @@ const CRC32_TABLE = Int32Array.from({ length: 256 }, (_, byte) => {
   for (let bit = 0; bit < 8; bit++) crc = crc & 1 ? (crc >>> 1) ^ CRC32_POLYNOMIAL : crc >>> 1
   return crc
 })
+
+/** Up to here a loop is quicker than a view of the bytes and a call into zlib. */
+const SHORT_RANGE_BYTES = 64
+
+/** `crc32` of the bytes from `from` up to `to`, which is not included. Most frames between peers are short. */
+export function crc32OfRange(bytes: Uint8Array, from: number, to: number, seed: number = 0): number {
+  assert(from >= 0 && from <= to && to <= bytes.length)
+  if (to - from > SHORT_RANGE_BYTES)
+    return zlibCrc32(to - from === bytes.length ? bytes : bytes.subarray(from, to), seed)
+  let crc = ~seed
+  for (let at = from; at < to; at++)
+    crc = (crc >>> 8) ^ (CRC32_TABLE[(crc ^ (bytes[at] as number)) & 0xff] as number)
+  return ~crc >>> 0
+}
 
 /** `crc32` of the four little-endian bytes of a whole number below 2^32: a sixth of the cost of a call into zlib. */
 export function crc32OfU32(value: number): number {

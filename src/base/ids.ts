@@ -44,6 +44,7 @@ export function makeReplicaId(value: number): ReplicaId {
 }
 
 export function makeGroupId(value: number): GroupId {
-  assert(Number.isSafeInteger(value) && value >= 0 && value <= 0xffff_ffff, `not a group id: ${value}`)
+  if (!(Number.isSafeInteger(value) && value >= 0 && value <= 0xffff_ffff))
+    assert.fail(`not a group id: ${value}`)
   return value as GroupId
 }

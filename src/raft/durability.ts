@@ -85,7 +85,7 @@ export class Durability {
 
   /** Everything up to Ready `number` is durable. */
   persisted(number: number): void {
-    assert(number >= this.#lastNumber, `Ready ${number} was persisted after ${this.#lastNumber}`)
+    if (!(number >= this.#lastNumber)) assert.fail(`Ready ${number} was persisted after ${this.#lastNumber}`)
     this.#lastNumber = number
     let done = 0
     for (const write of this.#inFlight) {

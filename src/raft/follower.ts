@@ -19,7 +19,7 @@ import { becomeFollower } from './roles.ts'
 
 /** There is one leader in a term, and `from` is it. */
 export function followLeader(core: Core, from: ReplicaId): void {
-  assert(core.role !== 'leader', `replica ${from} leads term ${core.term} as well`)
+  if (core.role === 'leader') assert.fail(`replica ${from} leads term ${core.term} as well`)
   if (core.role !== 'follower' || core.leader !== from) {
     assert(
       core.leader === null || core.leader === from,

@@ -41,7 +41,7 @@ export class MembershipHistory {
   }
 
   at(index: LogIndex): Membership {
-    assert(index >= this.#first().index, `the membership at ${index} is forgotten`)
+    if (!(index >= this.#first().index)) assert.fail(`the membership at ${index} is forgotten`)
     let at = this.#steps.length - 1
     while ((this.#steps[at] as Step).index > index) at--
     return (this.#steps[at] as Step).membership

@@ -93,33 +93,35 @@ export function decodeMessage(reader: ByteReader): Message {
 }
 
 function readBody(kind: number, envelope: Envelope, reader: ByteReader): Message {
+  // Named one by one: to spread an object amid a literal costs more than all the rest of a heartbeat.
+  const { from, to, term } = envelope
   switch (kind) {
     case Kind.preVote:
-      return { kind: 'preVote', ...envelope, lastLog: readPosition(reader) }
+      return { kind: 'preVote', from, to, term, lastLog: readPosition(reader) }
     case Kind.preVoteReply:
-      return { kind: 'preVoteReply', ...envelope, granted: readBool(reader) }
+      return { kind: 'preVoteReply', from, to, term, granted: readBool(reader) }
     case Kind.vote:
-      return { kind: 'vote', ...envelope, lastLog: readPosition(reader), isTransfer: readBool(reader) }
+      return { kind: 'vote', from, to, term, lastLog: readPosition(reader), isTransfer: readBool(reader) }
     case Kind.voteReply:
-      return { kind: 'voteReply', ...envelope, granted: readBool(reader) }
+      return { kind: 'voteReply', from, to, term, granted: readBool(reader) }
     case Kind.append:
       return readAppend(envelope, reader)
     case Kind.appendReply:
       return readAppendReply(envelope, reader)
     case Kind.heartbeat:
-      return { kind: 'heartbeat', ...envelope, commit: readIndex(reader), round: reader.varint() }
+      return { kind: 'heartbeat', from, to, term, commit: readIndex(reader), round: reader.varint() }
     case Kind.heartbeatReply:
-      return { kind: 'heartbeatReply', ...envelope, round: reader.varint(), isRepairing: readBool(reader) }
+      return { kind: 'heartbeatReply', from, to, term, round: reader.varint(), isRepairing: readBool(reader) }
     case Kind.readIndex:
-      return { kind: 'readIndex', ...envelope, batch: reader.varint() }
+      return { kind: 'readIndex', from, to, term, batch: reader.varint() }
     case Kind.readIndexReply:
-      return { kind: 'readIndexReply', ...envelope, batch: reader.varint(), index: readIndex(reader) }
+      return { kind: 'readIndexReply', from, to, term, batch: reader.varint(), index: readIndex(reader) }
     case Kind.timeoutNow:
-      return { kind: 'timeoutNow', ...envelope }
+      return { kind: 'timeoutNow', from, to, term }
     case Kind.termRequest:
-      return { kind: 'termRequest', ...envelope, number: reader.varint() }
+      return { kind: 'termRequest', from, to, term, number: reader.varint() }
     case Kind.termReply:
-      return { kind: 'termReply', ...envelope, number: reader.varint(), isSure: readBool(reader) }
+      return { kind: 'termReply', from, to, term, number: reader.varint(), isSure: readBool(reader) }
     default:
       throw new MalformedBytes(`message kind ${kind} is not known`)
   }
@@ -141,22 +143,21 @@ function writeAppend(writer: ByteWriter, message: Append): void {
   }
 }
 
-function readAppend(envelope: Envelope, reader: ByteReader): Append {
+function readAppend({ from, to, term }: Envelope, reader: ByteReader): Append {
   const previous = readPosition(reader)
   const commit = readIndex(reader)
   const count = reader.varint()
   if (count > MESSAGE_ENTRIES_MAX) throw new MalformedBytes(`an append of ${count} entries`)
   const entries: Entry[] = []
-  let { term } = previous
+  let lastTerm = previous.term
   for (let at = 1; at <= count; at++) {
     const entry = readEntry(reader, previous.index + at)
-    if (entry.term < term) throw new MalformedBytes(`term ${entry.term} follows ${term}`)
-    term = entry.term
+    if (entry.term < lastTerm) throw new MalformedBytes(`term ${entry.term} follows ${lastTerm}`)
+    lastTerm = entry.term
     entries.push(entry)
   }
-  if (term > envelope.term)
-    throw new MalformedBytes(`an entry of term ${term} in a message of ${envelope.term}`)
-  return { kind: 'append', ...envelope, previous, entries, commit }
+  if (lastTerm > term) throw new MalformedBytes(`an entry of term ${lastTerm} in a message of ${term}`)
+  return { kind: 'append', from, to, term, previous, entries, commit }
 }
 
 function readEntry(reader: ByteReader, index: number): Entry {
@@ -178,13 +179,13 @@ function writeAppendReply(writer: ByteWriter, message: AppendReply): void {
   if (message.conflict !== null) writePosition(writer, message.conflict)
 }
 
-function readAppendReply(envelope: Envelope, reader: ByteReader): AppendReply {
+function readAppendReply({ from, to, term }: Envelope, reader: ByteReader): AppendReply {
   const index = readIndex(reader)
   const isRepairing = readBool(reader)
   const conflict = readBool(reader) ? readPosition(reader) : null
   if (conflict !== null && conflict.index > index)
     throw new MalformedBytes('a conflict beyond what was refused')
-  return { kind: 'appendReply', ...envelope, index, conflict, isRepairing }
+  return { kind: 'appendReply', from, to, term, index, conflict, isRepairing }
 }
 
 function writePosition(writer: ByteWriter, position: LogPosition): void {

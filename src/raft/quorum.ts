@@ -46,7 +46,7 @@ export function isSoleVoter(membership: Membership, id: ReplicaId): boolean {
 function majorityValue(voters: readonly ReplicaId[], valueOf: (id: ReplicaId) => number): number {
   const count = voters.length
   if (count === 0) return 0
-  assert(count <= MEMBERS_MAX, `too many voters: ${count}`)
+  if (count > MEMBERS_MAX) assert.fail(`too many voters: ${count}`)
   for (let index = 0; index < count; index++) {
     const value = valueOf(voters[index] as ReplicaId)
     assert(value >= 0)

@@ -75,7 +75,7 @@ export function written(core: Core): WrittenState | null {
 
 /** Everything that Readys up to `number` asked to write is durable. */
 export function persisted(core: Core, number: number): void {
-  assert(number >= 1 && number <= core.readyNumber, `Ready ${number} was never taken`)
+  if (!(number >= 1 && number <= core.readyNumber)) assert.fail(`Ready ${number} was never taken`)
   core.durability.persisted(number)
   const { installing } = core
   if (installing !== null && installing.readyNumber !== 0 && installing.readyNumber <= number) {
@@ -88,7 +88,7 @@ export function persisted(core: Core, number: number): void {
 }
 
 export function applied(core: Core, index: LogIndex): void {
-  assert(index <= core.dispatched, `applied ${index}, but only ${core.dispatched} was handed out`)
+  if (!(index <= core.dispatched)) assert.fail(`applied ${index}, but only ${core.dispatched} was handed out`)
   if (index > core.applied) core.applied = index
 }
 

@@ -19,7 +19,7 @@ import { handleTermReply, handleTermRequest } from './repair.ts'
 import { becomeFollower } from './roles.ts'
 
 export function step(core: Core, message: Message): void {
-  assert(message.to === core.id, `a message for ${message.to} reached ${core.id}`)
+  if (message.to !== core.id) assert.fail(`a message for ${message.to} reached ${core.id}`)
   assert(message.from !== core.id, 'a message from this replica to itself')
   if (message.kind === 'termRequest') {
     handleTermRequest(core, message)

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer'
 import { ByteReader } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'
-import { crc32, crc32OfU32 } from '../../base/checksum.ts'
+import { crc32OfRange, crc32OfU32 } from '../../base/checksum.ts'
 
 export const FrameType = { hello: 1, raft: 2, notice: 3, request: 4, response: 5, ping: 6, pong: 7 } as const
 export type FrameType = (typeof FrameType)[keyof typeof FrameType]
@@ -38,7 +38,7 @@ export function endFrame(writer: ByteWriter, at: number): void {
   const length = writer.length - at - LENGTH_BYTES
   writer.patchU32(at, length)
   writer.patchU32(at + 4, crc32OfU32(length))
-  writer.patchU32(at + 8, crc32(writer.view(at + HEADER_BYTES)))
+  writer.patchU32(at + 8, writer.crc32(at + HEADER_BYTES))
 }
 
 export function makeFrame(type: FrameType, write: (writer: ByteWriter) => void): Buffer {
@@ -69,10 +69,13 @@ export class FrameSplitter {
 
   /** Calls `onFrame` for each complete frame; throws FrameError when the stream can't be believed any more. */
   feed(chunk: Buffer, onFrame: (frame: Frame) => void): void {
-    this.#chunks.push(chunk)
-    this.#bytes += chunk.length
-    if (this.#bytes < this.#wanted) return
-    let rest = this.#chunks.length === 1 ? chunk : Buffer.concat(this.#chunks, this.#bytes)
+    let rest = chunk
+    if (this.#bytes > 0) {
+      this.#chunks.push(chunk)
+      this.#bytes += chunk.length
+      if (this.#bytes < this.#wanted) return
+      rest = Buffer.concat(this.#chunks, this.#bytes)
+    }
     for (;;) {
       const length = frameLength(rest, this.bytesMax)
       if (length === null || rest.length < length) {
@@ -104,8 +107,7 @@ function frameLength(bytes: Buffer, bytesMax: number): number | null {
 
 function checkFrame(bytes: Buffer): Frame {
   const expected = bytes.readUInt32LE(8)
-  const checked = bytes.subarray(HEADER_BYTES)
-  const actual = crc32(checked)
+  const actual = crc32OfRange(bytes, HEADER_BYTES, bytes.length)
   if (actual !== expected) throw new FrameError(`frame checksum is ${actual}, its header says ${expected}`)
-  return { type: checked[0] as number, body: new ByteReader(checked.subarray(TYPE_BYTES)) }
+  return { type: bytes[HEADER_BYTES] as number, body: new ByteReader(bytes, HEADER_BYTES + TYPE_BYTES) }
 }

@@ -6,7 +6,7 @@
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { crc32 } from '../../base/checksum.ts'
+import { crc32OfRange } from '../../base/checksum.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { Entry, HardState, LogPosition } from '../../base/log-entry.ts'
 import type { SegmentIdentity } from './log-format.ts'
@@ -175,7 +175,7 @@ export class FrameWriter {
     const end = putTags(this.#buffer, start, frameNumber)
     const frame = this.#buffer.subarray(0, padded)
     frame.fill(0, end)
-    const frameCrc = crc32(frame.subarray(FRAME_HEADER_BYTES, end), previousCrc)
+    const frameCrc = crc32OfRange(frame, FRAME_HEADER_BYTES, end, previousCrc)
     const header = { groupCount, number: frameNumber, previousCrc, frameCrc, groupsCrc, recordBytes }
     encodeFrameHeader(frame, segment, header)
     this.#frameCrc = frameCrc
@@ -192,7 +192,7 @@ export class FrameWriter {
     if (groupCount === GROUPS_UNLISTED || groupCount === 0) return 0
     const from = this.#at
     for (const group of this.#groups) this.#u32(group)
-    return crc32(this.#buffer.subarray(from, this.#at))
+    return crc32OfRange(this.#buffer, from, this.#at)
   }
 
   #beginOf(tag: number, group: number): void {

@@ -7,7 +7,7 @@
  */
 import assert from 'node:assert/strict'
 import type { Buffer } from 'node:buffer'
-import { crc32 } from '../../base/checksum.ts'
+import { crc32OfRange } from '../../base/checksum.ts'
 
 /** A disk that gives other bytes than were expected is asked again, that often in all. */
 export const READS_MAX = 3
@@ -74,14 +74,14 @@ export function encodeSegmentHeader(sector: Buffer, identity: SegmentIdentity): 
   sector.writeUInt32LE(identity.number, 12)
   sector.writeUInt32LE(identity.low, 16)
   sector.writeUInt32LE(identity.high, 20)
-  const crc = crc32(sector.subarray(0, 24))
+  const crc = crc32OfRange(sector, 0, 24)
   sector.writeUInt32LE(crc, 24)
   return crc
 }
 
 export function decodeSegmentHeader(sector: Buffer): { identity: SegmentIdentity; crc: number } | null {
   if (sector.length < SECTOR_BYTES || sector.readBigUInt64BE(0) !== MAGIC) return null
-  const crc = crc32(sector.subarray(0, 24))
+  const crc = crc32OfRange(sector, 0, 24)
   if (sector.readUInt32LE(24) !== crc || sector.readUInt32LE(8) !== LOG_VERSION) return null
   const identity = {
     number: sector.readUInt32LE(12),
@@ -190,5 +190,5 @@ export function decodeFrameHeader(sector: Buffer, segment: SegmentIdentity): Fra
 }
 
 function headerCrc(frame: Buffer): number {
-  return crc32(frame.subarray(0, 4), crc32(frame.subarray(8, FRAME_HEADER_BYTES)))
+  return crc32OfRange(frame, 0, 4, crc32OfRange(frame, 8, FRAME_HEADER_BYTES))
 }

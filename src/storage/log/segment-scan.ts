@@ -7,7 +7,7 @@
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { crc32 } from '../../base/checksum.ts'
+import { crc32OfRange } from '../../base/checksum.ts'
 import { storageError } from '../../base/errors.ts'
 import type { DiskFile } from '../../env/disk.ts'
 import { DiskFault } from '../../env/disk.ts'
@@ -286,15 +286,10 @@ async function readFrame(
   const endOffset = at + sectorsFor(end) * SECTOR_BYTES
   if (endOffset > bound) return { ...bad, detail: 'a frame reaches beyond the end of the segment' }
   const frame = Buffer.from(await bytes.read(at, endOffset - at))
-  const isRight = crc32(frame.subarray(FRAME_HEADER_BYTES, end), crc) === header.frameCrc
+  const isRight = crc32OfRange(frame, FRAME_HEADER_BYTES, end, crc) === header.frameCrc
   const start = displacedStart(header.recordBytes, listed)
   takeTags(frame, start)
-  const list = frame.subarray(start - 4 * listed, start)
-  const listIsRight =
-    header.groupCount !== GROUPS_UNLISTED && (listed === 0 || crc32(list) === header.groupsCrc)
-  const groups = listIsRight
-    ? Array.from({ length: listed }, (_, place) => list.readUInt32LE(place * 4))
-    : null
+  const groups = readGroups(frame, header, start)
   if (!isRight) return { piece: null, header, groups, detail: `wrong checksum of frame ${number}` }
   const records = frame.subarray(FRAME_HEADER_BYTES, FRAME_HEADER_BYTES + header.recordBytes)
   const piece = {
@@ -308,6 +303,20 @@ async function readFrame(
     records,
   }
   return { piece, header, groups, detail: '' }
+}
+
+/** The list of groups, which ends at `end`. Null: the frame has none, or it is damaged. */
+function readGroups(
+  frame: Buffer,
+  { groupCount, groupsCrc }: FrameHeader,
+  end: number,
+): readonly number[] | null {
+  if (groupCount === GROUPS_UNLISTED) return null
+  const from = end - 4 * groupCount
+  if (groupCount > 0 && crc32OfRange(frame, from, end) !== groupsCrc) return null
+  const groups: number[] = []
+  for (let at = from; at < end; at += 4) groups.push(frame.readUInt32LE(at))
+  return groups
 }
 
 type Tail =
