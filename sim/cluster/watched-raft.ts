@@ -118,7 +118,7 @@ class WatchedRaft implements Raft {
   // ---- What the checker hears of.
 
   readIndex(context: number): boolean {
-    this.#checker?.readAsked(this.id, context)
+    this.#checker()?.readAsked(this.id, context)
     return this.#observed(this.#raft.readIndex(context))
   }
 
@@ -126,14 +126,14 @@ class WatchedRaft implements Raft {
     const index = this.#raft.soleReadIndex()
     if (index === null) return null
     // Asked and granted at once.
-    this.#checker?.readAsked(this.id, IMMEDIATE_CONTEXT)
-    this.#checker?.readGranted(this.id, { context: IMMEDIATE_CONTEXT, index })
+    this.#checker()?.readAsked(this.id, IMMEDIATE_CONTEXT)
+    this.#checker()?.readGranted(this.id, { context: IMMEDIATE_CONTEXT, index })
     return index
   }
 
   takeReady(): Ready {
     const ready = this.#raft.takeReady()
-    const checker = this.#checker
+    const checker = this.#checker()
     checker?.readyTaken(this.#raft, ready)
     for (const message of ready.messages) checker?.sent(message)
     for (const grant of ready.reads) checker?.readGranted(this.id, grant)
@@ -144,11 +144,11 @@ class WatchedRaft implements Raft {
 
   persisted(number: number): void {
     this.#raft.persisted(number)
-    this.#checker?.persisted(this.id, number)
+    this.#checker()?.persisted(this.id, number)
     this.#observed(undefined)
     const messages = this.#afterPersist.get(number)
     if (messages === undefined) return
-    for (const message of messages) this.#checker?.sent(message)
+    for (const message of messages) this.#checker()?.sent(message)
     this.#afterPersist.delete(number)
   }
 
@@ -215,7 +215,7 @@ class WatchedRaft implements Raft {
   }
 
   /** What a process still does in the turn in which it died is nobody's business. */
-  get #checker(): RaftChecker | null {
+  #checker(): RaftChecker | null {
     return this.#life.isAlive ? this.#groupChecker : null
   }
 
@@ -223,7 +223,7 @@ class WatchedRaft implements Raft {
   #observed<Result>(result: Result): Result {
     this.#calls += 1
     if (this.#calls % CALLS_PER_FULL_CHECK === 0) this.#raft.checkInvariants()
-    this.#checker?.observed(this.#raft)
+    this.#checker()?.observed(this.#raft)
     return result
   }
 }

@@ -24,10 +24,17 @@ export type SeedOutcome =
 export type SeedOrder = { readonly seed: number; readonly limits: PlanLimits }
 
 /**
- * Seeds leave little behind, and much of it at once: fewer, larger collections. Code that only every tenth seed
+ * Seeds leave little behind, and much of it at once: fewer, larger collections. The buffers of simulated disks
+ * have no limit of their own, which would start a full collection every two seconds. Code that only every tenth seed
  * runs is not to be forgotten in between, and compiled again.
  */
-const V8_FLAGS = ['--max-semi-space-size=64', '--initial-old-space-size=512', '--no-flush-bytecode']
+const V8_FLAGS = [
+  '--max-semi-space-size=64',
+  '--initial-old-space-size=512',
+  '--heap-growing-percent=300',
+  '--external-memory-accounted-in-global-limit',
+  '--no-flush-bytecode',
+]
 
 /** One seed at a time. */
 export interface SeedRunner {

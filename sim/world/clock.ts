@@ -100,7 +100,7 @@ class IncarnationClock implements SimClock {
     const timer = new ClockTimer(run)
     if (this.#state === 'killed') return timer
     timer.scheduled = this.#scheduler.after(delayMs / this.#rate, TIMER, () => {
-      if (this.#isOpen) timer.fire()
+      if (this.#isOpen()) timer.fire()
       else this.deliver(() => timer.fire())
     })
     return timer
@@ -109,14 +109,14 @@ class IncarnationClock implements SimClock {
   endOfTurn(run: () => void): void {
     if (this.#state === 'killed') return
     this.#scheduler.endOfTurn(() => {
-      if (this.#isOpen) run()
+      if (this.#isOpen()) run()
       else this.deliver(run)
     })
   }
 
   deliver(run: () => void): void {
     if (this.#state === 'killed') return
-    if (this.#isOpen) return run()
+    if (this.#isOpen()) return run()
     assert(this.#backlog.length < MAX_BACKLOG, 'a frozen node holds back too much')
     this.#backlog.push(run)
   }
@@ -142,8 +142,8 @@ class IncarnationClock implements SimClock {
     this.#backlog = []
   }
 
-  /** What happens to the process may happen now. */
-  get #isOpen(): boolean {
+  /** What happens to the process may happen now. No getter: a private one costs 9 ns, a method 1. */
+  #isOpen(): boolean {
     return this.#state === 'running' && this.#backlog.length === 0
   }
 
