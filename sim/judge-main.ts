@@ -1,5 +1,5 @@
 /**
- * `node sim/judge-main.ts --judge raft|log|rot|scrub|cluster --seeds A..B [--seconds S] [--collections]`: runs the seeds
+ * `node sim/judge-main.ts --judge raft|log|rot|scrub|moves|cluster --seeds A..B [--seconds S] [--collections]`: runs the seeds
  * of one judge until one fails or so much processor time is spent. The last line is the outcome as JSON, for sim/mutants.ts.
  */
 import { parseArgs } from 'node:util'

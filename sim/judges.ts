@@ -6,10 +6,11 @@
 import { runLogDamage } from './log/log-damage.ts'
 import { runLogSeed } from './log/log-schedule.ts'
 import { runLogScrub } from './log/log-scrub.ts'
+import { runMoves } from './moves/run-moves.ts'
 import { runRaftCluster } from './raft/raft-cluster.ts'
 import { runSeed } from './seeds/run-seed.ts'
 
-export const JUDGE_NAMES = ['raft', 'log', 'rot', 'scrub', 'cluster'] as const
+export const JUDGE_NAMES = ['raft', 'log', 'rot', 'scrub', 'moves', 'cluster'] as const
 export type JudgeName = (typeof JUDGE_NAMES)[number]
 
 const RAFT_STEPS = 4_000
@@ -28,6 +29,9 @@ export async function judge(name: JudgeName, seed: number, collections: boolean)
       return runLogDamage(seed)
     case 'scrub':
       await runLogScrub(seed, SCRUBS)
+      return
+    case 'moves':
+      await runMoves(seed)
       return
     case 'cluster':
       await runSeed(seed, { collections })

@@ -4,7 +4,7 @@
  * when a judge merely broke, or when an edit does not fit the sources any more.
  *
  *   --effort  multiplies what each judge may run before a bug counts as alive
- *   --judges  only these: raft, log, rot, cluster
+ *   --judges  only these: raft, log, rot, scrub, moves, cluster
  *   --quick   only those of sim/mutants/kills.json, by the seed that killed them: every kill is shown again
  *   --write   keeps what was found in sim/mutants/kills.json
  */
@@ -23,6 +23,7 @@ const BUDGETS: Readonly<Record<JudgeName, Budget>> = {
   log: { seedsMax: 1_000, cpuSeconds: 30 },
   rot: { seedsMax: 1_000, cpuSeconds: 30 },
   scrub: { seedsMax: 400, cpuSeconds: 20 },
+  moves: { seedsMax: 500, cpuSeconds: 60 },
   cluster: { seedsMax: 600, cpuSeconds: 180 },
 }
 /** Another seed tells another story after a change of what seeds draw: a few more are tried then. */

@@ -9,11 +9,10 @@ import type { Logger } from '../../env/logger.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import type { Reply } from '../../kv/reply.ts'
 import { rangeOfSlot, scopeOf } from '../../kv/slots/scope.ts'
-import type { Group } from '../../replica/group.ts'
 import type { ControlRouter } from '../control/control-machine.ts'
 import type { GroupRouter } from '../routing/group-router.ts'
 import { WriteLanes } from '../routing/write-lane.ts'
-import { SlotMover } from './slot-mover.ts'
+import { type MoveSource, SlotMover } from './slot-mover.ts'
 
 const LOOK_MS = 100
 /** After a failure, or when one of the groups was not ready. */
@@ -37,9 +36,9 @@ export type MoveServiceOptions = {
   readonly clock: Clock
   readonly logger: Logger
   readonly catalog: () => Catalog | null
-  readonly groupHere: (group: GroupId) => Group<KvCommand, Reply> | null
-  readonly keys: GroupRouter<KvCommand, Reply>
-  readonly cluster: ControlRouter
+  readonly groupHere: (group: GroupId) => MoveSource | null
+  readonly keys: Pick<GroupRouter<KvCommand, Reply>, 'submit'>
+  readonly cluster: Pick<ControlRouter, 'submit'>
 }
 
 export class MoveService {
@@ -96,7 +95,7 @@ export class MoveService {
     return this.#movers.has(number) || others.length >= MOVES_TO_GROUP_MAX
   }
 
-  async #drive(move: SlotMove, source: Group<KvCommand, Reply>): Promise<void> {
+  async #drive(move: SlotMove, source: MoveSource): Promise<void> {
     const { clock, logger } = this.#options
     const { number, first, last, from, to } = move
     const lanes = new WriteLanes()
@@ -144,7 +143,7 @@ export class MoveService {
 
   #orLetAnotherLead<Answer>(
     { number, first }: SlotMove,
-    source: Group<KvCommand, Reply>,
+    source: MoveSource,
     answer: Promise<Answer>,
   ): Promise<Answer> {
     const { clock, logger } = this.#options

@@ -24,9 +24,14 @@ import type { Group } from '../../replica/group.ts'
 import { ChangedRecords } from './changed-records.ts'
 import { EpochOver, RecordSender } from './record-sender.ts'
 
+/** The replica here of the group that has the slots. */
+export type MoveSource = Pick<Group<KvCommand, Reply>, 'store' | 'isLeader' | 'health' | 'handOver'> & {
+  readonly raft: { readonly term: Term }
+}
+
 export type MoverWorld = {
   readonly clock: Clock
-  readonly source: Group<KvCommand, Reply>
+  readonly source: MoveSource
   /** An entry of the group's log; rejects when nobody knows whether it will be one. */
   readonly ask: (group: GroupId, command: KvCommand, bytes: number) => Promise<Reply>
   /** The slots of a group, for one that has never given or taken any. */

@@ -1,0 +1,103 @@
+/**
+ * A group of keys whose consensus is taken for granted: its log is an array, and who leads is decreed.
+ *
+ * What remains is what consensus can't hide. Replicas apply the log late, with the product's own applier, store and
+ * machine, and a leader believes that it leads until it hears of a later term.
+ */
+import { type Entry, EntryKind, makeLogIndex, makeTerm, type Term } from '../../src/base/log-entry.ts'
+import type { Clock } from '../../src/env/clock.ts'
+import type { Engine } from '../../src/env/engine.ts'
+import type { KvCommand } from '../../src/kv/command.ts'
+import { createKvMachine } from '../../src/kv/machine.ts'
+import type { Reply } from '../../src/kv/reply.ts'
+import { Applier, type LocalEntry } from '../../src/replica/applier.ts'
+import { encodePayload } from '../../src/replica/entry-payload.ts'
+import { NO_MARKS } from '../../src/replica/forwarding/proposal-mark.ts'
+import { emptyApplied } from '../../src/replica/open-group.ts'
+import { StateStore } from '../../src/replica/state/state-store.ts'
+import { StoredHash } from '../../src/replica/state/stored-hash.ts'
+import type { MoveSource } from '../../src/server/moves/slot-mover.ts'
+
+const MACHINE = createKvMachine()
+const NO_MEMBERSHIP = new Uint8Array(0)
+/** Small: records that move lie in the overlay, the cache and the engine. */
+const STORE_LIMITS = { flushRecords: 16, flushBytes: 4_096, overlayBytesMax: 65_536, cacheBytes: 65_536 }
+
+export class IdealGroup {
+  readonly entries: Entry[] = []
+  term = makeTerm(1)
+  leader: IdealReplica | null = null
+
+  elect(leader: IdealReplica): void {
+    this.term = makeTerm(this.term + 1)
+    this.leader = leader
+    leader.learnTerm()
+  }
+}
+
+export class IdealReplica implements MoveSource {
+  readonly store: StateStore
+  readonly health = { kind: 'healthy' } as const
+  readonly raft: { term: Term } = { term: makeTerm(0) }
+  isLeader = false
+  readonly #group: IdealGroup
+  readonly #clock: Clock
+  readonly #applier: Applier<KvCommand, Reply>
+  /** By index. */
+  readonly #proposed = new Map<number, LocalEntry<KvCommand, Reply>>()
+  #received = 0
+
+  constructor(group: IdealGroup, engine: Engine, clock: Clock) {
+    this.#group = group
+    this.#clock = clock
+    // As an event of its own: thrown here, it would pass for a step of a move that failed, and be tried again.
+    const onFailure = (error: unknown): void =>
+      void clock.setTimer(0, () => {
+        throw error
+      })
+    const applied = emptyApplied(NO_MEMBERSHIP)
+    const onFlushed = (): void => this.#applier.run()
+    this.store = new StateStore(engine, { applied, hash: new StoredHash() }, STORE_LIMITS, {
+      onFlushed,
+      onFailure,
+    })
+    this.#applier = new Applier(MACHINE, this.store, clock, {
+      takeLocal: ({ index }) => this.#proposed.get(index) ?? null,
+      takeMarked: () => null,
+      onApplied: (index) => this.#proposed.delete(index),
+      onCheck: () => {},
+      onFailure,
+    })
+  }
+
+  /** Committed at once, whoever leads; answered when this replica has caught up with it. */
+  commit(command: KvCommand, onReply: (reply: Reply) => void): void {
+    const { entries, term } = this.#group
+    const index = makeLogIndex(entries.length + 1)
+    const timeMs = this.#clock.wallMs()
+    const payload = { kind: 'commands', timeMs, seed: index, commands: [command], marks: NO_MARKS } as const
+    entries.push({ index, term, kind: EntryKind.command, payload: encodePayload(MACHINE, payload) })
+    this.#proposed.set(index, {
+      payload,
+      onReply: (_ordinal, reply) => onReply(reply),
+      onAbandoned: () => {},
+    })
+  }
+
+  learnTerm(): void {
+    this.raft.term = this.#group.term
+    this.isLeader = this.#group.leader === this
+  }
+
+  /** Entries come with the term of whoever sends them. */
+  catchUp(): void {
+    this.learnTerm()
+    const news = this.#group.entries.slice(this.#received)
+    this.#received += news.length
+    this.#applier.enqueue(news)
+  }
+
+  handOver(): boolean {
+    return false
+  }
+}

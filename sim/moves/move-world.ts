@@ -1,0 +1,206 @@
+/**
+ * Nodes that drive moves of slots, with the product's own service, between groups whose consensus is ideal.
+ *
+ * Failure model: a command may be lost, or take effect any number of times, in any order and seconds late; its answer
+ * may be lost. A node's catalog and replicas may be seconds behind, and it may stand still at any moment.
+ */
+import assert from 'node:assert/strict'
+import { type GroupId, makeGroupId } from '../../src/base/ids.ts'
+import { type Catalog, shareSlots } from '../../src/cluster/catalog.ts'
+import { endMove } from '../../src/cluster/placement.ts'
+import type { KvCommand } from '../../src/kv/command.ts'
+import type { Reply } from '../../src/kv/reply.ts'
+import { outOfScope } from '../../src/kv/slots/out-of-scope.ts'
+import { type Scope, scopeFoundedWith, scopeOf } from '../../src/kv/slots/scope.ts'
+import { MoveService } from '../../src/server/moves/move-service.ts'
+import type { OperationResponder } from '../../src/server/routing/operation.ts'
+import { createMemoryEngineStore } from '../../src/storage/memory-engine.ts'
+import { slowEngineStore } from '../cluster/slow-engine.ts'
+import { createSimClock, type SimClock } from '../world/clock.ts'
+import { createSimLog, type SimLog } from '../world/logger.ts'
+import type { SimRandom } from '../world/random.ts'
+import type { Scheduler } from '../world/scheduler.ts'
+import { IdealGroup, IdealReplica } from './ideal-group.ts'
+
+/** Each the share of the occasions at which it happens. */
+export type MoveFaults = {
+  readonly loss: number
+  readonly repeat: number
+  readonly delay: number
+  /** These two: every `NEWS_MS`, for each node. */
+  readonly election: number
+  readonly freeze: number
+}
+
+export const NO_FAULTS: MoveFaults = { loss: 0, repeat: 0, delay: 0, election: 0, freeze: 0 }
+
+const NODES = 3
+const LATENCY_MS_MAX = 5
+export const DELAY_MS_MAX = 2_000
+const TIMEOUT_MS = 150
+const NEWS_MS = 50
+
+/** `newest` belongs to no node and is never behind: what clients ask, and what is checked. */
+type KeyGroup = { readonly log: IdealGroup; readonly newest: IdealReplica; readonly founded: Scope }
+type Node = { readonly clock: SimClock; readonly replicas: Map<GroupId, IdealReplica>; catalog: Catalog }
+
+export class MoveWorld {
+  readonly clock: SimClock
+  readonly log: SimLog
+  readonly groups: readonly GroupId[]
+  /** As the control group has committed it. */
+  catalog: Catalog
+  faults = NO_FAULTS
+  readonly #scheduler: Scheduler
+  readonly #random: SimRandom
+  readonly #groups = new Map<GroupId, KeyGroup>()
+
+  constructor(scheduler: Scheduler, random: SimRandom, groups: number) {
+    this.#scheduler = scheduler
+    this.#random = random
+    this.clock = createSimClock(scheduler)
+    this.log = createSimLog(scheduler)
+    this.groups = Array.from({ length: groups }, (_, at) => makeGroupId(at + 1))
+    const nobody = {
+      clusterId: 'moves',
+      replicationFactor: NODES,
+      nextReplicaId: 1,
+      nodes: [],
+      displacedTokens: [],
+    }
+    const placement = { groups: shareSlots(this.groups, []), configuration: 1, moves: [], nextMove: 1 }
+    this.catalog = { ...nobody, ...placement, nextGroup: groups + 1 }
+  }
+
+  async start(): Promise<void> {
+    const engines = createMemoryEngineStore({ random: this.#random })
+    for (const { group, slots } of this.catalog.groups) {
+      const log = new IdealGroup()
+      const newest = new IdealReplica(log, await engines.open(`group-${group}`), this.clock)
+      this.#groups.set(group, { log, newest, founded: scopeFoundedWith(slots) })
+    }
+    for (let number = 1; number <= NODES; number++) {
+      const node: Node = {
+        clock: createSimClock(this.#scheduler),
+        replicas: new Map(),
+        catalog: this.catalog,
+      }
+      const slow = slowEngineStore(engines, node.clock, () => this.#random.next())
+      for (const [group, { log }] of this.#groups) {
+        const replica = new IdealReplica(log, await slow.open(`n${number}-group-${group}`), node.clock)
+        node.replicas.set(group, replica)
+        if (this.#random.below(number) === 0) log.elect(replica)
+      }
+      this.#serve(`n${number}`, node)
+      this.#live(node)
+    }
+  }
+
+  /** By the group's own word. */
+  scopeOf(group: GroupId): Scope {
+    const { newest, founded } = this.#groupOf(group)
+    return scopeOf(newest.store.scope) ?? founded
+  }
+
+  /** As a client; undefined: nobody knows what came of it. */
+  ask(group: GroupId, command: KvCommand): Promise<Reply | undefined> {
+    const { newest, founded } = this.#groupOf(group)
+    // A group that has never given or taken a slot checks nothing: no gateway brings it the keys of others.
+    const refusal = newest.store.scope === '' ? outOfScope(founded, command) : null
+    if (refusal !== null) return Promise.resolve(refusal)
+    return new Promise((reply) =>
+      this.#call<Reply>(this.clock, { reply, fail: () => reply(undefined) }, (answer) =>
+        this.#commit(group, newest, command, answer),
+      ),
+    )
+  }
+
+  #serve(name: string, node: Node): MoveService {
+    const { clock, replicas } = node
+    return new MoveService({
+      clock,
+      logger: this.log.logger(name),
+      catalog: () => node.catalog,
+      groupHere: (group) => replicas.get(group) ?? null,
+      keys: {
+        submit: ({ group, command }, responder) =>
+          this.#call(clock, responder, (answer) => {
+            const replica = replicas.get(group) as IdealReplica
+            this.#commit(group, replica, command, answer)
+            this.#send(clock, () => replica.catchUp())
+          }),
+      },
+      cluster: {
+        submit: ({ command }, responder) =>
+          this.#call(clock, responder, (answer) => {
+            assert(command.kind === 'endMove')
+            this.catalog = endMove(this.catalog, command.move, command.isDone)
+            answer({ kind: 'catalog', catalog: this.catalog })
+          }),
+      },
+    })
+  }
+
+  /** The node hears of what is new, one thing at a time; it may be elected, or stand still. */
+  #live(node: Node): void {
+    const random = this.#random
+    const [group, replica] = random.pick([...node.replicas])
+    if (random.chance(this.faults.election)) this.#groupOf(group).log.elect(replica)
+    else if (random.chance(0.5)) replica.catchUp()
+    else node.catalog = this.catalog
+    node.clock.setTimer(NEWS_MS + this.#latencyMs(), () => this.#live(node))
+    if (!random.chance(this.faults.freeze)) return
+    node.clock.freeze()
+    this.clock.setTimer(random.next() * DELAY_MS_MAX, () => node.clock.thaw())
+  }
+
+  #commit(group: GroupId, replica: IdealReplica, command: KvCommand, answer: (reply: Reply) => void): void {
+    replica.commit(command, answer)
+    this.#groupOf(group).newest.catchUp()
+  }
+
+  /** `carryOut` runs any number of times; the responder hears the first answer that arrives in time, or a failure. */
+  #call<Answer>(
+    clock: SimClock,
+    responder: OperationResponder<Answer>,
+    carryOut: (answer: (reply: Answer) => void) => void,
+  ): void {
+    let isOpen = true
+    const once = (tell: () => void) => (): void => {
+      if (isOpen) tell()
+      isOpen = false
+    }
+    clock.setTimer(
+      TIMEOUT_MS,
+      once(() => responder.fail({ kind: 'unknown' })),
+    )
+    const arrive = (): void =>
+      carryOut((reply) =>
+        this.#send(
+          clock,
+          once(() => responder.reply(reply)),
+        ),
+      )
+    this.#send(this.clock, arrive)
+    while (this.#random.chance(this.faults.repeat)) this.clock.setTimer(this.#delayMs(), arrive)
+  }
+
+  #send(to: SimClock, arrive: () => void): void {
+    if (!this.#random.chance(this.faults.loss)) to.setTimer(this.#latencyMs(), arrive)
+  }
+
+  #latencyMs(): number {
+    return this.#random.chance(this.faults.delay) ? this.#delayMs() : this.#random.next() * LATENCY_MS_MAX
+  }
+
+  /** Every order of magnitude is as likely: past the next step, the next attempt, the next move. */
+  #delayMs(): number {
+    return DELAY_MS_MAX ** this.#random.next()
+  }
+
+  #groupOf(group: GroupId): KeyGroup {
+    const found = this.#groups.get(group)
+    assert(found !== undefined)
+    return found
+  }
+}

@@ -1,0 +1,23 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { runMoves } from './run-moves.ts'
+
+test('moves whose steps are lost, repeated and late leave each slot with one group, and each write there once', async () => {
+  const total = { done: 0, givenUp: 0, acknowledged: 0 }
+  for (let seed = 1; seed <= 8; seed++) {
+    const result = await runMoves(seed).catch((cause: unknown) => {
+      throw new Error(`seed ${seed} failed`, { cause })
+    })
+    total.done += result.done
+    total.givenUp += result.givenUp
+    total.acknowledged += result.acknowledged
+  }
+  assert(
+    total.done > 50 && total.givenUp > 20 && total.acknowledged > 500,
+    `too little happens: ${JSON.stringify(total)}`,
+  )
+})
+
+test('a seed of moves is the same run each time', async () => {
+  assert.deepEqual(await runMoves(9), await runMoves(9))
+})
