@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { describe, it } from 'node:test'
-import { CHECKSUM_NAMES, checksum, crc32, sha256Hex, verifyChecksum } from './checksum.ts'
+import { crc32 as zlibCrc32 } from 'node:zlib'
+import { CHECKSUM_NAMES, checksum, crc32, crc32OfRange, sha256Hex, verifyChecksum } from './checksum.ts'
 
 const DIGITS = Buffer.from('123456789')
 
@@ -23,6 +24,15 @@ describe('checksums', () => {
     for (let cut = 0; cut <= DIGITS.length; cut++) {
       assert.equal(crc32(DIGITS.subarray(cut), crc32(DIGITS.subarray(0, cut))), 0xcbf43926)
     }
+  })
+
+  it('of every range, short or long, are those of zlib', () => {
+    const bytes = Uint8Array.from({ length: 140 }, (_, at) => at * 167 + 13)
+    for (const seed of [0, 1, 0x8000_0000, 0xffff_ffff])
+      for (const from of [0, 1, 12])
+        for (let to = from; to <= bytes.length; to++)
+          assert.equal(crc32OfRange(bytes, from, to, seed), zlibCrc32(bytes.subarray(from, to), seed))
+    assert.throws(() => crc32OfRange(bytes, 130, 141))
   })
 
   it('refuse an algorithm that is not known, also under names every object has', () => {

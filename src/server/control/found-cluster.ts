@@ -13,7 +13,7 @@ const BOOTSTRAP_PAUSE_MS = 100
 
 export type FoundingParts = {
   readonly clock: Clock
-  readonly router: ControlRouter
+  readonly router: Pick<ControlRouter, 'submit'>
   readonly isStopping: () => boolean
   readonly onFailure: (error: StorageError) => void
 }

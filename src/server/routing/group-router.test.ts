@@ -409,6 +409,16 @@ test('a node without a replica asks around, and remembers who leads', () => {
   assert.equal(at.sent[1]?.operation.sentTerm, 4)
 })
 
+test('a leader that was heard of and can not be reached is forgotten, and others are asked', () => {
+  const at = new Hands()
+  at.hasReplica = false
+  at.router.hear(GROUP, 4, A)
+  at.connected.delete(A)
+  at.submit('w', true)
+  at.pass(500)
+  assert.deepEqual(at.sentCommands, [`w>${B}`])
+})
+
 test('a replica that finds no leader asks others after a while', () => {
   const at = new Hands()
   at.submit('w', true)

@@ -1,0 +1,87 @@
+/** After its start a node reads the catalogs of the past again, one after the other. None of them is to be acted on. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createSimDisk } from '../../../sim/disk/disk.ts'
+import { createSimClock } from '../../../sim/world/clock.ts'
+import { createSimLog } from '../../../sim/world/logger.ts'
+import { createSimRandom } from '../../../sim/world/random.ts'
+import { createScheduler } from '../../../sim/world/scheduler.ts'
+import { type GroupId, makeGroupId, makeReplicaId, type ReplicaId } from '../../base/ids.ts'
+import { type Catalog, STAYING_GROUP } from '../../cluster/catalog.ts'
+import type { Address } from '../../env/network.ts'
+import { ControlService, type ControlServiceOptions } from './control-service.ts'
+import { GroupKeeper } from './group-keeper.ts'
+import { KnownCluster } from './known-cluster.ts'
+
+const SELF = makeReplicaId(3)
+const GROUP = makeGroupId(2)
+/** From before this node joined. */
+const EARLY: Catalog = {
+  clusterId: 'c',
+  replicationFactor: 3,
+  nextReplicaId: SELF,
+  nodes: [],
+  groups: [],
+  nextGroup: GROUP + 1,
+  configuration: 1,
+  moves: [],
+  nextMove: 1,
+  displacedTokens: [],
+}
+
+/** A node that has no replica yet, and so has heard of no leader. */
+function startingNode() {
+  const scheduler = createScheduler()
+  const seen = { founded: [] as GroupId[], expulsions: 0, peers: new Map<ReplicaId, Address>() }
+  const options = {
+    self: SELF,
+    clock: createSimClock(scheduler),
+    logger: createSimLog(scheduler).logger('n3'),
+    disk: createSimDisk({ random: createSimRandom(1) }).disk(),
+    transport: {
+      handle: () => {},
+      setPeers: (peers: typeof seen.peers) => {
+        seen.peers = peers
+      },
+    },
+    host: {
+      groups: new Map(),
+      shareMemory: () => {},
+      found: async (group: GroupId) => seen.founded.push(group),
+    },
+    onExpelled: () => seen.expulsions++,
+  } as unknown as ControlServiceOptions
+  return { scheduler, seen, options, control: new ControlService(options) }
+}
+
+test('a catalog from before a node joined does not expel it; a later one without it does', () => {
+  const expulsions = [SELF, SELF + 1].map((nextReplicaId) => {
+    const { control, seen } = startingNode()
+    control.start({ ...EARLY, nextReplicaId }, null)
+    return seen.expulsions
+  })
+  assert.deepEqual(expulsions, [0, 1])
+})
+
+test('a group is made only by a catalog that is current: it may have been made, and removed, long ago', async () => {
+  const { scheduler, control, options, seen } = startingNode()
+  const founding = { by: SELF, isMade: false }
+  const catalog = {
+    ...EARLY,
+    groups: [{ ...STAYING_GROUP, group: GROUP, slots: [], replicas: [SELF], founding }],
+  }
+  control.start(catalog, null)
+  await scheduler.run({ untilMs: 1_000 })
+  assert.deepEqual(seen.founded, [])
+  new GroupKeeper({ ...options, tell: async () => {} }).keep(catalog, true, 0)
+  assert.deepEqual(seen.founded, [GROUP])
+})
+
+test('a peer that connected before any catalog could be read is answered: it will not say again where it is', () => {
+  const { control, seen } = startingNode()
+  const [peer, address] = [makeReplicaId(1), { host: 'n1', port: 7400 }]
+  const cluster = new KnownCluster()
+  cluster.learnAddress(peer, address)
+  cluster.begin(control)
+  assert.deepEqual([...seen.peers], [[peer, address]])
+})
