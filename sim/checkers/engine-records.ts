@@ -23,10 +23,10 @@ export type Held = {
 
 export type StoppedNode = { readonly host: string; readonly engines: EngineStore }
 
-/** The newest applied record of each engine's name. */
+/** What the newest replica holds, for each engine's name. */
 export async function compareEngines(cluster: {
   readonly nodes: readonly StoppedNode[]
-}): Promise<ReadonlyMap<string, AppliedRecord>> {
+}): Promise<ReadonlyMap<string, Held>> {
   const byEngine = new Map<string, Held[]>()
   for (const node of cluster.nodes) {
     for (const name of await node.engines.list()) {
@@ -58,7 +58,7 @@ export async function readHeld(host: string, engine: Engine): Promise<Held | nul
   return { host, applied, records }
 }
 
-function compare(name: string, replicas: readonly Held[]): AppliedRecord {
+function compare(name: string, replicas: readonly Held[]): Held {
   const newest = replicas.reduce((left, right) =>
     right.applied.position.index > left.applied.position.index ? right : left,
   )
@@ -71,5 +71,5 @@ function compare(name: string, replicas: readonly Held[]): AppliedRecord {
       )
     }
   }
-  return newest.applied
+  return newest
 }

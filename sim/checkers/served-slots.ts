@@ -1,15 +1,19 @@
-/** When everything has settled, each slot is served by exactly one group: by the words of the groups, not of the catalog. */
+/**
+ * When everything has settled, each slot is served by exactly one group: by the words of the groups, not of the catalog.
+ * No other keeps anything of it.
+ */
 import { CONTROL_GROUP, type GroupId, makeGroupId, SLOT_COUNT } from '../../src/base/ids.ts'
 import { shareSlots } from '../../src/cluster/catalog.ts'
 import { scopeFoundedWith, scopeOf } from '../../src/kv/slots/scope.ts'
-import type { AppliedRecord } from '../../src/replica/state/engine-records.ts'
+import type { Held } from './engine-records.ts'
+import { checkNoStrayRecords } from './stray-records.ts'
 
 /**
- * `applied`: the newest of each group's replicas, by the names of their engines. The first `founded` groups shared the
+ * `newest`: of each group's replicas, by the names of their engines. The first `founded` groups shared the
  * slots at the beginning.
  */
 export function checkServedSlots(
-  applied: ReadonlyMap<string, AppliedRecord>,
+  newest: ReadonlyMap<string, Held>,
   groups: ReadonlySet<GroupId>,
   founded: number,
 ): void {
@@ -21,10 +25,12 @@ export function checkServedSlots(
   for (const group of groups) {
     if (group === CONTROL_GROUP) continue
     const slots = shares.find((share) => share.group === group)?.slots ?? []
-    const record = applied.get(`group-${group}`)
+    const held = newest.get(`group-${group}`)
     // Lost with all of its machines.
-    if (record === undefined) return
-    const { serves, ranges } = scopeOf(record.scope) ?? scopeFoundedWith(slots)
+    if (held === undefined) return
+    const scope = scopeOf(held.applied.scope) ?? scopeFoundedWith(slots)
+    checkNoStrayRecords(group, scope, held.records)
+    const { serves, ranges } = scope
     for (const range of ranges) {
       if (range.state !== 'serving' && range.state !== 'leaving')
         throw new Error(`group ${group} still has slots ${range.first}-${range.last} ${range.state}`)

@@ -17,6 +17,7 @@ import { emptyApplied } from '../../src/replica/open-group.ts'
 import { StateStore } from '../../src/replica/state/state-store.ts'
 import { StoredHash } from '../../src/replica/state/stored-hash.ts'
 import type { MoveSource } from '../../src/server/moves/slot-mover.ts'
+import { type Held, readHeld } from '../checkers/engine-records.ts'
 
 const MACHINE = createKvMachine()
 const NO_MEMBERSHIP = new Uint8Array(0)
@@ -41,6 +42,7 @@ export class IdealReplica implements MoveSource {
   readonly raft: { term: Term } = { term: makeTerm(0) }
   isLeader = false
   readonly #group: IdealGroup
+  readonly #engine: Engine
   readonly #clock: Clock
   readonly #applier: Applier<KvCommand, Reply>
   /** By index. */
@@ -49,6 +51,7 @@ export class IdealReplica implements MoveSource {
 
   constructor(group: IdealGroup, engine: Engine, clock: Clock) {
     this.#group = group
+    this.#engine = engine
     this.#clock = clock
     // As an event of its own: thrown here, it would pass for a step of a move that failed, and be tried again.
     const onFailure = (error: unknown): void =>
@@ -97,6 +100,13 @@ export class IdealReplica implements MoveSource {
     this.#applier.enqueue(news)
   }
 
+  /** All that it has applied, as its engine has it. */
+  async records(): Promise<Held['records']> {
+    await this.store.flushAll()
+    return (await readHeld('', this.#engine))?.records ?? new Map()
+  }
+
+  /** Never asked for: no call is left open for so long. */
   handOver(): boolean {
     return false
   }

@@ -102,6 +102,10 @@ export class MoveWorld {
     return scopeOf(newest.store.scope) ?? founded
   }
 
+  recordsOf(group: GroupId): ReturnType<IdealReplica['records']> {
+    return this.#groupOf(group).newest.records()
+  }
+
   /** As a client; undefined: nobody knows what came of it. */
   ask(group: GroupId, command: KvCommand): Promise<Reply | undefined> {
     const { newest, founded } = this.#groupOf(group)

@@ -10,11 +10,13 @@ import { SLOT_COUNT } from '../../src/base/ids.ts'
 import { cancelMove, moveSlots } from '../../src/cluster/placement.ts'
 import { sleep } from '../../src/env/clock.ts'
 import type { ClientCommand } from '../../src/kv/command.ts'
+import { SESSION_ID_BYTES } from '../../src/kv/record-keys.ts'
 import type { Reply } from '../../src/kv/reply.ts'
 import { slotOf } from '../../src/kv/slot.ts'
 import { isOutOfScope, OF_SLOTS } from '../../src/kv/slots/out-of-scope.ts'
 import { formatSlots, servedSlots } from '../../src/kv/slots/scope.ts'
 import { SerialOracle } from '../checkers/serial-oracle.ts'
+import { checkNoStrayRecords } from '../checkers/stray-records.ts'
 import { driveUntilSettled } from '../world/drive.ts'
 import { createSimRandom, type SimRandom } from '../world/random.ts'
 import { createScheduler, type Scheduler } from '../world/scheduler.ts'
@@ -31,6 +33,7 @@ export type MovesResult = {
 const FAULTS_MS = 10_000
 /** For the last late command to arrive, and the last node to thaw; then for the moves to end. */
 const HEALING_MS = 2 * DELAY_MS_MAX + 3_000
+const RUN_MS_MAX = 60_000
 /** One client each. */
 const TAGS = ['a', 'b', 'c']
 const KEYS_PER_TAG = 6
@@ -38,7 +41,7 @@ const CLIENT_PAUSE_MS_MAX = 200
 const OPERATOR_PAUSE_MS_MAX = 200
 const CLEARING_PAUSE_MS_MAX = 40
 const READ_SHARE = 0.2
-const SESSION_ID_BYTES = 16
+const REASONS_TO_BEGIN_AGAIN = /does not answer|another node leads|it was cancelled|does not take move/
 
 /** Throws, saying what broke. */
 export function runMoves(seed: number): Promise<MovesResult> {
@@ -71,15 +74,16 @@ class MovesRun {
       election: share(0.2),
       freeze: share(0.03),
     }
-    for (const tag of TAGS) void this.#useKeys(tag)
+    const clients = Promise.all(TAGS.map((tag) => this.#useKeys(tag)))
     void this.#operate(this.#random.pick([0.05, 0.5]))
     void this.#clearSlots()
     await this.#watch(FAULTS_MS)
     world.faults = NO_FAULTS
     this.#isEnding = true
     await this.#watch(HEALING_MS)
+    this.#checkAttempts()
     this.#checkSlots()
-    await driveUntilSettled(this.#scheduler, () => this.#checkKeys())
+    await driveUntilSettled(this.#scheduler, () => clients.then(() => this.#checkKeys()))
     const done = world.catalog.configuration - 1
     const acknowledged = [...this.#oracles.values()].reduce((sum, oracle) => sum + oracle.acknowledged, 0)
     return {
@@ -145,6 +149,7 @@ class MovesRun {
   /** Asks any group, until one takes it for its own: whoever wrongly does will be found. */
   async #insist(args: ClientCommand['args'], session: ClientCommand['session']): Promise<Reply> {
     for (;;) {
+      if (this.#scheduler.nowMs > RUN_MS_MAX) assert.fail(`no group answers ${args.join(' ')}`)
       const reply = await this.#world.ask(this.#random.pick(this.#world.groups), {
         kind: 'client',
         args,
@@ -174,6 +179,14 @@ class MovesRun {
     await this.#scheduler.run({ until, untilMs: this.#scheduler.nowMs + forMs })
   }
 
+  /** A move begins again whatever was thrown, so a bug might cost nothing but an attempt. */
+  #checkAttempts(): void {
+    for (const { fields } of this.#world.log.lines) {
+      const { error } = fields
+      if (error instanceof Error && !REASONS_TO_BEGIN_AGAIN.test(error.message)) throw error
+    }
+  }
+
   #checkSlots(): void {
     const { catalog, log } = this.#world
     assert(catalog.moves.length === 0, `move ${catalog.moves[0]?.number} does not end\n${log.story(20)}`)
@@ -197,6 +210,7 @@ class MovesRun {
     for (const oracle of this.#oracles.values()) await this.#read(oracle)
     for (const group of this.#world.groups) {
       const scope = this.#world.scopeOf(group)
+      checkNoStrayRecords(group, scope, await this.#world.recordsOf(group))
       const keys = [...this.#oracles.keys()].filter((key) => scope.serves[slotOf(key)] === 1)
       const counted = await this.#insist([OF_SLOTS, servedSlots(scope), 'dbsize'], null)
       assert.equal(

@@ -71,7 +71,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'abandoned-move-begins-again',
-    source: 'a driver that slept through the end of its move: two groups serve the same slots',
+    source: 'a driver that slept through the end of its move: the slots are expected for ever',
     edits: [
       edit(
         'src/kv/slots/move-slots.ts',
@@ -79,5 +79,26 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
         "  if (progress !== null && progress.state !== 'given up') return 'ok'\n",
       ),
     ],
+  },
+  {
+    name: 'forgotten-move-begins-again',
+    source: 'MIT 6.824: a shard that arrives under an old number of the configuration is taken',
+    edits: [edit('src/kv/slots/move-slots.ts', 'if (move < floor || !isFree)', 'if (!isFree)')],
+  },
+  {
+    name: 'move-given-up-after-the-take-over',
+    source: 'raft-anchors, invariant 16: a move that is cancelled too late leaves two owners',
+    edits: [
+      edit(
+        'src/kv/slots/move-slots.ts',
+        "  if (progress?.state === 'taken') return Refusal.wrongState\n",
+        '',
+      ),
+    ],
+  },
+  {
+    name: 'sessions-of-slots-that-left-are-kept',
+    source: 'MIT 6.824, the challenge of garbage collection: the state of shards that a group has lost',
+    edits: [edit('src/kv/slots/import-records.ts', ', ...companionRangesOfSlots(first, last, limit)]', ']')],
   },
 ]
