@@ -31,4 +31,10 @@ export const GROWING_MUTANTS: readonly Mutant[] = [
       ),
     ],
   },
+  {
+    name: 'replica-dropped-by-an-old-catalog',
+    source:
+      'Jepsen RethinkDB 2.2.3: a configuration that comes late deletes the Raft state of an active replica',
+    edits: [edit('src/cluster/groups.ts', ' && group < nextGroup && ', ' && nextGroup > 0 && ')],
+  },
 ]
