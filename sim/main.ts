@@ -6,11 +6,11 @@ import { parseArgs } from 'node:util'
 import { numberOption } from '../tools/number-option.ts'
 import { runSeed, type SeedResult } from './seeds/run-seed.ts'
 import type { PlanLimits } from './seeds/seed-plan.ts'
-import { createRunners, failureOf, type SeedOutcome, type SeedRunner } from './seeds/seed-runner.ts'
+import { createRunners, failureOf, type SeedOutcome, type SeedRunner, twice } from './seeds/seed-runner.ts'
 import { shrink } from './seeds/shrink.ts'
 
 const USAGE = `npm run sim -- --seed N [--trace] [--strikes K] [--clients C] [--duration-ms D]
-npm run sim -- --seeds A..B [--minutes M] [--jobs J] [--keep-going]
+npm run sim -- --seeds A..B [--minutes M] [--jobs J] [--keep-going] [--twice]
 Both: [--collections], with users of collections, whatever the seed says;
 [--shrink-seconds S], how long to look for the smallest run that fails; 0: not at all`
 const SHRINK_SECONDS = '60'
@@ -30,6 +30,7 @@ async function main(): Promise<number> {
       collections: { type: 'boolean', default: false },
       'shrink-seconds': { type: 'string', default: SHRINK_SECONDS },
       trace: { type: 'boolean', default: false },
+      twice: { type: 'boolean', default: false },
       'keep-going': { type: 'boolean', default: false },
     },
   })
@@ -56,7 +57,8 @@ async function main(): Promise<number> {
       ? Number.POSITIVE_INFINITY
       : numberOption('--minutes', values.minutes) * 60_000
   const seeds = { from: Number(range[1]), to: Number(range[2]), limitMs, limits }
-  return many(seeds, numberOption('--jobs', values.jobs), values['keep-going'], shrinkMs)
+  const runners = createRunners(numberOption('--jobs', values.jobs))
+  return many(seeds, values.twice ? runners.map(twice) : runners, values['keep-going'], shrinkMs)
 }
 
 function limit(name: keyof PlanLimits, value: string | undefined): PlanLimits {
@@ -88,8 +90,14 @@ type Range = {
 type Failed = Extract<SeedOutcome, { kind: 'failed' }>
 
 /** Hands each seed to the first runner that is free. After a failure no new one is begun, unless told otherwise. */
-async function many(range: Range, jobs: number, keepsGoing: boolean, shrinkMs: number): Promise<number> {
+async function many(
+  range: Range,
+  runners: readonly SeedRunner[],
+  keepsGoing: boolean,
+  shrinkMs: number,
+): Promise<number> {
   const startMs = performance.now()
+  const jobs = runners.length
   const results: SeedResult[] = []
   const failed: Failed[] = []
   let next = range.from
@@ -107,7 +115,6 @@ async function many(range: Range, jobs: number, keepsGoing: boolean, shrinkMs: n
   }
   const isOver = (): boolean =>
     next > range.to || performance.now() - startMs >= range.limitMs || (failed.length > 0 && !keepsGoing)
-  const runners = createRunners(jobs)
   try {
     const work = async (runner: SeedRunner): Promise<void> => {
       while (!isOver()) take(await runner.run(next++, range.limits))

@@ -18,13 +18,14 @@ import { MUTANTS } from './mutants/mutant-table.ts'
 import { type Attempt, type Budget, FIRST_SEED, judgesOf, type Trial, tryMutant } from './mutants/trial.ts'
 
 const KILLS_FILE = path.join(import.meta.dirname, 'mutants', 'kills.json')
+/** The hardest finds take 1,251 seeds of `raft` and 104 of `cluster`: a slow machine has the time for them too. */
 const BUDGETS: Readonly<Record<JudgeName, Budget>> = {
-  raft: { seedsMax: 3_000, cpuSeconds: 60 },
+  raft: { seedsMax: 3_000, cpuSeconds: 180 },
   log: { seedsMax: 1_000, cpuSeconds: 30 },
   rot: { seedsMax: 1_000, cpuSeconds: 30 },
   scrub: { seedsMax: 400, cpuSeconds: 20 },
   moves: { seedsMax: 500, cpuSeconds: 60 },
-  cluster: { seedsMax: 600, cpuSeconds: 180 },
+  cluster: { seedsMax: 600, cpuSeconds: 540 },
 }
 /** Another seed tells another story after a change of what seeds draw: a few more are tried then. */
 const QUICK_CPU_SECONDS = 180
@@ -138,8 +139,9 @@ async function keep(before: Kills, trials: readonly Trial[]): Promise<void> {
   await writeFile(KILLS_FILE, `${JSON.stringify(Object.fromEntries(known), null, 2)}\n`)
 }
 
-function describe({ mutant, fate, judge, seeds, reason, cpuMs }: Trial): string {
-  const what = fate === 'killed' ? `${judge} ${seeds}` : fate.toUpperCase()
+/** Behind the judge: how many of its seeds the search needed, also where only the last was run again. */
+function describe({ mutant, fate, judge, seed, reason, cpuMs }: Trial): string {
+  const what = fate === 'killed' ? `${judge} ${seed - FIRST_SEED + 1}` : fate.toUpperCase()
   const seconds = `${(cpuMs / 1_000).toFixed(0)} s`
   return `${mutant.name.padEnd(46)} ${what.padEnd(12)} ${seconds.padStart(6)}  ${reason.slice(0, 150)}`
 }

@@ -31,9 +31,8 @@ export type Trial = {
   readonly mutant: Mutant
   readonly fate: 'killed' | 'survived' | 'broken' | 'edit does not fit'
   readonly judge: JudgeName | null
-  /** The seed that showed it, and how many were needed, in the judge that showed it. */
+  /** The seed that showed it, in the judge that showed it. */
   readonly seed: number
-  readonly seeds: number
   readonly reason: string
   readonly cpuMs: number
 }
@@ -50,7 +49,7 @@ export function judgesOf(mutant: Mutant): readonly JudgeName[] {
 
 export async function tryMutant(mutant: Mutant, attempts: readonly Attempt[]): Promise<Trial> {
   const folder = await mkdtemp(path.join(tmpdir(), 'holdfast-mutant-'))
-  const none = { mutant, judge: null, seed: 0, seeds: 0, reason: '', cpuMs: 0 }
+  const none = { mutant, judge: null, seed: 0, reason: '', cpuMs: 0 }
   try {
     for (const name of COPIED) await cp(path.join(ROOT, name), path.join(folder, name), { recursive: true })
     await symlink(path.join(ROOT, 'node_modules'), path.join(folder, 'node_modules'))
@@ -72,7 +71,7 @@ export async function tryMutant(mutant: Mutant, attempts: readonly Attempt[]): P
 }
 
 async function tryJudge(mutant: Mutant, folder: string, { judge, from, budget }: Attempt): Promise<Trial> {
-  const trial = { mutant, judge, seed: 0, seeds: 0, cpuMs: 0 }
+  const trial = { mutant, judge, seed: 0, cpuMs: 0 }
   const seeds = `${from}..${from + budget.seedsMax - 1}`
   const args = [
     'sim/judge-main.ts',
@@ -89,10 +88,10 @@ async function tryJudge(mutant: Mutant, folder: string, { judge, from, budget }:
   const last = output.trim().split('\n').at(-1) ?? ''
   if (!last.startsWith('{'))
     return { ...trial, fate: 'broken', reason: `a judge ended without a word: ${last}` }
-  const { seeds: count, failed, cpuMs } = JSON.parse(last) as JudgeOutcome
-  if (failed === null) return { ...trial, fate: 'survived', seeds: count, reason: '', cpuMs }
+  const { failed, cpuMs } = JSON.parse(last) as JudgeOutcome
+  if (failed === null) return { ...trial, fate: 'survived', reason: '', cpuMs }
   const { kind, reason } = verdictOf(failed.chain)
-  return { ...trial, fate: kind, seed: failed.seed, seeds: count, reason, cpuMs }
+  return { ...trial, fate: kind, seed: failed.seed, reason, cpuMs }
 }
 
 /** What it wrote; null: it had to be ended. */

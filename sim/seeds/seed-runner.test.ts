@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createRunners } from './seed-runner.ts'
+import type { SeedResult } from './run-seed.ts'
+import { createRunners, twice } from './seed-runner.ts'
 
 /** One node: the quickest. */
 const SEED = 14
@@ -15,6 +16,16 @@ test('a seed in a process of its own is the same run as in this one', async () =
   } finally {
     for (const runner of runners) runner.close()
   }
+})
+
+test('a seed that is run twice fails when the traces differ', async () => {
+  const hashes = ['a', 'a', 'a', 'b']
+  const runner = twice({
+    run: async (seed) => ({ kind: 'passed', seed, result: { traceHash: hashes.shift() } as SeedResult }),
+    close: () => {},
+  })
+  assert.equal((await runner.run(1)).kind, 'passed')
+  assert.equal((await runner.run(2)).kind, 'failed')
 })
 
 test('jobs are a whole number', () => {

@@ -7,6 +7,7 @@
 import assert from 'node:assert/strict'
 import { type ChildProcess, fork } from 'node:child_process'
 import path from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
 import { runSeed, SeedFailure, type SeedResult } from './run-seed.ts'
 import type { PlanLimits } from './seed-plan.ts'
 
@@ -46,6 +47,21 @@ export function createRunners(jobs: number): readonly SeedRunner[] {
   assert(Number.isSafeInteger(jobs) && jobs >= 1, `--jobs ${jobs}: a whole number from 1 on`)
   if (jobs === 1) return [{ run: outcomeOf, close: () => undefined }]
   return Array.from({ length: jobs }, () => new ProcessRunner())
+}
+
+/** Runs each seed that passes once more: it fails unless that is the same run, by its trace hash and all its counts. */
+export function twice(runner: SeedRunner): SeedRunner {
+  return {
+    close: () => runner.close(),
+    run: async (seed, limits) => {
+      const first = await runner.run(seed, limits)
+      if (first.kind === 'failed') return first
+      const second = await runner.run(seed, limits)
+      if (isDeepStrictEqual(first, second)) return first
+      const story = [first, second].map((outcome) => JSON.stringify(outcome)).join('\n')
+      return { kind: 'failed', seed, message: `two runs of seed ${seed} differ`, story, stack: '' }
+    },
+  }
 }
 
 export async function outcomeOf(seed: number, limits: PlanLimits = {}): Promise<SeedOutcome> {
