@@ -4,7 +4,8 @@ import { CONTROL_GROUP, makeGroupId, makeNodeId, makeReplicaId, type ReplicaId }
 import type { LogIndex } from '../../base/log-entry.ts'
 import { type Catalog, shareSlots } from '../../cluster/catalog.ts'
 import type { PeerProgress, RaftStatus } from '../../raft/raft.ts'
-import { type Members, nextMembership, wantedMembers } from './membership-keeper.ts'
+import type { AnyGroup } from '../../replica/group-factory.ts'
+import { isComplete, type Members, nextMembership, wantedMembers } from './membership-keeper.ts'
 
 const DATA_GROUP = makeGroupId(1)
 const ids = (...numbers: number[]): ReplicaId[] => numbers.map(makeReplicaId)
@@ -104,4 +105,12 @@ test('nothing happens while a change is pending, on followers, or when all is as
   assert.equal(nextMembership(statusOf([1, 2, 3], [], match), wanted(1, 2, 3)), null)
   assert.equal(nextMembership(statusOf([1], [], match, { membershipPending: true }), wanted(1, 2, 3)), null)
   assert.equal(nextMembership(statusOf([1], [], match, { role: 'follower' }), wanted(1, 2, 3)), null)
+})
+
+test('a new group is not complete, and so gets no keys, while fewer disks have it than should', () => {
+  const isCompleteWith = (status: RaftStatus): boolean =>
+    isComplete(catalogOf(1, 2, 3), { id: DATA_GROUP, raft: { status: () => status } } as AnyGroup)
+  assert(!isCompleteWith(statusOf([1], [2, 3], {})))
+  assert(!isCompleteWith(statusOf([1, 2, 3], [], {}, { membershipPending: true })))
+  assert(isCompleteWith(statusOf([1, 2, 3], [], {})))
 })
