@@ -1,6 +1,9 @@
 /** `holdfast backup` as an operator uses it, with real processes and a folder as the object store. */
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
@@ -120,6 +123,37 @@ test('made, listed, verified, restored elsewhere: every key, type and expiry', a
     process.kill('SIGTERM')
     assert.deepEqual(await process.exited, { code: 0, signal: null })
   }
+})
+
+test('a node signs in only at servers that its operator has named', async (t) => {
+  const asked = new Set<string | undefined>()
+  const listener = createServer((request, response) => {
+    asked.add(request.url?.split('/')[1])
+    response.writeHead(403, { connection: 'close' }).end()
+  }).listen(0, '127.0.0.1')
+  t.after(() => listener.close())
+  await once(listener, 'listening')
+  const origin = `http://127.0.0.1:${(listener.address() as AddressInfo).port}`
+  const data = await temporaryDirectory(t)
+  const environment = { AWS_ACCESS_KEY_ID: 'key', AWS_SECRET_ACCESS_KEY: 'secret' }
+  const flags = [
+    '--backup-to',
+    `s3://bucket?endpoint=${origin}/scheduled`,
+    '--backup-endpoint',
+    `${origin}/named`,
+  ]
+  await startNodeProcess(t, data, flags, { environment })
+  const create = (server: string) => [
+    'backup',
+    'create',
+    '--data-dir',
+    data,
+    '--to',
+    `s3://other?endpoint=${origin}/${server}`,
+  ]
+  await refuses(t, create('strange'), /does not send its credentials.*--backup-endpoint/s)
+  for (const server of ['named', 'scheduled']) await runHoldfast(t, create(server))
+  assert.deepEqual(asked, new Set(['named', 'scheduled']))
 })
 
 test('a schedule makes them unasked; a damaged object is named, and the backup before it is restored', async (t) => {

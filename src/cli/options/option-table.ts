@@ -14,6 +14,7 @@ import {
   choicesKind,
   durationKind,
   hostKind,
+  httpUrlKind,
   integerKind,
   nodeIdKind,
   pathKind,
@@ -270,6 +271,14 @@ export const OPTIONS = {
       'where the tools of the service look for them. `holdfast store check URL` says whether a store is fit.',
     section: 'Backups',
   }),
+  'backup-endpoint': option({
+    kind: httpUrlKind,
+    default: null,
+    summary: 'A server that `backup create --to` may name as its `endpoint`, beside that of `backup-to`',
+    detail:
+      'The node signs in there with its own credentials, so its clients do not get to choose the server.',
+    section: 'Backups',
+  }),
   'backup-interval': option({
     kind: durationKind(1_000, 30 * 24 * HOUR_MS),
     default: HOUR_MS,
@@ -353,6 +362,7 @@ type OptionWithoutDefault =
   | 'password-file'
   | 'alert-webhook'
   | 'backup-to'
+  | 'backup-endpoint'
   | 'backup-key'
   | 'backup-key-file'
 

@@ -67,11 +67,16 @@ export const secretKind: ValueKind<string> = {
   show: () => '(secret)',
 }
 
-export const webhookKind: ValueKind<string> = {
+export const httpUrlKind: ValueKind<string> = {
   placeholder: 'URL',
   allowed: 'an http:// or https:// address',
   yamlTypes: ['text'],
   parse: (text) => (/^https?:$/.test(URL.parse(text)?.protocol ?? '') ? text : null),
+  show: (value) => value,
+}
+
+export const webhookKind: ValueKind<string> = {
+  ...httpUrlKind,
   // Such addresses often hold the key to the receiver.
   show: () => '(secret)',
 }

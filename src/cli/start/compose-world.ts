@@ -38,6 +38,8 @@ export type WorldParts = {
   readonly loop: EventLoopMonitor
   /** Null: nodes trust whoever reaches them. */
   readonly peerCertificates: string | null
+  /** The only servers, beside the services' own, that get to see the node's credentials. */
+  readonly storeEndpoints: readonly string[]
 }
 
 export function composeWorld(parts: WorldParts): ComposedWorld {
@@ -56,7 +58,7 @@ export function composeWorld(parts: WorldParts): ComposedWorld {
     const status = event.error === null ? 'success' : statusOf(event.error)
     measurements.latencies.histogram('object-store', status).add(event.tookMs)
   }
-  const stores = createObjectStores({ clock, random, log: logger, onEvent })
+  const stores = createObjectStores({ clock, random, log: logger, onEvent, endpoints: parts.storeEndpoints })
   const views = new ThreadViews(join(directory, 'indexes'), logger)
   const world: World = {
     clock,

@@ -3,6 +3,7 @@ import { arch, hostname, release, type } from 'node:os'
 import { resolve } from 'node:path'
 import type { Address } from '../../env/network.ts'
 import { availableMemoryBytes, minFreeMemoryBytes } from '../../env-node/available-memory.ts'
+import { parseObjectUrl } from '../../env-node/object-store/object-url.ts'
 import { processMemory } from '../../env-node/process-memory.ts'
 import type { Metric } from '../../server/metrics-text.ts'
 import type { NodeOptions } from '../../server/node-options.ts'
@@ -61,6 +62,13 @@ export function nodeOptionsFrom(values: OptionValues, bound: Bound): NodeOptions
       key: bound.backupKey,
     },
   }
+}
+
+/** The servers of object stores that the operator has named. */
+export function storeEndpointsFrom(values: OptionValues): readonly string[] {
+  const place = values['backup-to'] === null ? null : parseObjectUrl(values['backup-to'])
+  const scheduled = place === null || place.kind === 'directory' ? null : place.endpoint
+  return [scheduled, values['backup-endpoint']].filter((endpoint) => endpoint !== null)
 }
 
 /** The host at which a process of this machine reaches a listener that is bound to `host`. */

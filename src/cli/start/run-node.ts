@@ -36,7 +36,7 @@ import { type TakenDirectory, takeDirectory } from './data-directory.ts'
 import { explainDirectory, explainFailure } from './explain-failure.ts'
 import { listenEraft } from './listen-eraft.ts'
 import { listenMilvus, type MilvusListener } from './listen-milvus.ts'
-import { localHost, nodeOptionsFrom } from './node-options-from.ts'
+import { localHost, nodeOptionsFrom, storeEndpointsFrom } from './node-options-from.ts'
 import { makeProcessMetrics } from './process-metrics.ts'
 import { readyLine } from './ready-line.ts'
 import { watchStopSignals } from './stop-signals.ts'
@@ -139,6 +139,7 @@ async function startAll(
       watchdog,
       loop,
       peerCertificates: resolved.values['peer-tls-dir'],
+      storeEndpoints: storeEndpointsFrom(resolved.values),
     })
     undo.unshift(() => composed.close())
     const options = nodeOptionsFrom(resolved.values, {

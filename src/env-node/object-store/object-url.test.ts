@@ -36,6 +36,8 @@ test('what is no URL of a store is refused with the reason, and never with its s
     ['azure://bucket/a?sig=hunter2', /sig is not one of its parameters/],
     ['s3://bucket/a?endpoint=http://me:hunter2@host', /endpoint must begin/],
     ['s3://bucket/a?endpoint=host:9000', /endpoint must begin/],
+    ['azure://bucket/a?account=example.com/', /the account has only/],
+    ['s3://bucket/a?region=example.com/', /the region has only/],
     ['s3://bucket/a b', /a prefix has letters/],
     ['s3://bucket/a//b', /a prefix has letters/],
     [`s3://bucket/${'a/'.repeat(150)}a`, /at most 256/],

@@ -41,6 +41,7 @@ const SCHEMES: ReadonlyMap<string, { readonly kind: RemoteKind; readonly paramet
     ['gs:', { kind: 'google', parameters: ['endpoint'] }],
   ])
 const FORMS = 'file:///folder, s3://bucket/prefix, azure://container/prefix?account=name, gs://bucket/prefix'
+const HOST_LABEL = /^[a-zA-Z0-9-]+$/
 const BUCKET = /^[a-zA-Z0-9][a-zA-Z0-9._-]{1,221}$/
 
 /** `invalidConfiguration` for what is none. */
@@ -77,10 +78,17 @@ function parseRemote(url: URL): RemotePlace {
     bucket: url.host,
     prefix: parsePrefix(url),
     endpoint,
-    region: url.searchParams.get('region'),
-    account: url.searchParams.get('account'),
+    region: parseLabel(url, 'region', endpoint),
+    account: parseLabel(url, 'account', endpoint),
     location: where(url),
   }
+}
+
+/** Without an endpoint it becomes a part of the service's host name, and must not make that another's. */
+function parseLabel(url: URL, name: string, endpoint: string | null): string | null {
+  const label = url.searchParams.get(name)
+  if (label === null || endpoint !== null || HOST_LABEL.test(label)) return label
+  throw refuse(`${where(url)}: the ${name} has only letters, digits and hyphens`)
 }
 
 function parsePrefix(url: URL): string {

@@ -2,6 +2,7 @@
  * Opens object stores by their URL. The clients of the services are heavy, so each is loaded only when a store
  * of its kind is opened. All stores of one endpoint share its guard: its limits, and what is known of its state.
  */
+import { storageError } from '../../base/errors.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { ObjectStore, ObjectStores } from '../../env/object-store.ts'
@@ -22,6 +23,8 @@ export type ObjectStoresOptions = {
   readonly settings?: Partial<GuardSettings>
   /** As `saveBreakers` gave them, by endpoint. */
   readonly breakers?: SavedBreakers
+  /** Where URLs come from others: the only servers that they may name, since those get the credentials. Absent: any. */
+  readonly endpoints?: readonly string[]
 }
 
 export type SavedBreakers = Readonly<Record<string, SavedBreaker>>
@@ -52,6 +55,7 @@ class Stores implements NodeObjectStores {
   async open(url: string): Promise<ObjectStore> {
     const place = parseObjectUrl(url)
     if (place.kind === 'directory') return createDirectoryStore(place.directory)
+    checkEndpoint(place, this.#options.endpoints)
     const driver = await DRIVERS[place.kind](place)
     const { location, prefix } = place
     return createGuardedStore({
@@ -86,6 +90,16 @@ class Stores implements NodeObjectStores {
     this.#guards.set(endpoint, guard)
     return guard
   }
+}
+
+function checkEndpoint({ endpoint, location }: RemotePlace, allowed: readonly string[] | undefined): void {
+  if (endpoint === null || allowed === undefined) return
+  // Letter by letter: the clients of the services do not all read a URL alike.
+  if (allowed.includes(endpoint)) return
+  throw storageError('invalidConfiguration', {
+    message: `${location}: this node does not send its credentials to the endpoint ${new URL(endpoint).origin}`,
+    hint: 'If the server is yours, start the node with --backup-endpoint URL, written exactly as behind endpoint=.',
+  })
 }
 
 /** What fails together: a server, or a region or an account of a service. */
