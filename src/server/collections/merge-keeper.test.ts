@@ -74,3 +74,25 @@ test('rows expire at their age on every node, leave the records, and stay away a
   for (const node of running()) await story.settle('it stops', node.stop())
   for (const node of cluster.nodes) assert.equal(await countPieces(node), 0)
 })
+
+test('a node that stops in the pause after a merge leaves no timer behind', async () => {
+  let syncMs = 0
+  const story = await beginStory({
+    seed: 9,
+    nodes: 1,
+    diskLatencyMs: (_random, operation) => (operation === 'datasync' ? syncMs : 0),
+  })
+  const client = new CollectionClient(story)
+  const [node] = story.cluster.nodes as [SimNode]
+  const running = node.running as RunningNode
+  await client.create(running)
+  for (const serial of [1, 2, 3]) await client.upsert(running, [1], serial)
+  await client.call(running, 'ManualCompaction', { db_name: '', collection_name: 'rows' })
+  // The merge begins within a second and takes a sync; its pause is three times as long.
+  syncMs = 600
+  await story.cluster.run(2_300)
+  syncMs = 0
+  await story.settle('it stops', running.stop())
+  assert.equal(node.calls.timers, 0)
+  assert.equal(await countPieces(node), 1)
+})
