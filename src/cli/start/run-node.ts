@@ -118,11 +118,8 @@ async function startAll(
     const loop = createEventLoopMonitor()
     const processMetrics = makeProcessMetrics(loop)
     const routes = makeHttpRoutes({ node: () => answering, processMetrics })
-    const http = await listenHttp(
-      { host: resolved.values.host, port: resolved.values['http-port'] },
-      routes,
-      logger,
-    )
+    const httpAddress = { host: resolved.values.host, port: resolved.values['http-port'] }
+    const http = await listenHttp(httpAddress, routes, logger)
     undo.unshift(() => http.close())
     const eraft = await listenEraft(resolved.values, () => answering?.eraft ?? null, logger)
     undo.unshift(async () => eraft?.close())
