@@ -1,8 +1,9 @@
 /** Damage of a log is done only where the store promises to notice it, whatever a crash left of the log's end. */
+import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { segmentName } from '../../src/storage/log/log-format.ts'
 import { LOG_DIRECTORY } from '../../src/storage/log/open-shared-log.ts'
-import type { SimDisk } from '../disk/disk.ts'
+import { createSimDisk, type SimDisk } from '../disk/disk.ts'
 import { type Built, buildLog, judge, openLogOn, segmentsOf } from '../log/log-damage.ts'
 import { createSimRandom } from '../world/random.ts'
 import { damageLog } from './damage-log.ts'
@@ -28,6 +29,17 @@ describe('damage of a log', () => {
         if (!(await dieAmid(sim, write))) break
         for (let at = 0; at < DAMAGES; at++) await hurt(built, sim, `${seed}, write ${write}, damage ${at}`)
       }
+    }
+  })
+
+  test('does not take the very first segment, which was prepared and never used', async () => {
+    const first = `${LOG_DIRECTORY}/${segmentName(1)}`
+    for (let at = 0; at < DAMAGES; at++) {
+      const sim = createSimDisk({ random: createSimRandom(at) })
+      await sim.disk().makeDirectory(LOG_DIRECTORY)
+      sim.putFile(first, Buffer.alloc(4_096))
+      damageLog(sim, createSimRandom(at))
+      assert.deepEqual(sim.paths(), [first])
     }
   })
 })

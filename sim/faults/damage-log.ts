@@ -13,7 +13,6 @@ import {
   frameEnd,
   listedGroups,
   SECTOR_BYTES,
-  segmentName,
   segmentNumber,
 } from '../../src/storage/log/log-format.ts'
 import { LOG_DIRECTORY } from '../../src/storage/log/open-shared-log.ts'
@@ -80,16 +79,15 @@ function hurtable(
   if (kind === 'lose' || kind === 'unname') {
     const last = segments.at(-1) as string
     // An unused one is the witness of the one before it, which may be lost already.
-    const isNeeded = isUsed(disk, last) || !segments.includes(before(last))
+    const isNeeded = isUsed(disk, last) || !segments.map(numberOf).includes(numberOf(last) - 1)
     return isNeeded ? segments.slice(0, -1) : segments
   }
   // One that was cut before may be empty.
   return segments.filter((path) => disk.bytes(path).length > 0)
 }
 
-function before(path: string): string {
-  const name = path.slice(LOG_DIRECTORY.length + 1)
-  return `${LOG_DIRECTORY}/${segmentName((segmentNumber(name) as number) - 1)}`
+function numberOf(path: string): number {
+  return segmentNumber(path.slice(LOG_DIRECTORY.length + 1)) as number
 }
 
 function isUsed(disk: SimDisk, path: string): boolean {
