@@ -251,8 +251,9 @@ class SeedRun {
     await this.#until('every serial number is read', this.#serveMs, Promise.all(reads))
     await this.#until('every node tells all rows', this.#serveMs, this.#collections?.readAll(nodes) ?? null)
     await this.#settle()
+    if ((await this.#rowsInMemory()) !== null) await this.#cluster.run(DROPPED_MS)
+    // Once more, for the disks to be compared with: a write whose client gave up may have taken effect meanwhile.
     const rows = await this.#rowsInMemory()
-    if (rows !== null) await this.#cluster.run(DROPPED_MS)
     const groups = new Set(nodes.flatMap(({ replicas }) => replicas.map(({ group }) => group)))
     await this.#stopNodes()
     checkServedSlots(await compareEngines(this.#cluster), groups, this.#plan.dataGroups)
