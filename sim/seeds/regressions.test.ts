@@ -8,8 +8,11 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { DEFAULT_GROUP_OPTIONS } from '../../src/replica/group-options.ts'
+import type { RunningNode } from '../../src/server/node-options.ts'
+import { CollectionClient } from '../../test/vector/collection-client.ts'
 import { createSimCluster, formCluster, type SimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
+import { beginStory } from '../cluster/story.ts'
 import { missingAt, NumberedWriter } from '../workloads/numbered-writer.ts'
 import { driveUntilSettled } from '../world/drive.ts'
 
@@ -88,4 +91,24 @@ test('a node whose engines are all rotten at its start serves as soon as they ar
   victim.failEngine(null)
   await cluster.runUntil('it serves', () => victim.running !== null, SERVING_MS)
   await assertServes(cluster, victim, numbers)
+})
+
+test('of the reads through a node whose replica is far behind, only the first waits for it', async () => {
+  const story = await beginStory({ seed: 'far behind', nodes: 3, node: { groupOptions: NO_CACHE } })
+  const { cluster } = story
+  const client = new CollectionClient(story)
+  const leader = leaderOf(cluster).running as RunningNode
+  const slow = cluster.nodes.find(({ replicas }) => replicas.every(({ raft }) => raft.role !== 'leader'))
+  assert(slow !== undefined)
+  const read = async (): Promise<{ rows: number; hasWaited: boolean }> => {
+    const beginMs = cluster.scheduler.nowMs
+    const { size } = await client.read(slow.running as RunningNode)
+    return { rows: size, hasWaited: cluster.scheduler.nowMs - beginMs > 100 }
+  }
+  await client.create(leader)
+  await cluster.run(1_000)
+  slow.engineDelayMsMax = 1_000
+  for (let id = 0; id < 30; id++) await client.upsert(leader, [id], id)
+  assert.deepEqual(await read(), { rows: 30, hasWaited: true })
+  assert.deepEqual(await read(), { rows: 30, hasWaited: false })
 })

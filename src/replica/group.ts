@@ -225,6 +225,11 @@ export class Group<Command, Reply> {
     return isFit && this.pace.isCloseTo(leader, term)
   }
 
+  /** Of a follower: it will soon have what a read has to see, for all that it knows. */
+  get readsPromptly(): boolean {
+    return this.raft.leader !== null && this.isStaying && !this.#reader.isOverdue
+  }
+
   /** A linearizable read; on a follower it asks the leader for the index and answers from its own state. */
   query(command: Command, responder: Responder<Reply>): void {
     if (this.#admission.query(command, responder)) this.schedule()

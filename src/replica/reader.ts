@@ -32,6 +32,8 @@ const TRIPS_MAX = 4
 const RANGE_READS_MAX = 16
 /** Reads between two looks at the clock. */
 const READS_PER_CLOCK_READ = 64
+/** A granted read that waits so long for its index shows a replica that is far behind. */
+const OVERDUE_MS = 300
 
 type PendingRead<Command, Reply> = {
   readonly command: Command
@@ -50,6 +52,8 @@ type Round<Command, Reply> = {
   readonly context: number
   readonly reads: readonly PendingRead<Command, Reply>[]
   index: LogIndex | null
+  /** Monotonic; known with the index. */
+  grantedMs: number
   nextRead: number
 }
 
@@ -121,6 +125,12 @@ export class Reader<Command, Reply> {
     return this.#readsOpen
   }
 
+  /** A read has long been waiting for this replica to catch up: whoever comes now would wait behind it. */
+  get isOverdue(): boolean {
+    const oldest = this.#granted[0]
+    return oldest !== undefined && this.#world.clock.monotonicMs() - oldest.grantedMs > OVERDUE_MS
+  }
+
   /** A read of the state as it is here, without a round: as old as this replica happens to be. Waits for nobody. */
   peek(command: Command, responder: Responder<Reply>): boolean {
     if (this.#readsOpen >= this.#readsMax) return false
@@ -141,7 +151,7 @@ export class Reader<Command, Reply> {
   askRound(): void {
     if (this.#waiting.length === 0 || this.#asked !== null) return
     this.#lastContext += 1
-    const round = { context: this.#lastContext, reads: this.#waiting, index: null, nextRead: 0 }
+    const round = { context: this.#lastContext, reads: this.#waiting, index: null, grantedMs: 0, nextRead: 0 }
     this.#waiting = []
     this.#asked = round
     if (this.#raft.readIndex(round.context)) return
@@ -158,6 +168,7 @@ export class Reader<Command, Reply> {
       this.#failReads(round.reads, this.#notLeader())
     } else {
       round.index = index
+      round.grantedMs = this.#world.clock.monotonicMs()
       this.#granted.push(round)
       this.runGranted()
     }

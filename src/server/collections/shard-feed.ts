@@ -67,6 +67,8 @@ export class ShardFeed {
   #merges: ShardMerges = NO_MERGES
   /** The sequence that comes next. */
   #next = 1
+  /** What was last waited for in vain: until it is there, the replica is far behind. */
+  #missed = 0
   /** Counts the beginnings: what belongs to an earlier one is dropped. */
   #run = 0
   #isLoaded = false
@@ -124,6 +126,11 @@ export class ShardFeed {
     if (this.#isOpen && !isSame) this.#world.views.change(this.shard, definition)
   }
 
+  /** Every piece below `next` is in memory, or will be in a moment, for all that is known. */
+  isCloseTo(next: number): boolean {
+    return this.#isLoaded && this.#next >= Math.min(next, this.#missed)
+  }
+
   /** Resolves when every piece below `next` is in memory; false: not in time. */
   reached(next: number, timeoutMs: number): Promise<boolean> {
     if (this.#isLoaded && this.#next >= next) return Promise.resolve(true)
@@ -131,6 +138,7 @@ export class ShardFeed {
     return new Promise((resolve) => {
       const timer = this.#world.clock.setTimer(timeoutMs, () => {
         this.#waiting = this.#waiting.filter((one) => one !== waiting)
+        this.#missed = Math.max(this.#missed, next)
         resolve(false)
       })
       const waiting: Waiting = { next, resolve, timer }

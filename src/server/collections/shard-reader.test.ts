@@ -162,6 +162,7 @@ function createNode(
 function feedOf(clock: ReturnType<typeof createSimClock>, { reaches, laterMs, isLoading }: Here): unknown {
   return {
     isLoaded: isLoading !== true,
+    isCloseTo: () => isLoading !== true,
     definition: { lifeSeconds: 10 },
     reached: (next: number) =>
       next <= reaches

@@ -78,11 +78,11 @@ export class ShardReader {
     })
   }
 
-  /** While the rows are loaded here, others may have them. */
+  /** While the rows are loaded here, or the replica is far behind, others may have them. */
   async #askAnybody(shard: ByteString, request: ViewRequest, next: number): Promise<ViewReply | null> {
     const here = (): Promise<ViewReply | null> => this.#askHere(shard, request, next)
     const others = (): Promise<ViewReply | null> => this.#askOthers(shard, request, next)
-    const isHere = this.#sources.feeds.feedOf(shard)?.isLoaded === true
+    const isHere = this.#sources.feeds.feedOf(shard)?.isCloseTo(next) === true
     return isHere ? ((await here()) ?? (await others())) : ((await others()) ?? (await here()))
   }
 
@@ -131,7 +131,7 @@ export class ShardReader {
     const next = body.varint()
     const request = readRequest(body)
     // Whoever asks has others to ask, or waits for its own.
-    if (this.#sources.feeds.feedOf(shard)?.isLoaded !== true) {
+    if (this.#sources.feeds.feedOf(shard)?.isCloseTo(next) !== true) {
       respond(null)
       return
     }

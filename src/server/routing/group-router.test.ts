@@ -90,7 +90,9 @@ class Hands {
     withdraw: <One>(responders: ReadonlySet<One>) => (this.isWaitingForLog ? responders : new Set<One>()),
     query: (command: string, responder: Responder<string>) => this.queried.push({ command, responder }),
     follows: () => this.isClose,
-    isStaying: true,
+    get readsPromptly() {
+      return hands().leader !== null
+    },
   }
 
   readonly router: GroupRouter<string, string>

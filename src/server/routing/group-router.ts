@@ -275,11 +275,7 @@ export class GroupRouter<Command, Reply> {
       group.peek(operation.command, operation)
       return
     }
-    if (
-      !isWrite &&
-      isHealthy &&
-      (group.isLeader || (isFirstTry && group.raft.leader !== null && group.isStaying))
-    ) {
+    if (!isWrite && isHealthy && (group.isLeader || (isFirstTry && group.readsPromptly))) {
       this.#begin(operation, 'local')
       if (!group.isLeader) this.#limit(operation)
       group.query(operation.command, operation)
