@@ -5,12 +5,9 @@ import { createSimLog } from '../../../sim/world/logger.ts'
 import { createScheduler } from '../../../sim/world/scheduler.ts'
 import { makeGroupId } from '../../base/ids.ts'
 import type { Catalog, SlotMove } from '../../cluster/catalog.ts'
-import type { KvCommand } from '../../kv/command.ts'
-import type { Reply } from '../../kv/reply.ts'
-import type { Group } from '../../replica/group.ts'
-import type { ControlRouter } from '../control/control-machine.ts'
-import type { GroupRouter } from '../routing/group-router.ts'
+import type { SlotState } from '../../kv/slots/scope.ts'
 import { MoveService } from './move-service.ts'
+import type { MoveSource } from './slot-mover.ts'
 
 const MOVE: SlotMove = {
   number: 7,
@@ -21,32 +18,51 @@ const MOVE: SlotMove = {
   isCancelled: false,
 }
 
+/** On the leader of a group that has the slots of `MOVE` in this state. No group answers. */
+function lead(moves: readonly SlotMove[], state: SlotState) {
+  const scheduler = createScheduler()
+  const handOvers: number[] = []
+  const source = {
+    isLeader: true,
+    health: { kind: 'healthy' },
+    raft: { term: 3 },
+    store: { scope: JSON.stringify([[5, 6, state, MOVE.number, 2]]) },
+    handOver: () => handOvers.push(Math.round(scheduler.nowMs)) > 0,
+  } as unknown as MoveSource
+  const fails: (() => void)[] = []
+  const service = new MoveService({
+    clock: createSimClock(scheduler),
+    logger: createSimLog(scheduler).logger('node'),
+    catalog: () => ({ moves, groups: [] }) as unknown as Catalog,
+    groupHere: () => source,
+    keys: { submit: (_request, responder) => fails.push(() => responder.fail({ kind: 'noLeader' })) },
+    cluster: { submit: () => assert.fail('no move ends') },
+  })
+  return { scheduler, service, handOvers, fails }
+}
+
+test('moves wait their turn, but not one whose slots are frozen', async () => {
+  const earlier = [1, 2, 3, 4, 5, 6].map((number) => ({
+    ...MOVE,
+    number,
+    first: number * 10,
+    last: number * 10,
+  }))
+  const driven = async (state: SlotState): Promise<readonly number[]> => {
+    const { scheduler, service } = lead([...earlier, MOVE], state)
+    await scheduler.run({ untilMs: 500 })
+    return service.movers.map(({ move }) => move.number)
+  }
+  assert.deepEqual(await driven('sending'), [1, 2, 3, 4])
+  assert.deepEqual(await driven('frozen'), [1, 2, 3, 4, MOVE.number])
+})
+
 for (const [state, expected] of [
   ['frozen', [2_100, 6_400]],
   ['sending', []],
 ] as const) {
   test(`when the other group does not answer a leader of ${state} slots lets ${expected.length > 0 ? 'another one' : 'nobody'} lead`, async () => {
-    const scheduler = createScheduler()
-    const handOvers: number[] = []
-    const source = {
-      isLeader: true,
-      health: { kind: 'healthy' },
-      raft: { term: 3 },
-      store: { scope: JSON.stringify([[5, 6, state, MOVE.number, 2]]) },
-      handOver: () => handOvers.push(Math.round(scheduler.nowMs)) > 0,
-    } as unknown as Group<KvCommand, Reply>
-    const fails: (() => void)[] = []
-    const service = new MoveService({
-      clock: createSimClock(scheduler),
-      logger: createSimLog(scheduler).logger('node'),
-      catalog: () => ({ moves: [MOVE], groups: [] }) as unknown as Catalog,
-      groupHere: () => source,
-      keys: {
-        submit: (_operation: unknown, { fail }: { fail: (failure: object) => void }) =>
-          fails.push(() => fail({ kind: 'noLeader' })),
-      } as unknown as GroupRouter<KvCommand, Reply>,
-      cluster: {} as ControlRouter,
-    })
+    const { scheduler, service, handOvers, fails } = lead([MOVE], state)
     // It leads still, so it begins again, and is more patient.
     await scheduler.run({ untilMs: 2_200 })
     for (const fail of fails.splice(0)) fail()

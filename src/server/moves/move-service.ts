@@ -83,16 +83,17 @@ export class MoveService {
     }
     const nowMs = this.#options.clock.monotonicMs()
     for (const move of catalog.moves) {
-      if (this.#movers.size >= MOVES_MAX) return
-      if ((this.#pausedUntilMs.get(move.number) ?? 0) > nowMs || this.#isBusy(move)) continue
+      if ((this.#pausedUntilMs.get(move.number) ?? 0) > nowMs || this.#movers.has(move.number)) continue
       const source = this.#options.groupHere(move.from)
-      if (source?.isLeader === true && source.health.kind === 'healthy') void this.#drive(move, source)
+      if (source?.isLeader !== true || source.health.kind !== 'healthy') continue
+      // Slots that an earlier attempt froze wait for no turn: nobody serves them, and little is left to send.
+      if (this.#hasRoom(move) || isFrozen(source.store.scope, move.first)) void this.#drive(move, source)
     }
   }
 
-  #isBusy({ number, to }: SlotMove): boolean {
-    const others = this.movers.filter(({ move }) => move.to === to)
-    return this.#movers.has(number) || others.length >= MOVES_TO_GROUP_MAX
+  #hasRoom({ to }: SlotMove): boolean {
+    if (this.#movers.size >= MOVES_MAX) return false
+    return this.movers.filter(({ move }) => move.to === to).length < MOVES_TO_GROUP_MAX
   }
 
   async #drive(move: SlotMove, source: MoveSource): Promise<void> {
