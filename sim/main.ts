@@ -43,15 +43,14 @@ async function main(): Promise<number> {
   }
   const shrinkMs = numberOption('--shrink-seconds', values['shrink-seconds']) * 1_000
   if (values.seed !== undefined) {
+    if (values.twice) return refuse(`--twice needs a range: --seeds ${values.seed}..${values.seed}`)
     // Who asked for a smaller run has one.
     const isWhole = Object.keys(limits).length === Object.keys(whole).length
     return one(numberOption('--seed', values.seed), limits, values.trace, isWhole ? shrinkMs : 0)
   }
   const range = /^(\d+)\.\.(\d+)$/.exec(values.seeds ?? '')
-  if (range === null) {
-    console.error(USAGE)
-    return 2
-  }
+  if (range === null) return refuse('which seeds?')
+  if (Number(range[1]) > Number(range[2])) return refuse(`--seeds ${values.seeds}: there is no such seed`)
   const limitMs =
     values.minutes === undefined
       ? Number.POSITIVE_INFINITY
@@ -59,6 +58,11 @@ async function main(): Promise<number> {
   const seeds = { from: Number(range[1]), to: Number(range[2]), limitMs, limits }
   const runners = createRunners(numberOption('--jobs', values.jobs))
   return many(seeds, values.twice ? runners.map(twice) : runners, values['keep-going'], shrinkMs)
+}
+
+function refuse(reason: string): number {
+  console.error(`${reason}\n\n${USAGE}`)
+  return 2
 }
 
 function limit(name: keyof PlanLimits, value: string | undefined): PlanLimits {

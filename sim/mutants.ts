@@ -5,7 +5,7 @@
  *
  *   --effort  multiplies what each judge may run before a bug counts as alive
  *   --judges  only these: raft, log, rot, scrub, moves, cluster
- *   --quick   only those of sim/mutants/kills.json, by the seed that killed them: every kill is shown again
+ *   --quick   begins with the seed that sim/mutants/kills.json names: every kill is shown again
  *   --write   keeps what was found in sim/mutants/kills.json
  */
 import { readFile, writeFile } from 'node:fs/promises'
@@ -48,9 +48,7 @@ async function main(): Promise<number> {
   const unknown = names?.filter((name) => !MUTANTS.some((mutant) => mutant.name === name)) ?? []
   if (unknown.length > 0) throw new Error(`no mutant is called ${unknown.join(', ')}`)
   const kills = JSON.parse(await readFile(KILLS_FILE, 'utf8')) as Kills
-  const chosen = MUTANTS.filter(
-    ({ name }) => (names === null || names.includes(name)) && (!values.quick || kills[name] !== undefined),
-  )
+  const chosen = MUTANTS.filter(({ name }) => names === null || names.includes(name))
   const startMs = performance.now()
   const trials = await tryAll(chosen, kills, numberOption('--jobs', values.jobs), (mutant) =>
     values.quick

@@ -14,7 +14,7 @@ import { decodeStoredPiece, type PlainPiece, plainPieces, takeOutPiece } from '.
 import { FIRST_FIELD_ID } from '../../src/vector/schema.ts'
 import { parseShardId, sequenceOfPiece } from '../../src/vector/shard/shard-records.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
-import { type Held, readHeld, type StoppedNode } from './engine-records.ts'
+import type { Held } from './engine-records.ts'
 
 const KEY_FIELD = FIRST_FIELD_ID
 const SERIAL_FIELD = FIRST_FIELD_ID + 1
@@ -46,21 +46,12 @@ export async function compareViews(nodes: readonly SimNode[]): Promise<ShardRows
   return found
 }
 
-type StoppedWithIndexes = StoppedNode & { readonly indexes: readonly string[] }
-
-/** Of nodes that have stopped. `views`: what they had in memory then. */
-export async function compareRecords(nodes: readonly StoppedWithIndexes[], views: ShardRows): Promise<void> {
-  const groups = new Map<string, Held>()
-  for (const node of nodes) {
-    for (const name of await node.engines.list()) {
-      const engine = await node.engines.open(name)
-      const held = await readHeld(node.host, engine)
-      await engine.close()
-      const known = groups.get(name)
-      const index = held?.applied.position.index ?? 0
-      if (held !== null && index > (known?.applied.position.index ?? 0)) groups.set(name, held)
-    }
-  }
+/** Of nodes that have stopped. `groups`: what the newest replica of each holds; `views`: what they had in memory then. */
+export function compareRecords(
+  nodes: readonly Pick<SimNode, 'host' | 'indexes'>[],
+  groups: ReadonlyMap<string, Held>,
+  views: ShardRows,
+): void {
   const stored = new Map<ByteString, string>()
   const existing = existingCollections([...groups.values()])
   for (const { host, indexes } of nodes) {

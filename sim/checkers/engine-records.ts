@@ -21,7 +21,7 @@ export type Held = {
   readonly records: ReadonlyMap<string, string>
 }
 
-export type StoppedNode = { readonly host: string; readonly engines: EngineStore }
+type StoppedNode = { readonly host: string; readonly engines: EngineStore }
 
 /** What the newest replica holds, for each engine's name. */
 export async function compareEngines(cluster: {

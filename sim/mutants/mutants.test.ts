@@ -10,8 +10,6 @@ import { FIRST_SEED, tryMutant } from './trial.ts'
 import { chainOf, verdictOf } from './verdict.ts'
 
 const ROOT = path.join(import.meta.dirname, '..', '..')
-/** As many as were collected from the history of other systems; a kill that gets lost is a finding. */
-const KILLS_MIN = 44
 const KILLS = JSON.parse(readFileSync(path.join(import.meta.dirname, 'kills.json'), 'utf8')) as object
 
 function mutatedFiles(mutant: Mutant): ReadonlyMap<string, string> {
@@ -31,16 +29,10 @@ test('every edit fits the sources exactly once, and what results can be read', (
   }
 })
 
-test('every mutant has a name of its own; enough of them were killed, and the list names no others', () => {
+test('every mutant has a name of its own and a seed that killed it, and the list names no others', () => {
   const names = MUTANTS.map(({ name }) => name)
   assert.equal(new Set(names).size, names.length)
-  const killed = Object.keys(KILLS)
-  assert.deepEqual(
-    killed,
-    names.filter((name) => killed.includes(name)),
-    'in the order of the table',
-  )
-  assert(killed.length >= KILLS_MIN, `${killed.length} kills`)
+  assert.deepEqual(Object.keys(KILLS), names)
 })
 
 test('an edit that fits nowhere, or twice, is refused', () => {

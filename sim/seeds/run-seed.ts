@@ -256,9 +256,10 @@ class SeedRun {
     const rows = await this.#rowsInMemory()
     const groups = new Set(nodes.flatMap(({ replicas }) => replicas.map(({ group }) => group)))
     await this.#stopNodes()
-    checkServedSlots(await compareEngines(this.#cluster), groups, this.#plan.dataGroups)
+    const held = await compareEngines(this.#cluster)
+    checkServedSlots(held, groups, this.#plan.dataGroups)
     await checkDirectories(this.#cluster)
-    if (rows !== null) await compareRecords(nodes, rows)
+    if (rows !== null) compareRecords(nodes, held, rows)
   }
 
   /** Every node that has a shard in memory has the same rows of it, as soon as all are loaded. */
