@@ -28,6 +28,8 @@ export type GarbageContext = {
   readonly segments: () => SegmentInfo[]
   readonly groups: () => ReadonlyMap<number, GroupIndex>
   readonly mayCollect: () => boolean
+  /** Resolves when all that was appended before the call is on the disk. */
+  readonly synced: () => Promise<void>
   readonly append: (records: readonly LogRecord[]) => Promise<void>
   readonly raiseFloor: (floor: number) => Promise<void>
 }
@@ -121,6 +123,8 @@ async function readLive(
   const wanted = new Map(groups.map((index) => [index.group as number, index]))
   const numbers = new Set(groups.flatMap((index) => index.entrySegments()))
   const found = new Map<number, Map<number, Entry>>(groups.map((index) => [index.group, new Map()]))
+  // The indexes know of entries from the moment of their append.
+  await context.synced()
   for (const segment of [...context.segments()]) {
     if (!numbers.has(segment.number)) continue
     const path = context.files.path(segment.number)

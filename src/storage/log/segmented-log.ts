@@ -558,6 +558,10 @@ export class SegmentedLog implements SharedLog {
         !this.#isClosing &&
         this.#readers === 0 &&
         this.#book.damagedGroups.size === 0,
+      synced: async () => {
+        const last = this.#queue.at(-1)
+        if (last !== undefined) await whenDurable(last)
+      },
       append: (records) =>
         this.#appended((frame) => {
           for (const record of records) this.#book.put(frame.writer, frame.segment, record)
@@ -570,11 +574,15 @@ export class SegmentedLog implements SharedLog {
   }
 
   #appended(encode: (frame: Frame) => void, boundBytes: number): Promise<void> {
-    return new Promise((resolve, reject) => {
-      const frame = this.#frameFor(boundBytes)
-      encode(frame)
-      frame.callbacks.push((error) => (error === undefined ? resolve() : reject(error)))
-      this.#scheduleFlush()
-    })
+    const frame = this.#frameFor(boundBytes)
+    encode(frame)
+    this.#scheduleFlush()
+    return whenDurable(frame)
   }
+}
+
+function whenDurable(frame: Frame): Promise<void> {
+  return new Promise((resolve, reject) => {
+    frame.callbacks.push((error) => (error === undefined ? resolve() : reject(error)))
+  })
 }

@@ -366,6 +366,21 @@ describe('garbage collection', () => {
     )
   })
 
+  test('an entry that is still on its way to the disk is not taken for a lost one', async () => {
+    const { open, sim, calls } = fixture(8192)
+    const log = await open()
+    await append(log, base(1, 0, 0), base(2, 0, 0), entries(2, entry(1, 1)))
+    for (let index = 1; index <= 30; index++)
+      await append(log, entries(1, entry(index, 1, Buffer.alloc(1000))), base(1, index, 1))
+    sim.setFaults(noting(calls, ({ operation }) => (operation === 'datasync' ? { kind: 'stall' } : null)))
+    const underWay = [append(log, entries(2, entry(2, 1))), log.collectGarbage()]
+    await settle()
+    sim.setFaults(null)
+    sim.releaseStalls()
+    await Promise.all(underWay)
+    assert(log.metrics().segments <= 2, `${log.metrics().segments} segments`)
+  })
+
   test('a group that did not cut its log holds its segments', async () => {
     const { open } = fixture(8192)
     const log = await open()
