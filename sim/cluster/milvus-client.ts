@@ -93,6 +93,6 @@ function readReply<Reply>(
 /** Such calls fail as unavailable. */
 function readError(method: string, error: unknown): MilvusAnswer<never> {
   if (error instanceof StorageError && error.type === 'temporary')
-    return { kind: 'refused', text: error.message }
+    return { kind: error.name === 'partlyWritten' ? 'unknown' : 'refused', text: error.message }
   throw new Error(`${method} fails with something that no client knows what to do about`, { cause: error })
 }

@@ -75,8 +75,8 @@ export const SERVER_MUTANTS: readonly Mutant[] = [
       edit(ROUTER, '    if (mayTakeEffect(operation)) operation.mayHaveHappened = true\n', ''),
       edit(
         ROUTER,
-        'const mayBeInLog = operation.mayHaveHappened || mayTakeEffect(operation)',
-        'const mayBeInLog = operation.mayHaveHappened',
+        "mayTakeEffect(operation) ? { kind: 'unknown' } : otherwise(operation)",
+        'otherwise(operation)',
       ),
     ],
   },

@@ -113,7 +113,7 @@ export class CollectionClient {
     const method = this.#random.pick(['Insert', 'Upsert'])
     const name = collection.isKeyed ? '' : (PARTITION_NAMES[partition] ?? '')
     const request = writeRequest(collection.name, name, rows)
-    settle(collection, invocations, parts.length, await this.#ask(node, method, request))
+    settle(collection, invocations, await this.#ask(node, method, request))
   }
 
   /** A deletion may find its rows first: that of several keys is several deletions. */
@@ -127,7 +127,7 @@ export class CollectionClient {
       collection.name,
       rows.map(([key]) => key),
     )
-    settle(collection, invocations, parts.length, await this.#ask(node, 'Delete', request))
+    settle(collection, invocations, await this.#ask(node, 'Delete', request))
   }
 
   /** False when there was no answer. */
@@ -217,11 +217,9 @@ function partsOf(
 function settle(
   { isOver }: UsedCollection,
   invocations: readonly RowInvocation[],
-  shards: number,
   { kind }: MilvusAnswer<null>,
 ): void {
-  // Of several shards one may have been written when another one could not be.
-  const isNothing = kind === 'notThere' || (kind === 'refused' && shards === 1)
+  const isNothing = kind === 'notThere' || kind === 'refused'
   for (const invocation of invocations) {
     if (isOver) invocation.unknown()
     else if (kind === 'done') invocation.answered(DONE)

@@ -123,6 +123,16 @@ export const CLUSTER_ERRORS = {
     what: 'The node is stopping and takes no new work.',
     hint: 'Send the request to another node.',
   },
+  partlyWritten: {
+    code: 8014,
+    type: 'temporary',
+    healsByItself: true,
+    redis: 'TRYAGAIN',
+    httpStatus: 503,
+    what: 'Some shards of the collection have taken their part of the write, and others have refused theirs.',
+    hint: 'Repeat the whole request: rows replace rows with the same key.',
+    inheritsType: true,
+  },
   internalError: {
     code: 9001,
     type: 'permanent',

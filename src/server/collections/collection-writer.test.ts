@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
 import fc from 'fast-check'
 import {
   arbitraryRows,
@@ -10,6 +11,7 @@ import {
 } from '../../../test/vector/arbitrary-rows.ts'
 import { MemoryShard } from '../../../test/vector/memory-shard.ts'
 import type { ByteString } from '../../base/bytes.ts'
+import { storageError } from '../../base/errors.ts'
 import type { Collection } from '../../vector/catalog/collections.ts'
 import type { Rows } from '../../vector/column.ts'
 import { decodeStoredPiece, type StoredPiece, takeOutPiece } from '../../vector/piece.ts'
@@ -70,6 +72,29 @@ test('rows for a dropped collection are refused, in whichever shard that is know
   assert.equal(parseHeadReply(ask(shard, [ShardStep.head])), null)
 })
 
+test('a write to several shards is answered when all have ended, and is refused only when all have refused', async () => {
+  const stories = [
+    { count: 30, ends: ['noLeader', 'overloaded', 'noLeader'], told: 'noLeader' },
+    { count: 30, ends: ['noLeader', 'done', 'noLeader'], told: 'partlyWritten' },
+    { count: 30, ends: ['noLeader', 'done', 'outcomeUnknown'], told: 'outcomeUnknown' },
+    // Shards that get no row have written nothing.
+    { count: 1, ends: ['noLeader'], told: 'noLeader' },
+  ] as const
+  for (const { count, ends, told } of stories) {
+    const left = [...ends]
+    const ask = async (_shard: ByteString, args: readonly ByteString[]): Promise<ByteString> => {
+      await setImmediate()
+      const end = left.shift() ?? assert.fail('one more shard')
+      if (end !== 'done') throw storageError(end)
+      return new MemoryShard().run(args)
+    }
+    const ids = Array.from({ length: count }, (_, at) => `row ${at}`)
+    const writer = new CollectionWriter({ ask } as unknown as ShardRouter)
+    await assert.rejects(writer.delete(collection([KEY]), makeColumn(KEY, ids)), { name: told })
+    assert.deepEqual(left, [])
+  }
+})
+
 test('a field that no row has takes no room', async () => {
   const { writer, pieces } = createShards()
   const place = makeField(102, 'place', DataType.floatVector, { dimension: 4, isNullable: true })
@@ -82,13 +107,13 @@ test('a field that no row has takes no room', async () => {
     assert.deepEqual(piece.kind === 'rows' && [...piece.rows.columns.keys()], [KEY.id])
 })
 
-test('an emptied partition is told to every shard', async () => {
+test('emptied partitions are told to every shard', async () => {
   const { writer, pieces } = createShards()
-  await writer.emptyPartition(collection([KEY]), 12)
+  await writer.emptyPartitions(collection([KEY]), [12, 14])
   for (const own of pieces())
     assert.deepEqual(
       own.map(({ piece }) => piece),
-      [{ kind: 'droppedPartition', partition: 12 }],
+      [12, 14].map((partition) => ({ kind: 'droppedPartition', partition })),
     )
 })
 

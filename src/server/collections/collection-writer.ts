@@ -1,5 +1,10 @@
-/** Writes rows of collections: each to its shard, all rows of one shard in one entry of the log. */
+/**
+ * Writes rows of collections: each to its shard, all rows of one shard in one entry of the log.
+ *
+ * Failure model: rejects with a `StorageError`. All but `outcomeUnknown` and `partlyWritten` mean that nothing was written.
+ */
 import assert from 'node:assert/strict'
+import { StorageError, storageError } from '../../base/errors.ts'
 import { countBits } from '../../vector/bitmap.ts'
 import type { Collection } from '../../vector/catalog/collections.ts'
 import type { Column, Rows } from '../../vector/column.ts'
@@ -39,12 +44,13 @@ export class CollectionWriter {
     return this.#writeAll(collection, parts, deletionsOf)
   }
 
-  /** All rows of a partition. */
-  async emptyPartition(collection: Collection, partition: number): Promise<void> {
-    const piece = encodePiece({ kind: 'droppedPartition', partition })
-    await Promise.all(
+  /** All their rows. */
+  async emptyPartitions(collection: Collection, partitions: readonly number[]): Promise<void> {
+    const pieces = partitions.map((partition) => encodePiece({ kind: 'droppedPartition', partition }))
+    const args = [ShardStep.write, '0', ...pieces]
+    await ofAllShards(
       Array.from({ length: collection.shardCount }, (_, number) =>
-        this.#router.ask(shardId({ collection: collection.id, number }), [ShardStep.write, '0', piece], true),
+        this.#router.ask(shardId({ collection: collection.id, number }), args, true),
       ),
     )
   }
@@ -54,10 +60,9 @@ export class CollectionWriter {
     parts: readonly Rows[],
     cut: (rows: Rows) => readonly Piece[],
   ): Promise<HybridTime | null> {
-    const times = await Promise.all(
-      parts.map(async (rows, number) => {
-        const pieces = cut(rows)
-        if (pieces.length === 0) return 0n
+    const filled = parts.flatMap((rows, number) => (rows.count === 0 ? [] : [{ pieces: cut(rows), number }]))
+    const times = await ofAllShards(
+      filled.map(async ({ pieces, number }) => {
         const inserted = pieces.reduce(
           (sum, piece) => sum + (piece.kind === 'rows' ? piece.rows.count : 0),
           0,
@@ -70,6 +75,20 @@ export class CollectionWriter {
     if (times.includes(null)) return null
     return (times as readonly HybridTime[]).reduce((latest, time) => (time > latest ? time : latest), 0n)
   }
+}
+
+/** Waits for all, also when one has failed: a part that is still under way could undo what its client writes next. */
+async function ofAllShards<Written>(writes: readonly Promise<Written>[]): Promise<readonly Written[]> {
+  const ends = await Promise.allSettled(writes)
+  const written = ends.flatMap((end) => (end.status === 'fulfilled' ? [end.value] : []))
+  const errors = ends.flatMap((end): unknown[] => (end.status === 'rejected' ? [end.reason] : []))
+  if (errors.length === 0) return written
+  for (const error of errors)
+    if (!(error instanceof StorageError) || error.name === 'outcomeUnknown') throw error
+  const [cause] = errors as [StorageError]
+  if (written.length === 0) throw cause
+  const message = `${written.length} of ${writes.length} shards have taken their part of the write; another says: ${cause.message}`
+  throw storageError('partlyWritten', { message, cause })
 }
 
 /** Readers find nothing where a column is missing either, and vectors that are not there would take as much room as others. */

@@ -32,9 +32,14 @@ test('a write follows its slot to another group, under the mark of the first att
   assert.deepEqual(world.givenUp, [])
 })
 
-test('a slot that nobody takes in time is told, and the mark is given back', async () => {
+test('a slot that nobody takes in time is told', async () => {
+  const { shards } = createWorld([{ reply: SLOTS_ARE_ELSEWHERE }])
+  await assert.rejects(shards.ask(SHARD, ['write'], true), isError('slotMoving'))
+})
+
+test('a write with a mark may have come before its slot was frozen; the mark is given back (seed 541336)', async () => {
   const world = createWorld([{ reply: SLOTS_ARE_ELSEWHERE, isMarked: true }])
-  await assert.rejects(world.shards.ask(SHARD, ['write'], true), isError('slotMoving'))
+  await assert.rejects(world.shards.ask(SHARD, ['write'], true), isError('outcomeUnknown'))
   assert.equal(world.givenUp.length, 1)
 })
 

@@ -51,30 +51,33 @@ export class ShardRouter {
     let named: GroupId | null = null
     for (;;) {
       const group = named ?? this.groupOf(shard)
-      if (group === null) {
-        if (isTagged) this.#world.router()?.giveUp(command)
-        throw storageError('slotNotServed', {})
-      }
+      if (group === null) throw this.#giveUp(command, isTagged, 'slotNotServed')
       const { reply, marked } = await this.#submit(group, command, isWrite, isTagged)
       if (!isOutOfScope(reply)) return bytesOf(reply)
       if (marked !== undefined) {
         command = marked
         isTagged = true
       }
-      if (clock.monotonicMs() >= untilMs) {
-        if (isTagged) this.#world.router()?.giveUp(command)
-        throw storageError('slotMoving', {})
-      }
+      if (clock.monotonicMs() >= untilMs) throw this.#giveUp(command, isTagged, 'slotMoving')
       // Each names the other while the slots are between them.
       named = named === null ? peerOfRefusal(reply) : null
       await sleep(clock, PAUSE_MS)
     }
   }
 
+  /** Sent under a mark, it may have been carried out before its slot was frozen: only who gets the slot could tell. */
+  #giveUp(command: KvCommand, isTagged: boolean, reason: 'slotNotServed' | 'slotMoving'): StorageError {
+    if (!isTagged) return storageError(reason)
+    this.#world.router()?.giveUp(command)
+    return storageError('outcomeUnknown')
+  }
+
   #submit(group: GroupId, command: KvCommand, isWrite: boolean, isTagged: boolean): Promise<Answer> {
     const router = this.#world.router()
-    if (router === null)
-      return Promise.reject(storageError('groupUnavailable', { message: 'this node does not serve yet' }))
+    if (router === null) {
+      const refusal = storageError('groupUnavailable', { message: 'this node does not serve yet' })
+      return Promise.reject(isTagged ? storageError('outcomeUnknown') : refusal)
+    }
     const args = command.kind === 'shard' ? command.args : []
     const bytes = args.reduce((sum, { length }) => sum + length, OVERHEAD_BYTES)
     return new Promise((resolve, reject) => {

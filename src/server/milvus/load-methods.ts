@@ -39,7 +39,7 @@ export const dropPartition: Method<OfPartition> = async (call, request) => {
     partition: request.partition_name,
   })
   // Nobody can name it any more: what is left of it only takes room.
-  if (partition !== undefined) await call.writer.emptyPartition(collection, partition.id)
+  if (partition !== undefined) await call.writer.emptyPartitions(collection, [partition.id])
   return done
 }
 

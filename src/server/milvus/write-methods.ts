@@ -132,7 +132,8 @@ function namedKeys({ schema }: Collection, expression: string, values: FilterTem
 
 export const truncateCollection: Method<OfCollection> = async (call, request) => {
   const collection = await describedCollection(call, request)
-  await Promise.all(collection.partitions.map(({ id }) => call.writer.emptyPartition(collection, id)))
+  const partitions = collection.partitions.map(({ id }) => id)
+  await call.writer.emptyPartitions(collection, partitions)
   return { status: OK }
 }
 

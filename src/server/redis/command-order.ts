@@ -19,7 +19,7 @@ export class OrderedCommand implements OperationResponder<Reply> {
   readonly isWrite: boolean
   /** Counts up in the order of the connection. */
   readonly serial: number
-  /** Of a write that several groups carry out: those that have, each with its slots. Null: none. */
+  /** Of a write that several groups carry out: those that have, each with its slots. Null: none can have. */
   doneBy: Set<string> | null = null
   readonly #order: CommandOrder
   readonly #respond: (reply: Reply) => void
@@ -44,7 +44,13 @@ export class OrderedCommand implements OperationResponder<Reply> {
   }
 
   fail(failure: OperationFailure): void {
-    this.end(this.#order.refusal(failure))
+    this.end(this.#order.refusal(this.doneBy === null ? failure : { kind: 'unknown' }))
+  }
+
+  /** `refusal` says that nothing was changed: the answer, unless some group may have done its part. */
+  refuse(refusal: ErrorReply): void {
+    if (this.doneBy === null) this.end(refusal)
+    else this.fail({ kind: 'unknown' })
   }
 
   /** What the client is told. */

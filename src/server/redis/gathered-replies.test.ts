@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import type { KvCommand } from '../../kv/command.ts'
 import { error, type Reply } from '../../kv/reply.ts'
 import type { OperationFailure } from '../routing/operation.ts'
-import type { OrderedCommand } from './command-order.ts'
+import { OrderedCommand } from './command-order.ts'
 import { GatheredReplies } from './gathered-replies.ts'
 
 const MOVING = error('TRYAGAIN slots of this command are moving to another group')
@@ -12,23 +12,24 @@ function gather(isWrite: boolean): {
   readonly gathered: GatheredReplies
   readonly ends: (Reply | string)[]
   readonly released: KvCommand[]
+  readonly command: OrderedCommand
   readonly doneBy: () => readonly string[]
 } {
   const ends: (Reply | string)[] = []
   const released: KvCommand[] = []
-  const command = {
-    isWrite,
-    doneBy: null as Set<string> | null,
-    reply: (reply: Reply) => ends.push(reply),
-    fail: ({ kind }: OperationFailure) => ends.push(`!${kind}`),
+  const order = {
+    refusal: ({ kind }: OperationFailure) => `!${kind}`,
+    close: () => {},
+    release: () => {},
   }
+  const command = new OrderedCommand({} as never, isWrite, 1, order as never, (reply) => ends.push(reply))
   const gathered = new GatheredReplies({
-    command: command as unknown as OrderedCommand,
+    command,
     count: 2,
     merge: (replies) => replies.length,
     giveUp: (marked) => released.push(marked),
   })
-  return { gathered, ends, released, doneBy: () => [...(command.doneBy ?? [])] }
+  return { gathered, command, ends, released, doneBy: () => [...(command.doneBy ?? [])] }
 }
 
 test('the answer is made of all replies, when the last is there', () => {
@@ -48,6 +49,23 @@ test('a write that one group has carried out, and another may not have, has an u
   none.gathered.from('1').reply(MOVING)
   none.gathered.from('2').fail({ kind: 'noLeader' })
   assert.deepEqual(none.ends, ['!noLeader'])
+})
+
+test('the refusal of one group does not hide that another may have carried it out', () => {
+  const lost = gather(true)
+  lost.gathered.from('1').fail({ kind: 'noLeader' })
+  lost.gathered.from('2').fail({ kind: 'unknown' })
+  const moved = gather(true)
+  moved.gathered.from('1').reply(MOVING, { kind: 'client', args: ['flushall'], session: null })
+  moved.gathered.from('2').fail({ kind: 'noLeader' })
+  assert.deepEqual([lost.ends, moved.ends], [['!unknown'], ['!unknown']])
+})
+
+test('nor does the refusal of a later attempt', () => {
+  const { gathered, command, ends } = gather(true)
+  gathered.from('1').reply('OK')
+  command.refuse(MOVING)
+  assert.deepEqual(ends, ['!unknown'])
 })
 
 test('who has carried it out is noted; the mark of what was refused is given back', () => {

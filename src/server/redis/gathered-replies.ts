@@ -29,7 +29,10 @@ export class GatheredReplies {
     const { command, giveUp } = this.#options
     return {
       reply: (reply, marked) => {
-        if (isOutOfScope(reply) && marked !== undefined) giveUp(marked as KvCommand)
+        if (isOutOfScope(reply) && marked !== undefined) {
+          giveUp(marked as KvCommand)
+          command.doneBy ??= new Set()
+        }
         if (command.isWrite && !isError(reply)) {
           command.doneBy ??= new Set()
           command.doneBy.add(part)
@@ -39,7 +42,7 @@ export class GatheredReplies {
       },
       // The others go on: what they do is done, and must not come after the answer.
       fail: (failure) => {
-        this.#failure ??= failure
+        if (this.#failure === null || failure.kind === 'unknown') this.#failure = failure
         this.#settle()
       },
     }
@@ -50,6 +53,6 @@ export class GatheredReplies {
     this.#missing -= 1
     if (this.#missing > 0) return
     if (this.#failure === null) command.reply(merge(this.#replies))
-    else command.fail(command.doneBy === null ? this.#failure : { kind: 'unknown' })
+    else command.fail(this.#failure)
   }
 }

@@ -112,10 +112,12 @@ export class MovedCommands {
     this.#options.clock.setTimer(pauseMs, () => this.#options.submit(command, to))
   }
 
-  /** Sent under a mark, or to several groups, it may have been carried out before its slots went away. */
+  /** Sent under a mark, it may have been carried out before its slots went away. */
   #giveUp({ command, refusal, to }: Moved): void {
-    if (to.marked !== undefined) this.#options.giveUp(to.marked)
-    if (to.marked !== undefined || command.doneBy !== null) command.fail({ kind: 'unknown' })
-    else command.end(refusal)
+    if (to.marked === undefined) command.refuse(refusal)
+    else {
+      this.#options.giveUp(to.marked)
+      command.fail({ kind: 'unknown' })
+    }
   }
 }

@@ -240,7 +240,7 @@ export class RedisService {
       // Before its slots went different ways it may have been carried out.
       router.giveUp(marked)
       command.fail({ kind: 'unknown' })
-    } else if (route === null) command.reply(this.#tell(storageError('slotNotServed')))
+    } else if (route === null) command.refuse(this.#tell(storageError('slotNotServed')))
     else if (route.kind === 'refused') command.reply(route.reply)
     else if (route.kind === 'group')
       router.submit(operationOf(route.request, isWrite, route.group, lanes, marked), command)
@@ -272,7 +272,7 @@ export class RedisService {
   }
 
   #refuseParked({ command, to: { marked } }: Parked): void {
-    if (marked === undefined) command.reply(LOADING)
+    if (marked === undefined) command.refuse(LOADING)
     else {
       this.#options.router()?.giveUp(marked)
       command.fail({ kind: 'unknown' })

@@ -482,6 +482,15 @@ test('a refusal for load is final', () => {
   assert.deepEqual(at.ends, ['w!overloaded'])
 })
 
+test('a refusal for load says nothing of an earlier attempt whose answer was lost', () => {
+  const at = new Hands()
+  at.lead(A)
+  at.submit('w', true)
+  at.lead(B)
+  at.fail(at.sent[1], { kind: 'overloaded' })
+  assert.deepEqual(at.ends, ['w!unknown'])
+})
+
 test('a stop ends everything: what may have happened is called unknown', () => {
   const at = new Hands()
   at.submit('w', true)

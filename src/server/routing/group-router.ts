@@ -490,9 +490,8 @@ export class GroupRouter<Command, Reply> {
     for (const operation of expired) {
       // Answering one may end others.
       if (operation.isDone) continue
-      const mayBeInLog = operation.mayHaveHappened || mayTakeEffect(operation)
       if (withdrawn.has(operation)) operation.giveUp({ kind: 'overloaded' })
-      else operation.giveUp(mayBeInLog ? { kind: 'unknown' } : otherwise(operation))
+      else operation.giveUp(mayTakeEffect(operation) ? { kind: 'unknown' } : otherwise(operation))
     }
   }
 

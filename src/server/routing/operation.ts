@@ -131,10 +131,11 @@ export class Operation<Command, Reply> implements Responder<Reply> {
     this.#owner.onAttemptFailed(this, failure)
   }
 
+  /** A refusal speaks for the last attempt alone: after one whose fate is open, it is not what the caller is told. */
   giveUp(failure: OperationFailure): void {
     if (this.isDone) return
     this.isDone = true
     this.#owner.onDone(this, null)
-    this.#responder.fail(failure)
+    this.#responder.fail(this.mayHaveHappened ? { kind: 'unknown' } : failure)
   }
 }
