@@ -146,6 +146,24 @@ const BUGS: readonly Mutant[] = [
       ),
     ],
   },
+  {
+    name: 'write-goes-by-an-old-catalog',
+    source: 'a review of Holdfast: the name belongs to another collection, and this node has not heard of it',
+    edits: [
+      edit(
+        'src/server/milvus/write-methods.ts',
+        "await describedCollection(call, request)\n  if (seen === '0'",
+        "call.catalog.known.collections.find(({ name }) => name === request.collection_name) ?? (await describedCollection(call, request))\n  if (seen === '0'",
+      ),
+    ],
+  },
+  {
+    name: 'strong-read-goes-by-an-old-catalog',
+    source: 'a review of Holdfast: the newest rows, of the collection that had the name before',
+    edits: [
+      edit('src/server/milvus/read-rows.ts', ' && !mustBeFresh(known, decodeConsistency(request))', ''),
+    ],
+  },
 ]
 
 export const COLLECTION_MUTANTS: readonly Mutant[] = BUGS.map((bug) => ({ ...bug, isOfCollections: true }))

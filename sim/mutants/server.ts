@@ -56,16 +56,7 @@ export const SERVER_MUTANTS: readonly Mutant[] = [
     name: 'local-write-repeated-without-a-mark',
     source: 'Jepsen TiDB 2.1.7: an unknown outcome tried again',
     edits: [
-      edit(
-        ROUTER,
-        'if (operation.isWrite && !operation.isTagged) {',
-        'if (operation.isWrite && operation.isDone) {',
-      ),
-      edit(
-        ROUTER,
-        "    assert(!operation.isWrite || operation.isTagged, 'a write without a mark is never sent twice')\n",
-        '',
-      ),
+      edit(ROUTER, 'if (operation.mayHaveHappened && !operation.isTagged) {', 'if (operation.isDone) {'),
     ],
   },
   {

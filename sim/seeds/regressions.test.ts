@@ -14,6 +14,14 @@ import { createSimCluster, formCluster, type SimCluster } from '../cluster/sim-c
 import type { SimNode } from '../cluster/sim-node.ts'
 import { beginStory } from '../cluster/story.ts'
 import { missingAt, NumberedWriter } from '../workloads/numbered-writer.ts'
+import {
+  createRequest,
+  ofCollection,
+  queryRequest,
+  readQueryReply,
+  renameRequest,
+  writeRequest,
+} from '../workloads/row-messages.ts'
 import { driveUntilSettled } from '../world/drive.ts'
 
 const SERVING_MS = 20_000
@@ -111,4 +119,34 @@ test('of the reads through a node whose replica is far behind, only the first wa
   for (let id = 0; id < 30; id++) await client.upsert(leader, [id], id)
   assert.deepEqual(await read(), { rows: 30, hasWaited: true })
   assert.deepEqual(await read(), { rows: 30, hasWaited: false })
+})
+
+test('a node that has not heard that a name means another collection writes to that one, and reads from it', async () => {
+  const story = await beginStory({ seed: 'swapped names', nodes: 3 })
+  const { cluster, settle } = story
+  const client = new CollectionClient(story)
+  const leader = leaderOf(cluster).running as RunningNode
+  const away = cluster.nodes.find(({ replicas }) => replicas.every(({ raft }) => raft.role !== 'leader'))
+  assert(away !== undefined)
+  for (const [serial, name] of ['live', 'next'].entries()) {
+    await client.call(
+      leader,
+      'CreateCollection',
+      createRequest(name, { shardCount: 1, isKeyed: false, isAutoId: false }),
+    )
+    await client.call(leader, 'LoadCollection', ofCollection(name))
+    await client.call(leader, 'Insert', writeRequest(name, '', [[1, serial]]))
+  }
+  await cluster.run(1_000)
+  for (const { host } of cluster.nodes) cluster.network.block(host, away.host)
+  await client.call(leader, 'RenameCollection', renameRequest('live', 'old'))
+  await client.call(leader, 'RenameCollection', renameRequest('next', 'live'))
+  const { milvus } = away.running as RunningNode
+  const read = milvus.call('Query', queryRequest('live', null), () => undefined)
+  const written = milvus.call('Insert', writeRequest('live', '', [[2, 2]]), () => undefined)
+  cluster.network.heal()
+  await settle('both are answered', Promise.all([read, written]))
+  const rows = readQueryReply((await client.call(leader, 'Query', queryRequest('live', null))) as never)
+  assert.deepEqual(Object.fromEntries(rows), { 1: 1, 2: 2 })
+  assert.deepEqual(readQueryReply((await read) as never)[0], [1, 1])
 })

@@ -7,6 +7,7 @@ import type { SimRandom } from '../world/random.ts'
 import { AutoIdClient, type AutoIdWorkload } from './auto-id-client.ts'
 import { CollectionClient, type CollectionWorkload } from './collection-client.ts'
 import { CollectionKeeper } from './collection-keeper.ts'
+import { RenamingClient } from './renaming-client.ts'
 
 export type CollectionUsersWorld = {
   /** Of a new machine. */
@@ -22,6 +23,7 @@ export class CollectionUsers {
   readonly #keeper: CollectionKeeper
   readonly #clients: readonly CollectionClient[]
   readonly #autoIds: AutoIdClient
+  readonly #renaming: RenamingClient
   readonly done: Promise<unknown>
 
   constructor(world: CollectionUsersWorld, workload: CollectionUsersWorkload, random: SimRandom) {
@@ -45,7 +47,8 @@ export class CollectionUsers {
     })
     const autoIds = { ...place('auto-ids'), nodes, onShard, nextSerial }
     this.#autoIds = new AutoIdClient(autoIds, workload.autoIds, random.fork('auto-ids'))
-    const all = [this.#keeper, this.#autoIds, ...this.#clients]
+    this.#renaming = new RenamingClient({ ...place('renaming'), nodes, onShard }, random.fork('renaming'))
+    const all = [this.#keeper, this.#autoIds, this.#renaming, ...this.#clients]
     this.done = Promise.all(all.map(({ done }) => done))
   }
 
@@ -57,6 +60,7 @@ export class CollectionUsers {
   stop(): void {
     this.#keeper.stop()
     this.#autoIds.stop()
+    this.#renaming.stop()
     for (const client of this.#clients) client.stop()
   }
 

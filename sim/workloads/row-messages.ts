@@ -76,6 +76,10 @@ export function ofCollection(name: string): object {
   return { db_name: '', collection_name: name }
 }
 
+export function renameRequest(oldName: string, newName: string): object {
+  return { db_name: '', oldName, newName, newDBName: '' }
+}
+
 export function writeRequest(name: string, partition: string, rows: readonly Row[]): object {
   const keys = rows.map(([key]) => key)
   const serials = rows.map(([, serial]) => serial)

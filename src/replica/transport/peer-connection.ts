@@ -12,7 +12,7 @@ import type { Address, Connection } from '../../env/network.ts'
 import { FRAME_BYTES_MAX, FrameError, FrameSplitter, FrameType, HELLO_BYTES_MAX, makeFrame } from './frame.ts'
 import type { OnResponse } from './transport.ts'
 
-export const PROTOCOL_VERSION = 5
+export const PROTOCOL_VERSION = 6
 const PING = makeFrame(FrameType.ping, () => {})
 const PONG = makeFrame(FrameType.pong, () => {})
 /** Shorter parts are complete before anybody misses what waits behind them. */

@@ -1,6 +1,6 @@
 /**
  * This node's knowledge of databases and collections. What is asked about them is answered by the control group itself, so
- * that nobody is shown what is gone; rows are written and read by the copy here, and whoever misses something there asks.
+ * that nobody is shown what is gone; the copy here is for reads that may be old, and for work in the background.
  *
  * Failure model: rejects with a `StorageError` where the control group can't be asked, with a `ChangeRefused` where it says no.
  */
@@ -24,6 +24,8 @@ const COMMAND_BYTES = 4_096
 const CHANGE_CHARS_MAX = 1_000_000
 /** Numbers for rows that have none of their own are taken from the control group by the million. */
 const ID_BLOCK = 1_000_000
+/** All others go by names, which may mean another collection the second time. */
+const REPEATABLE: ReadonlySet<CollectionsChange['kind']> = new Set(['allocateRowIds', 'forgetDropped'])
 
 export class ChangeRefused extends Error {
   override readonly name = 'ChangeRefused'
@@ -71,7 +73,7 @@ export class CollectionCatalog {
 
   /** As they are now. */
   async read(): Promise<Collections> {
-    return this.#ask({ kind: 'readCollections' }, false)
+    return this.#ask({ kind: 'readCollections', known: this.#known.version }, false)
   }
 
   async change(change: CollectionsChange): Promise<Collections> {
@@ -80,7 +82,7 @@ export class CollectionCatalog {
         'invalid',
         `names, descriptions and properties have up to ${CHANGE_CHARS_MAX} characters together: every node keeps them in memory`,
       )
-    return this.#ask({ kind: 'changeCollections', change }, true)
+    return this.#ask({ kind: 'changeCollections', change, setsScope: true }, true)
   }
 
   /** The first of `count` numbers that no row ever had, or will get. */
@@ -111,6 +113,7 @@ export class CollectionCatalog {
   async #ask(command: ControlCommand, isWrite: boolean): Promise<Collections> {
     const reply = await this.#tell(command, isWrite)
     if (reply.kind === 'refusedChange') throw new ChangeRefused(reply.refusal, reply.message)
+    if (reply.kind === 'knownCollections') return this.#known
     if (reply.kind !== 'collections') throw new Error(`the control group answered ${reply.kind}`)
     this.#learn(reply.collections)
     return reply.collections
@@ -119,9 +122,10 @@ export class CollectionCatalog {
   #tell(command: ControlCommand, isWrite: boolean): Promise<ControlReply> {
     const router = this.#sources.router()
     if (router === null) return Promise.reject(failureError({ kind: 'noLeader' }))
+    const isOnce = command.kind === 'changeCollections' && !REPEATABLE.has(command.change.kind)
     return new Promise((resolve, reject) => {
       router.submit(
-        { group: CONTROL_GROUP, isWrite, command, bytes: COMMAND_BYTES, lane: null },
+        { group: CONTROL_GROUP, isWrite, command, bytes: COMMAND_BYTES, lane: null, isOnce },
         { reply: resolve, fail: (failure) => reject(failureError(failure)) },
       )
     })

@@ -1,6 +1,7 @@
 /**
  * The control group's machine: who belongs to the cluster (`cluster`), and what collections there are (`vector`). Each has its
- * records and knows nothing of the other's.
+ * records and knows nothing of the other's. Its scope is the version of the collections, which every write of rows asks for: their
+ * record may be larger than the cache.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import {
@@ -24,16 +25,25 @@ import type { GroupRouter } from '../routing/group-router.ts'
 export const COLLECTIONS_KEY = `${META_PREFIX}collections`
 
 type CollectionsCommand =
-  | { readonly kind: 'changeCollections'; readonly change: CollectionsChange }
-  | { readonly kind: 'readCollections' }
+  /** `setsScope`: absent in entries of earlier builds, which must do what they did then. */
+  | { readonly kind: 'changeCollections'; readonly change: CollectionsChange; readonly setsScope?: true }
+  /** `known`: the version that the sender has, and need not be sent. */
+  | { readonly kind: 'readCollections'; readonly known: number }
 type CollectionsReply =
   | { readonly kind: 'collections'; readonly collections: Collections }
+  | { readonly kind: 'knownCollections' }
   | ({ readonly kind: 'refusedChange' } & Refusal)
 
 export type ControlCommand = ClusterCommand | CollectionsCommand
 export type ControlReply = ClusterReply | CollectionsReply
 
 const NEED_COLLECTIONS: Need = { kind: 'need', keys: [COLLECTIONS_KEY], ranges: [] }
+const KNOWN: Done<ControlReply> = {
+  kind: 'done',
+  writes: [],
+  clearsData: false,
+  reply: { kind: 'knownCollections' },
+}
 
 export function createControlMachine(): Machine<ControlCommand, ControlReply> {
   const cluster = createClusterMachine()
@@ -46,12 +56,11 @@ export function createControlMachine(): Machine<ControlCommand, ControlReply> {
       if (!isOfCollections(command)) return cluster.execute(view, command, context)
       const before = stateIn(view, read)
       if (before === undefined) return NEED_COLLECTIONS
-      return command.kind === 'readCollections'
-        ? reply(before)
-        : change(before, command.change, context.timeMs)
+      return command.kind === 'readCollections' ? reply(before) : change(before, command, context.timeMs)
     },
     query: (view, command, context) => {
       if (!isOfCollections(command)) return cluster.query(view, command, context)
+      if (command.kind === 'readCollections' && String(command.known) === context.scope) return KNOWN
       const collections = stateIn(view, read)
       return collections === undefined ? NEED_COLLECTIONS : reply(collections)
     },
@@ -86,7 +95,11 @@ function reply(collections: Collections): Done<ControlReply> {
 /** Written, sent and read as a whole at each change. */
 const COLLECTIONS_BYTES_MAX = 16 * 1024 * 1024
 
-function change(before: Collections, wanted: CollectionsChange, timeMs: number): Done<ControlReply> {
+function change(
+  before: Collections,
+  { change: wanted, setsScope }: Extract<CollectionsCommand, { readonly kind: 'changeCollections' }>,
+  timeMs: number,
+): Done<ControlReply> {
   const outcome = changeCollections(before, wanted, timeMs)
   if ('refusal' in outcome)
     return { kind: 'done', writes: [], clearsData: false, reply: { kind: 'refusedChange', ...outcome } }
@@ -99,7 +112,11 @@ function change(before: Collections, wanted: CollectionsChange, timeMs: number):
     return { kind: 'done', writes: [], clearsData: false, reply: { kind: 'refusedChange', ...refusal } }
   }
   const write = { partition: META_PARTITION, key: COLLECTIONS_KEY, value }
-  return { ...reply(collections), writes: [write] }
+  return {
+    ...reply(collections),
+    writes: [write],
+    scope: setsScope === true ? String(collections.version) : '',
+  }
 }
 
 export type ControlRouter = GroupRouter<ControlCommand, ControlReply>

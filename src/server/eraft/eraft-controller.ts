@@ -128,7 +128,9 @@ export class EraftController {
   async #ask(command: ClusterCommand, isWrite: boolean): Promise<Outcome> {
     const reply = await this.#tell(command, isWrite)
     if (reply.kind === 'refused') return refusal(reply.reason)
-    return reply.kind === 'catalog' ? { catalog: reply.catalog } : { err: Err.wrongLeader }
+    if (reply.kind === 'catalog') return { catalog: reply.catalog }
+    // A change may have been made, which a wrong leader would deny.
+    return { err: isWrite ? Err.timeout : Err.wrongLeader }
   }
 
   #tell(command: ClusterCommand, isWrite: boolean): Promise<ClusterReply | { readonly kind: 'error' }> {

@@ -52,24 +52,12 @@ export function databaseOf({ database }: Call, { db_name }: OfDatabase): string 
   return db_name === '' ? database : db_name
 }
 
-/** As the control group has it now: for whoever asks about it. */
+/**
+ * As the control group has it now. The name may have been given to another collection a moment ago, through another node: what
+ * is written into the one that had it before is lost with that (docs/design/0019-names-of-collections.md).
+ */
 export async function describedCollection(call: Call, request: OfCollection): Promise<Collection> {
   return find(await call.catalog.read(), call, request)
-}
-
-/** As this node knows it, or else as it is now: for whoever writes or reads rows. */
-export async function knownCollection(call: Call, request: OfCollection): Promise<Collection> {
-  const known = collectionNamed(call.catalog.known, databaseOf(call, request), request.collection_name)
-  return known ?? describedCollection(call, request)
-}
-
-/**
- * As `knownCollection`, for whoever writes rows: an alias may have been switched through another node a moment ago, and what is
- * written into the collection that it named before is lost with that.
- */
-export async function certainCollection(call: Call, request: OfCollection): Promise<Collection> {
-  const known = await knownCollection(call, request)
-  return known.name === request.collection_name ? known : describedCollection(call, request)
 }
 
 function find(collections: Collections, call: Call, request: OfCollection): Collection {

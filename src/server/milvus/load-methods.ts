@@ -1,5 +1,6 @@
 /** Partitions, and which of them are in memory to be searched. */
 import type { ByteString } from '../../base/bytes.ts'
+import { StorageError } from '../../base/errors.ts'
 import { checkPartitionName } from '../../milvus/field-codec.ts'
 import { MilvusError } from '../../milvus/status.ts'
 import type { Collection } from '../../vector/catalog/collections.ts'
@@ -38,8 +39,15 @@ export const dropPartition: Method<OfPartition> = async (call, request) => {
     ...nameOf(call, request),
     partition: request.partition_name,
   })
-  // Nobody can name it any more: what is left of it only takes room.
-  if (partition !== undefined) await call.writer.emptyPartitions(collection, [partition.id])
+  if (partition === undefined) return done
+  await call.writer.emptyPartitions(collection, [partition.id]).catch((error: unknown) => {
+    if (!(error instanceof StorageError)) throw error
+    // Not a refusal, and no repeat would help: nobody can name the partition any more.
+    throw new MilvusError(
+      'internal',
+      `partition ${partition.name} is dropped, but its rows may not all be removed (error ${error.code}); no query or search finds them, and they go with the collection`,
+    )
+  })
   return done
 }
 

@@ -1,19 +1,29 @@
 /** Asks all shards of a collection, and makes one answer of theirs. */
 import assert from 'node:assert/strict'
-import { ConsistencyLevel } from '../../milvus/consistency.ts'
+import { ConsistencyLevel, type ConsistencyMessage, decodeConsistency } from '../../milvus/consistency.ts'
 import { MilvusError } from '../../milvus/status.ts'
-import type { Collection } from '../../vector/catalog/collections.ts'
+import { type Collection, collectionNamed } from '../../vector/catalog/collections.ts'
 import type { Column, Rows } from '../../vector/column.ts'
 import { primaryKeyOf } from '../../vector/schema.ts'
 import { shardId } from '../../vector/shard/shard-records.ts'
 import { createKeyIndex } from '../../vector/view/key-index.ts'
 import { mergeHits, mergeRows } from '../collections/merge-replies.ts'
 import type { Hits, ViewReply, ViewRequest } from '../collections/view-messages.ts'
-import { type Call, partitionOf } from './call.ts'
+import { type Call, databaseOf, describedCollection, type OfCollection, partitionOf } from './call.ts'
 import { withinGroups } from './within-groups.ts'
 
 type RowsRequest = Extract<ViewRequest, { readonly kind: 'query' | 'keys' }>
 type SearchRequest = Extract<ViewRequest, { readonly kind: 'search' }>
+
+/** A read that may be old goes by what this node knows, and so needs no other. */
+export async function collectionToRead(
+  call: Call,
+  request: OfCollection & ConsistencyMessage,
+): Promise<Collection> {
+  const known = collectionNamed(call.catalog.known, databaseOf(call, request), request.collection_name)
+  if (known !== null && !mustBeFresh(known, decodeConsistency(request))) return known
+  return describedCollection(call, request)
+}
 
 export async function askForRows(
   call: Call,

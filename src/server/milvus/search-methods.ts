@@ -23,11 +23,12 @@ import { type Field, primaryKeyOf } from '../../vector/schema.ts'
 import { groupName } from '../../vector/view/group-hits.ts'
 import { NO_ROW } from '../../vector/view/key-index.ts'
 import type { Hits } from '../collections/view-messages.ts'
-import { type Call, knownCollection, type Method, type OfCollection, OK } from './call.ts'
+import { type Call, type Method, type OfCollection, OK } from './call.ts'
 import { fuse } from './fuse-hits.ts'
 import {
   askForHits,
   askForRows,
+  collectionToRead,
   mustBeFresh,
   partitionIdsOf,
   placesOfKeys,
@@ -42,7 +43,7 @@ const EXPANSION_DEFAULT = 64
 const EXPANSION_MAX = 32_768
 
 export const query: Method<OfCollection & QueryRequestMessage> = async (call, request) => {
-  const collection = await knownCollection(call, request)
+  const collection = await collectionToRead(call, request)
   const { schema, name } = collection
   const { partitions, filter, output, limit, offset, consistency } = decodeQuery(schema, request)
   requireLoaded(collection)
@@ -66,7 +67,7 @@ export const query: Method<OfCollection & QueryRequestMessage> = async (call, re
 }
 
 export const search: Method<OfCollection & SearchRequestMessage> = async (call, request) => {
-  const collection = await knownCollection(call, request)
+  const collection = await collectionToRead(call, request)
   const plan = decodeSearch(collection.schema, request)
   requireLoaded(collection)
   const { search: wanted } = plan
@@ -85,7 +86,7 @@ export const search: Method<OfCollection & SearchRequestMessage> = async (call, 
 }
 
 export const hybridSearch: Method<OfCollection & HybridSearchRequestMessage> = async (call, request) => {
-  const collection = await knownCollection(call, request)
+  const collection = await collectionToRead(call, request)
   const plan = decodeHybridSearch(collection.schema, request)
   requireLoaded(collection)
   const lists = await Promise.all(plan.searches.map((one) => hitsOf(call, collection, plan, one)))

@@ -19,7 +19,6 @@ import type { HybridTime } from '../../vector/hybrid-time.ts'
 import { DataType, type Field, primaryKeyOf, type ScalarValue } from '../../vector/schema.ts'
 import {
   type Call,
-  certainCollection,
   describedCollection,
   type Method,
   type OfCollection,
@@ -91,7 +90,7 @@ export const deleteRows: Method<
     readonly expr_template_values: Readonly<Record<string, TemplateValueMessage>>
   }
 > = async (call, request) => {
-  const collection = await certainCollection(call, request)
+  const collection = await describedCollection(call, request)
   if (request.expr.trim() === '')
     throw new MilvusError('parameterMissing', 'a deletion needs an expression that says which rows')
   const { expression, values } = decodeFilter(request.expr, request.expr_template_values)
@@ -143,13 +142,11 @@ export const truncateCollection: Method<OfCollection> = async (call, request) =>
  */
 async function writtenCollection(call: Call, request: WriteRequest): Promise<Collection> {
   const { schema_timestamp: seen } = request
-  const known = await certainCollection(call, request)
-  if (seen === '0' || seen === schemaTimestamp(known)) return known
-  const newest = await describedCollection(call, request)
-  if (seen === schemaTimestamp(newest)) return newest
+  const collection = await describedCollection(call, request)
+  if (seen === '0' || seen === schemaTimestamp(collection)) return collection
   throw new MilvusError(
     'schemaMismatch',
-    `collection schema mismatch[collection=${newest.name}]: it was changed since it was described; describe it again`,
+    `collection schema mismatch[collection=${collection.name}]: it was changed since it was described; describe it again`,
   )
 }
 

@@ -125,9 +125,9 @@ class Hands {
     })
   }
 
-  submit(command: string, isWrite: boolean, lane: WriteLane | null = null): void {
+  submit(command: string, isWrite: boolean, lane: WriteLane | null = null, isOnce = false): void {
     this.router.submit(
-      { group: GROUP, isWrite, command, bytes: 10, lane },
+      { group: GROUP, isWrite, command, bytes: 10, lane, isOnce },
       {
         reply: (reply) => this.ends.push(`${command}=${reply}`),
         fail: (failure) => this.ends.push(`${command}!${failure.kind}`),
@@ -489,6 +489,19 @@ test('a refusal for load says nothing of an earlier attempt whose answer was los
   at.lead(B)
   at.fail(at.sent[1], { kind: 'overloaded' })
   assert.deepEqual(at.ends, ['w!unknown'])
+})
+
+test('what must happen once is sent again after a refusal, but neither for slowness nor in doubt', () => {
+  const at = new Hands()
+  at.lead(A)
+  at.submit('w', true, null, true)
+  at.pass(3 * ATTEMPT_MS)
+  at.lead(B)
+  assert.deepEqual([at.sentCommands, at.ends], [['w>2'], []])
+  at.fail(at.sent[0], { kind: 'notLeader', leader: B })
+  at.fail(at.sent[1], { kind: 'unknown' })
+  at.pass(TIMEOUT_MS)
+  assert.deepEqual([at.sentCommands, at.ends], [['w>2', 'w>3'], ['w!unknown']])
 })
 
 test('a stop ends everything: what may have happened is called unknown', () => {

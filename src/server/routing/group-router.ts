@@ -229,10 +229,6 @@ export class GroupRouter<Command, Reply> {
   }
 
   #onUnknown(operation: Operation<Command, Reply>): void {
-    if (operation.isWrite && !operation.isTagged) {
-      operation.giveUp({ kind: 'unknown' })
-      return
-    }
     this.#doubtHeard(operation)
     this.#takeBack(operation)
   }
@@ -243,10 +239,13 @@ export class GroupRouter<Command, Reply> {
     if (heard !== undefined && heard.leader === sentTo && heard.term <= sentTerm) this.#heard.delete(group)
   }
 
-  /** The attempt's fate is open; it is repeated, which its mark makes harmless. */
+  /** The attempt's fate is open; it is repeated where that is harmless. A write without a mark is never sent twice. */
   #takeBack(operation: Operation<Command, Reply>): void {
-    assert(!operation.isWrite || operation.isTagged, 'a write without a mark is never sent twice')
     if (mayTakeEffect(operation)) operation.mayHaveHappened = true
+    if (operation.mayHaveHappened && !operation.isTagged) {
+      operation.giveUp({ kind: 'unknown' })
+      return
+    }
     this.#return(operation)
     this.#wait(operation)
   }
@@ -322,7 +321,7 @@ export class GroupRouter<Command, Reply> {
   }
 
   #forward(operation: Operation<Command, Reply>, to: ReplicaId, term: number): void {
-    if (operation.isWrite) {
+    if (operation.isWrite && !operation.isOnce) {
       const tagged = this.#options.tagForRetry(operation.command)
       if (tagged === null) {
         operation.lane?.returned(operation)
@@ -335,7 +334,8 @@ export class GroupRouter<Command, Reply> {
     this.#begin(operation, 'sent')
     operation.sentTo = to
     operation.sentTerm = term
-    this.#limit(operation)
+    // What can't be repeated has all the time until its deadline.
+    if (operation.isTagged || !mayTakeEffect(operation)) this.#limit(operation)
     this.#options.forwarder.send(operation)
   }
 

@@ -48,6 +48,8 @@ export type OperationRequest<Command> = {
   readonly mayBeStale?: boolean
   /** `command` has a mark already: another group may have carried it out under that. */
   readonly isTagged?: boolean
+  /** A write that no mark makes harmless: it is not sent again after an attempt whose fate is open. */
+  readonly isOnce?: boolean
 }
 
 export class Operation<Command, Reply> implements Responder<Reply> {
@@ -56,6 +58,7 @@ export class Operation<Command, Reply> implements Responder<Reply> {
   readonly bytes: number
   readonly lane: WriteLane | null
   readonly mayBeStale: boolean
+  readonly isOnce: boolean
   readonly deadlineMs: number
   /** Counts up in the order of submission. */
   readonly serial: number
@@ -99,6 +102,7 @@ export class Operation<Command, Reply> implements Responder<Reply> {
     this.bytes = request.bytes
     this.lane = request.lane
     this.mayBeStale = request.mayBeStale === true
+    this.isOnce = request.isOnce === true
     this.isTagged = request.isTagged === true
     this.mayHaveHappened = this.isTagged
     this.deadlineMs = deadlineMs

@@ -84,7 +84,7 @@ export class Routers {
       if (body.peekVarint() === CONTROL_GROUP) clusterForwarder.serve(body, respond)
       else keysForwarder.serve(body, respond)
     })
-    // Control commands do no more when they are repeated: they need no mark.
+    // Control commands have no marks: they do no more when they are repeated, or are submitted as `isOnce`.
     const idempotent: RouterOptions<ControlCommand, ControlReply> = {
       ...common,
       forwarder: clusterForwarder,

@@ -1,0 +1,68 @@
+/**
+ * Gives one collection a new name again and again, each time by way of any node. No name is used twice: once it is known to be
+ * gone, no node may take a write under it, or answer a strong read, however little it has heard.
+ */
+import assert from 'node:assert/strict'
+import { sleep } from '../../src/env/clock.ts'
+import type { MilvusAnswer } from '../cluster/milvus-client.ts'
+import type { SimRandom } from '../world/random.ts'
+import { type AdminWorld, CollectionAdmin } from './collection-admin.ts'
+import { deleteRequest, queryRequest, renameRequest, writeRequest } from './row-messages.ts'
+
+const PAUSE_MS_MAX = 4_000
+
+export class RenamingClient {
+  readonly #world: AdminWorld
+  readonly #random: SimRandom
+  readonly #admin: CollectionAdmin
+  #name: string | null = null
+  #renames = 0
+  #isStopping = false
+  readonly done: Promise<void>
+
+  constructor(world: AdminWorld, random: SimRandom) {
+    this.#world = world
+    this.#random = random
+    this.#admin = new CollectionAdmin(world, 'unnamed', random)
+    this.done = this.#run()
+  }
+
+  stop(): void {
+    this.#isStopping = true
+    this.#admin.stop()
+  }
+
+  async #run(): Promise<void> {
+    const shape = { shardCount: 1, isKeyed: true, isAutoId: false }
+    while (!this.#isStopping) {
+      if (this.#name === null) this.#name = (await this.#admin.create(shape))?.name ?? null
+      else await this.#rename(this.#name)
+      if (!this.#isStopping) await sleep(this.#world.clock, this.#random.next() * PAUSE_MS_MAX)
+    }
+  }
+
+  async #rename(before: string): Promise<void> {
+    const after = `renamed_${this.#renames}`
+    const { kind } = await this.#ask('RenameCollection', renameRequest(before, after))
+    // Not there: an earlier attempt has done it.
+    if ((kind !== 'done' && kind !== 'notThere') || this.#isStopping) return
+    this.#name = after
+    this.#renames += 1
+    const uses = {
+      Insert: writeRequest(before, '', [[1, this.#renames]]),
+      Delete: deleteRequest(before, [1]),
+      Query: queryRequest(before, null),
+    }
+    await Promise.all(
+      Object.entries(uses).map(async ([method, request]) => {
+        const answer = await this.#ask(method, request)
+        assert(answer.kind !== 'done', `${method} is carried out under the name ${before}, which is gone`)
+      }),
+    )
+  }
+
+  #ask(method: string, request: object): Promise<MilvusAnswer<null>> {
+    const { milvus, nodes } = this.#world
+    return milvus.call(this.#random.pick(nodes), method, request, () => null)
+  }
+}
