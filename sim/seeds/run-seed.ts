@@ -251,6 +251,8 @@ class SeedRun {
     await this.#until('every serial number is read', this.#serveMs, Promise.all(reads))
     await this.#until('every node tells all rows', this.#serveMs, this.#collections?.readAll(nodes) ?? null)
     await this.#settle()
+    // A removal has ended a moment before the process of its node does, which then joins again (seed 542805).
+    if (nodes.some(({ running, failure }) => running === null || failure !== null)) await this.#settle()
     if ((await this.#rowsInMemory()) !== null) await this.#cluster.run(DROPPED_MS)
     // Once more, for the disks to be compared with: a write whose client gave up may have taken effect meanwhile.
     const rows = await this.#rowsInMemory()
@@ -414,9 +416,9 @@ class SeedRun {
 
   /** As far as any node knows. */
   get #isChanging(): boolean {
-    return this.#cluster.nodes.some(({ running }) => {
+    return this.#cluster.nodes.some(({ running, failure }) => {
       const status = running?.status()
-      return status === undefined || status.moves > 0 || status.changes.length > 0
+      return status === undefined || failure !== null || status.moves > 0 || status.changes.length > 0
     })
   }
 
