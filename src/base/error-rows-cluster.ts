@@ -130,7 +130,7 @@ export const CLUSTER_ERRORS = {
     redis: 'TRYAGAIN',
     httpStatus: 503,
     what: 'Some shards of the collection have taken their part of the write, and others have refused theirs.',
-    hint: 'Repeat the whole request: rows replace rows with the same key. With autoID, query first: rows would be there twice.',
+    hint: 'Repeat the whole request: rows replace rows with the same key. With autoID a repeat may store them twice (docs/reference/milvus.md).',
     inheritsType: true,
   },
   internalError: {

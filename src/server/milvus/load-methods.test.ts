@@ -5,6 +5,8 @@ import { type Collections, NO_COLLECTIONS } from '../../vector/catalog/collectio
 import type { Call } from './call.ts'
 import { dropPartition, getLoadState } from './load-methods.ts'
 
+const SIDE = { id: 3, name: 'side' }
+
 test('a collection is not said to be gone while nobody can tell', async () => {
   const ask = (read: () => Promise<Collections>): Promise<object> =>
     getLoadState({ database: 'default', catalog: { read } } as unknown as Call, {
@@ -20,12 +22,21 @@ test('a collection is not said to be gone while nobody can tell', async () => {
 })
 
 test('a partition that is dropped is said to be, also when its shards refuse to remove the rows', async () => {
-  const collections = [{ database: 'default', name: 'rows', partitions: [{ id: 3, name: 'side' }] }]
-  const call = {
-    database: 'default',
-    catalog: { read: async () => ({ ...NO_COLLECTIONS, collections }), change: async () => NO_COLLECTIONS },
-    writer: { emptyPartitions: () => Promise.reject(storageError('noLeader')) },
-  } as unknown as Call
-  const request = { db_name: '', collection_name: 'rows', partition_name: 'side' }
-  await assert.rejects(dropPartition(call, request), /side is dropped, but its rows .*8002/)
+  const refuse = () => Promise.reject(storageError('noLeader'))
+  await assert.rejects(dropSide([], refuse), /side is dropped, but its rows .*8002/)
 })
+
+test('a collection keeps its rows when its name went to another one just before a partition was dropped', async () => {
+  await dropSide([SIDE], () => assert.fail('its rows are removed'))
+})
+
+/** `left`: the partitions that the collection has after the change. */
+function dropSide(left: readonly object[], emptyPartitions: () => Promise<void>): Promise<object> {
+  const stateWith = async (partitions: readonly object[]) => ({
+    ...NO_COLLECTIONS,
+    collections: [{ id: 2, database: 'default', name: 'rows', partitions }],
+  })
+  const catalog = { read: () => stateWith([SIDE]), change: () => stateWith(left) }
+  const call = { database: 'default', catalog, writer: { emptyPartitions } } as unknown as Call
+  return dropPartition(call, { db_name: '', collection_name: 'rows', partition_name: SIDE.name })
+}

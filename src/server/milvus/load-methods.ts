@@ -3,7 +3,7 @@ import type { ByteString } from '../../base/bytes.ts'
 import { StorageError } from '../../base/errors.ts'
 import { checkPartitionName } from '../../milvus/field-codec.ts'
 import { MilvusError } from '../../milvus/status.ts'
-import type { Collection } from '../../vector/catalog/collections.ts'
+import { type Collection, collectionWithId } from '../../vector/catalog/collections.ts'
 import { hybridTime } from '../../vector/hybrid-time.ts'
 import { shardId } from '../../vector/shard/shard-records.ts'
 import {
@@ -34,12 +34,14 @@ export const createPartition: Method<OfPartition> = async (call, request) => {
 export const dropPartition: Method<OfPartition> = async (call, request) => {
   const collection = await describedCollection(call, request)
   const partition = collection.partitions.find(({ name }) => name === request.partition_name)
-  const done = await change(call, {
+  const after = await call.catalog.change({
     kind: 'dropPartition',
     ...nameOf(call, request),
     partition: request.partition_name,
   })
-  if (partition === undefined) return done
+  // The name may have gone to another collection in between: then this one keeps its partition.
+  const left = collectionWithId(after, collection.id)?.partitions ?? []
+  if (partition === undefined || left.some(({ id }) => id === partition.id)) return OK
   await call.writer.emptyPartitions(collection, [partition.id]).catch((error: unknown) => {
     if (!(error instanceof StorageError)) throw error
     // Not a refusal, and no repeat would help: nobody can name the partition any more.
@@ -48,7 +50,7 @@ export const dropPartition: Method<OfPartition> = async (call, request) => {
       `partition ${partition.name} is dropped, but its rows may not all be removed (error ${error.code}); no query or search finds them, and they go with the collection`,
     )
   })
-  return done
+  return OK
 }
 
 export const hasPartition: Method<OfPartition> = async (call, request) => {

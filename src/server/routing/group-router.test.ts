@@ -504,6 +504,15 @@ test('what must happen once is sent again after a refusal, but neither for slown
   assert.deepEqual([at.sentCommands, at.ends], [['w>2', 'w>3'], ['w!unknown']])
 })
 
+test('a leader that leaves it unanswered to the end is not asked again on hearsay', () => {
+  const at = new Hands()
+  at.hasReplica = false
+  at.router.hear(GROUP, 5, A)
+  at.submit('w', true, null, true)
+  at.pass(TIMEOUT_MS + ATTEMPT_MS)
+  assert.deepEqual([at.ends, at.router.leaderOf(GROUP)], [['w!unknown'], null])
+})
+
 test('a stop ends everything: what may have happened is called unknown', () => {
   const at = new Hands()
   at.submit('w', true)

@@ -490,6 +490,8 @@ export class GroupRouter<Command, Reply> {
     for (const operation of expired) {
       // Answering one may end others.
       if (operation.isDone) continue
+      // No attempt of it has timed out before, to tell that this leader is silent.
+      if (operation.isOnce) this.#doubtHeard(operation)
       if (withdrawn.has(operation)) operation.giveUp({ kind: 'overloaded' })
       else operation.giveUp(mayTakeEffect(operation) ? { kind: 'unknown' } : otherwise(operation))
     }
