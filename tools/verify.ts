@@ -17,8 +17,8 @@ import { tidy } from './tidy.ts'
 type Outcome = { readonly isGood: boolean; readonly count: string; readonly details: string }
 type Step = { readonly name: string; readonly run: () => Promise<Outcome> }
 
-/** Steps that hang are ended. The whole stays below five minutes; on a machine that others slow down, not above ten. */
-const STEP_MS_MAX = 300_000
+/** Steps that hang are ended. Twice what the longest takes on the slowest machine seen: slowness is no failure. */
+const STEP_MS_MAX = 600_000
 
 const UNIT_TESTS = [
   '{src,sim,tools,bench}/**/*.test.ts',
@@ -115,7 +115,8 @@ async function run(file: string, args: readonly string[]): Promise<{ code: numbe
     text(child.stderr),
     once(child, 'close'),
   ])
-  return { code: code as number | null, output: out + errors }
+  const ended = child.killed ? `\nended after ${STEP_MS_MAX / 1_000} s: what was under way counts as failed` : ''
+  return { code: code as number | null, output: out + errors + ended }
 }
 
 async function attempt(step: Step): Promise<Outcome> {
