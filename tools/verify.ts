@@ -115,7 +115,9 @@ async function run(file: string, args: readonly string[]): Promise<{ code: numbe
     text(child.stderr),
     once(child, 'close'),
   ])
-  const ended = child.killed ? `\nended after ${STEP_MS_MAX / 1_000} s: what was under way counts as failed` : ''
+  const ended = child.killed
+    ? `\nended after ${STEP_MS_MAX / 1_000} s: what was under way counts as failed`
+    : ''
   return { code: code as number | null, output: out + errors + ended }
 }
 

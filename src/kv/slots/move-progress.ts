@@ -21,7 +21,7 @@ export const NOTHING_YET: MoveProgress = { epoch: 0, sequence: 0, keys: 0, state
 /** Null: the move is not known here. Undefined: that isn't in memory. */
 export function progressOf(transaction: KvTransaction, move: number): MoveProgress | null | undefined {
   const stored = transaction.get(moveProgressKey(move))
-  return typeof stored === 'string' ? parse(stored) : stored
+  return typeof stored === 'string' ? parseProgress(stored) : stored
 }
 
 export function writeProgress(transaction: KvTransaction, move: number, progress: MoveProgress | null): void {
@@ -42,7 +42,7 @@ function format({ epoch, sequence, keys, state }: MoveProgress): ByteString {
   return u64Bytes(epoch) + u64Bytes(sequence) + u64Bytes(keys) + String.fromCharCode(STATES.indexOf(state))
 }
 
-function parse(stored: ByteString): MoveProgress {
+export function parseProgress(stored: ByteString): MoveProgress {
   const state = STATES[stored.charCodeAt(24)] as MoveProgress['state']
   return { epoch: readU64(stored, 0), sequence: readU64(stored, 8), keys: readU64(stored, 16), state }
 }

@@ -5,6 +5,7 @@ import { createSimLog } from '../../../sim/world/logger.ts'
 import { createScheduler } from '../../../sim/world/scheduler.ts'
 import { makeGroupId } from '../../base/ids.ts'
 import type { Catalog, SlotMove } from '../../cluster/catalog.ts'
+import { moveProgressKey } from '../../kv/record-keys.ts'
 import type { SlotState } from '../../kv/slots/scope.ts'
 import { MoveService } from './move-service.ts'
 import type { MoveSource } from './slot-mover.ts'
@@ -17,16 +18,30 @@ const MOVE: SlotMove = {
   to: makeGroupId(2),
   isCancelled: false,
 }
+const EARLIER = [1, 2, 3, 4, 5, 6].map((number) => ({
+  ...MOVE,
+  number,
+  first: number * 10,
+  last: number * 10,
+}))
+/** The record of a move whose slots were released. */
+const TAKEN = `${'\0'.repeat(24)}\x01`
 
 /** On the leader of a group that has the slots of `MOVE` in this state. No group answers. */
-function lead(moves: readonly SlotMove[], state: SlotState) {
+function lead(moves: readonly SlotMove[], state: SlotState | 'gone') {
   const scheduler = createScheduler()
   const handOvers: number[] = []
+  const told: unknown[] = []
+  const moving = state === 'gone' ? [] : [[5, 6, state, MOVE.number, 2]]
   const source = {
     isLeader: true,
     health: { kind: 'healthy' },
     raft: { term: 3 },
-    store: { scope: JSON.stringify([[5, 6, state, MOVE.number, 2]]) },
+    store: {
+      scope: JSON.stringify([...moving, [10, 60, 'serving', 0, 0]]),
+      fetch: async () => ({ values: new Map() }),
+      get: (key: string) => (state === 'gone' && key === moveProgressKey(MOVE.number) ? TAKEN : null),
+    },
     handOver: () => handOvers.push(Math.round(scheduler.nowMs)) > 0,
   } as unknown as MoveSource
   const fails: (() => void)[] = []
@@ -36,20 +51,14 @@ function lead(moves: readonly SlotMove[], state: SlotState) {
     catalog: () => ({ moves, groups: [] }) as unknown as Catalog,
     groupHere: () => source,
     keys: { submit: (_request, responder) => fails.push(() => responder.fail({ kind: 'noLeader' })) },
-    cluster: { submit: () => assert.fail('no move ends') },
+    cluster: { submit: ({ command }) => told.push(command) },
   })
-  return { scheduler, service, handOvers, fails }
+  return { scheduler, service, handOvers, fails, told }
 }
 
 test('moves wait their turn, but not one whose slots are frozen', async () => {
-  const earlier = [1, 2, 3, 4, 5, 6].map((number) => ({
-    ...MOVE,
-    number,
-    first: number * 10,
-    last: number * 10,
-  }))
   const driven = async (state: SlotState): Promise<readonly number[]> => {
-    const { scheduler, service } = lead([...earlier, MOVE], state)
+    const { scheduler, service } = lead([...EARLIER, MOVE], state)
     await scheduler.run({ untilMs: 500 })
     return service.movers.map(({ move }) => move.number)
   }
@@ -57,17 +66,23 @@ test('moves wait their turn, but not one whose slots are frozen', async () => {
   assert.deepEqual(await driven('frozen'), [1, 2, 3, 4, MOVE.number])
 })
 
+test('the catalog hears at once of slots that are gone, though their new group does not answer (seed 548178)', async () => {
+  const { scheduler, told } = lead([...EARLIER, MOVE], 'gone')
+  await scheduler.run({ untilMs: 500 })
+  assert.deepEqual(told, [{ kind: 'endMove', move: MOVE.number, isDone: true }])
+})
+
 for (const [state, expected] of [
   ['frozen', [2_100, 6_400]],
   ['sending', []],
 ] as const) {
   test(`when the other group does not answer a leader of ${state} slots lets ${expected.length > 0 ? 'another one' : 'nobody'} lead`, async () => {
-    const { scheduler, service, handOvers, fails } = lead([MOVE], state)
+    const { scheduler, service, handOvers, fails, told } = lead([MOVE], state)
     // It leads still, so it begins again, and is more patient.
     await scheduler.run({ untilMs: 2_200 })
     for (const fail of fails.splice(0)) fail()
     await scheduler.run({ untilMs: 9_000 })
-    assert.deepEqual(handOvers, expected)
+    assert.deepEqual([handOvers, told], [expected, []])
     service.stop()
   })
 }

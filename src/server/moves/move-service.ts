@@ -12,7 +12,7 @@ import { rangeOfSlot, scopeOf } from '../../kv/slots/scope.ts'
 import type { ControlRouter } from '../control/control-machine.ts'
 import type { GroupRouter } from '../routing/group-router.ts'
 import { WriteLanes } from '../routing/write-lane.ts'
-import { type MoveSource, SlotMover } from './slot-mover.ts'
+import { isPastFreeze, type MoveSource, SlotMover } from './slot-mover.ts'
 
 const LOOK_MS = 100
 /** After a failure, or when one of the groups was not ready. */
@@ -86,8 +86,8 @@ export class MoveService {
       if ((this.#pausedUntilMs.get(move.number) ?? 0) > nowMs || this.#movers.has(move.number)) continue
       const source = this.#options.groupHere(move.from)
       if (source?.isLeader !== true || source.health.kind !== 'healthy') continue
-      // Slots that an earlier attempt froze wait for no turn: nobody serves them, and little is left to send.
-      if (this.#hasRoom(move) || isFrozen(source.store.scope, move.first)) void this.#drive(move, source)
+      // Slots that an earlier attempt froze wait for no turn: clients wait for them, and little is left to send.
+      if (this.#hasRoom(move) || isPastFreeze(source, move)) void this.#drive(move, source)
     }
   }
 

@@ -15,10 +15,13 @@ import type { KvCommand } from '../../kv/command.ts'
 import {
   companionRangesOfSlots,
   dataRangesOfSlots,
+  moveProgressKey,
   readU64,
   VERSION_COUNTER_KEY,
 } from '../../kv/record-keys.ts'
 import type { Reply } from '../../kv/reply.ts'
+import { parseProgress } from '../../kv/slots/move-progress.ts'
+import { scopeOf } from '../../kv/slots/scope.ts'
 import { type BeginMove, Refusal, type TakeOverSlots } from '../../kv/slots/slot-command.ts'
 import type { Group } from '../../replica/group.ts'
 import { ChangedRecords } from './changed-records.ts'
@@ -77,6 +80,7 @@ export class SlotMover {
 
   async run(): Promise<MoveOutcome> {
     const { isCancelled, from, to, number } = this.move
+    if (isPastFreeze(this.#world.source, this.move) && (await this.#isReleased())) return 'done'
     if (isCancelled) {
       if ((await this.#step(to, { kind: 'abandonSlots', move: number })) === 'ok') {
         await this.#step(from, { kind: 'abandonSlots', move: number })
@@ -91,6 +95,18 @@ export class SlotMover {
     if (state !== 'sending' && state !== 'frozen') return 'not yet'
     await this.#hand()
     return 'done'
+  }
+
+  /** Then the other group is not needed, and may be out of reach here: only the catalog has yet to hear of it. */
+  async #isReleased(): Promise<boolean> {
+    const stored = await this.#read(moveProgressKey(this.move.number))
+    return stored !== null && parseProgress(stored).state === 'taken'
+  }
+
+  async #read(key: ByteString): Promise<ByteString | null> {
+    const { store } = this.#world.source
+    const { values } = await store.fetch([key], [])
+    return store.get(key) ?? values.get(key) ?? null
   }
 
   /** Also of slots that are frozen already: another leader has come as far. */
@@ -157,9 +173,7 @@ export class SlotMover {
   }
 
   async #takeOver(sender: RecordSender): Promise<number> {
-    const { store } = this.#world.source
-    const { values } = await store.fetch([VERSION_COUNTER_KEY], [])
-    const stored = store.get(VERSION_COUNTER_KEY) ?? values.get(VERSION_COUNTER_KEY) ?? null
+    const stored = await this.#read(VERSION_COUNTER_KEY)
     const revision = stored === null ? 0 : readU64(stored, 0)
     for (let mends = 0; ; mends++) {
       const reply = await this.#ask(this.move.to, this.#takeOverCommand(revision), this.#hashBytes)
@@ -223,6 +237,15 @@ export class SlotMover {
     if (!this.move.isCancelled && isCancelled()) throw new Error('it was cancelled')
     return ask(group, command, bytes)
   }
+}
+
+/**
+ * From then on clients depend on the end of the move. First nobody serves the slots. Later the catalog still names this group,
+ * which forgets who has them as soon as their records are removed.
+ */
+export function isPastFreeze({ store }: MoveSource, { first }: SlotMove): boolean {
+  const scope = scopeOf(store.scope)
+  return scope !== null && scope.serves[first] !== 1
 }
 
 /**
