@@ -75,6 +75,17 @@ describe('answers about rows are explained only by a store that keeps its word',
     assert.equal(verdictOf(...told), 'linearizable')
   })
 
+  test('writes that are seen much later are not spent on explaining counts (seed 546095)', () => {
+    const rows = Array.from({ length: 36 }, (_, at): Row => [0, 2 + 2 * at])
+    const [seen, unseen] = [rows.slice(0, 24), rows.slice(24)]
+    const told = [
+      ...rows.map((row) => tried(row)),
+      ...unseen.flatMap(() => [counted(null, 1), deleted(0)]),
+      ...seen.map((row) => read(row)),
+    ]
+    assert.equal(verdictOf(...told), 'linearizable')
+  })
+
   test('a row that nobody wrote', () => {
     assert.equal(verdictOf(wrote([0, 2]), read([0, 2], [1, 6])), 'violated')
   })

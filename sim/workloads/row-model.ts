@@ -47,7 +47,7 @@ export function distanceTo([x, y]: Point, serial: number): number {
   return (x - ownX) ** 2 + (y - ownY) ** 2
 }
 
-export function makeRowModel(keyCount: number): Model<RowState, RowOperation, RowAnswer> {
+export function makeRowModel(keyCount: number): Required<Model<RowState, RowOperation, RowAnswer>> {
   return {
     initial: new Array<number>(keyCount).fill(0),
     step: (state, operation, answer) => {
