@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { SILENT_LOGGER } from '../../sim/log/log-workload.ts'
+import { createSimDisk } from '../../sim/disk/disk.ts'
+import { SILENT_LOGGER, STILL_CLOCK } from '../../sim/log/log-workload.ts'
+import { createSimRandom } from '../../sim/world/random.ts'
 import { makeGroupId, makeReplicaId } from '../base/ids.ts'
 import {
   type Entry,
@@ -14,6 +16,7 @@ import type { Engine } from '../env/engine.ts'
 import { createRaft } from '../raft/create-raft.ts'
 import type { Membership } from '../raft/membership.ts'
 import { encodeMembership } from '../raft/membership-codec.ts'
+import { openSharedLog } from '../storage/log/open-shared-log.ts'
 import type { LogDamage, RecoveredGroup } from '../storage/log/shared-log.ts'
 import { createMemoryEngineStore } from '../storage/memory-engine.ts'
 import { DEFAULT_GROUP_OPTIONS } from './group-options.ts'
@@ -127,7 +130,7 @@ test('a new group starts from nothing, whatever an earlier life left in its fold
   assert.equal(state.raft.mayVoteFrom, null)
   assert.deepEqual(
     state.logRepair.map((record) => record.kind),
-    ['base'],
+    ['base', 'hardState'],
   )
   assert.equal(start(state).lastIndex, 0)
 })
@@ -137,7 +140,7 @@ test('a new group on a node whose log has lost something of groups that can not 
   const state = await createDoubtfulState(await engineWith(appliedAt(50)), GROUP, loss)
   assert.deepEqual(
     state.logRepair.map((record) => record.kind),
-    ['base', 'damaged'],
+    ['base', 'hardState', 'damaged'],
   )
   const raft = start(state)
   assert.equal(raft.isRepairing, true)
@@ -292,4 +295,22 @@ test('folders of engines are told by their names', () => {
   assert.equal(groupOfEngine('group-'), null)
   assert.equal(groupOfEngine('group-1x'), null)
   assert.equal(groupOfEngine('lost+found'), null)
+})
+
+test('older damage of the log is no reason to doubt a group that was founded after it (seed 546294)', async () => {
+  const random = createSimRandom('founded after damage')
+  const sim = createSimDisk({ random })
+  const open = () =>
+    openSharedLog({ disk: sim.disk(), clock: STILL_CLOCK, logger: SILENT_LOGGER, random, segmentBytes: 8192 })
+  for (let life = 0; life < 3; life++) await (await open()).close()
+  sim.zeroSector('log/0000000002.segment', 1)
+  const log = await open()
+  const [loss] = log.losses
+  assert(loss !== undefined)
+  const founded = await createGroupState(await engineWith(null), GROUP, ALONE)
+  const doubtful = await createDoubtfulState(await engineWith(null), makeGroupId(4), loss)
+  log.append([...founded.logRepair, ...doubtful.logRepair], assert.ifError)
+  await log.close()
+  const [whole, damaged] = (await open()).takeRecovered()
+  assert.deepEqual([whole?.damage, damaged?.damage?.isVoteLost], [null, true])
 })

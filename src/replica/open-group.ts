@@ -74,7 +74,9 @@ export async function createGroupState(
     mayVoteFrom: null,
     isVoteLost: false,
   }
-  return { raft, applied, hash: new StoredHash(), logRepair: [restart(group, raft)] }
+  // That there is no vote yet is written too: otherwise any older damage of the log might hide one.
+  const logRepair: readonly LogRecord[] = [restart(group, raft), { kind: 'hardState', group, hardState }]
+  return { raft, applied, hash: new StoredHash(), logRepair }
 }
 
 /**
