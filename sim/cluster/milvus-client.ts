@@ -23,8 +23,8 @@ export type MilvusAnswer<Reply> =
   | { readonly kind: 'refused'; readonly text: string }
   /** The node does not know (yet, or any more) what was asked about; nothing happened. */
   | { readonly kind: 'notThere'; readonly text: string }
-  /** Nobody knows. */
-  | { readonly kind: 'unknown'; readonly text: string }
+  /** Nobody knows. `late`: the client has stopped waiting; what the node answers after that, if it ever does. */
+  | { readonly kind: 'unknown'; readonly text: string; readonly late?: Promise<MilvusAnswer<Reply>> }
 
 type AnyReply = { readonly status?: Status } & Partial<Status>
 
@@ -50,8 +50,9 @@ export class MilvusClient {
     if (running === null || process === null)
       return Promise.resolve({ kind: 'refused', text: 'the node does not serve' })
     return new Promise((resolve, reject) => {
+      const late = Promise.withResolvers<MilvusAnswer<Reply>>()
       const timer = this.#clock.setTimer(this.#timeoutMs, () =>
-        resolve({ kind: 'unknown', text: 'no answer' }),
+        resolve({ kind: 'unknown', text: 'no answer', late: late.promise }),
       )
       const answer = (given: MilvusAnswer<Reply>): void => {
         // What a process still does in the turn in which it died reaches nobody.
@@ -59,6 +60,7 @@ export class MilvusClient {
         this.#clock.setTimer(this.#latencyMs(), () => {
           timer.cancel()
           resolve(given)
+          late.resolve(given)
         })
       }
       process.setTimer(this.#latencyMs(), () => {

@@ -214,14 +214,20 @@ function partsOf(
   return places.map((own, shard) => [shard, Array.from(own, (at) => rows[at] as Row)])
 }
 
+/** A late answer is held to its word too. On slow disks most are late, and hundreds of open writes defeat the search (seed 549269). */
 function settle(
-  { isOver }: UsedCollection,
+  collection: UsedCollection,
   invocations: readonly RowInvocation[],
-  { kind }: MilvusAnswer<null>,
+  answer: MilvusAnswer<null>,
 ): void {
+  const { kind } = answer
+  if (kind === 'unknown')
+    void answer.late?.then((late) => {
+      if (late.kind !== 'unknown' && !collection.isOver) settle(collection, invocations, late)
+    })
   const isNothing = kind === 'notThere' || kind === 'refused'
   for (const invocation of invocations) {
-    if (isOver) invocation.unknown()
+    if (collection.isOver) invocation.unknown()
     else if (kind === 'done') invocation.answered(DONE)
     else if (isNothing) invocation.refused()
     else invocation.unknown()
