@@ -5,7 +5,7 @@
 import { parseArgs } from 'node:util'
 import { numberOption } from '../tools/number-option.ts'
 import { JUDGE_NAMES, judge } from './judges.ts'
-import { chainOf, type ErrorFacts } from './mutants/verdict.ts'
+import { chainOf, type ErrorFacts, isUndecided } from './mutants/verdict.ts'
 
 export type JudgeOutcome = {
   readonly seeds: number
@@ -61,7 +61,9 @@ async function run(
     try {
       await judgeSeed(seed)
     } catch (error) {
-      return outcome({ seed, chain: chainOf(error) })
+      const chain = chainOf(error)
+      if (!isUndecided(chain) || seed === to) return outcome({ seed, chain })
+      console.log(`seed ${seed} is undecided, which finds no bug: on to the next`)
     }
   }
   return outcome(null)

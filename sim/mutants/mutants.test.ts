@@ -55,6 +55,12 @@ test('a checker that speaks has found the bug; a program that stumbles has not',
   assert.equal(of('a text'), 'killed')
 })
 
+test('a search that gave up has found nothing', () => {
+  const of = (verdict: string) => verdictOf(chainOf(new Error(`no explanation: ${verdict}`))).kind
+  assert.deepEqual([of('violated'), of('undecided')], ['killed', 'broken'])
+  assert.doesNotMatch(JSON.stringify(KILLS), /undecided/)
+})
+
 test('a copy of the sources has all that a judge needs', async () => {
   const mutant = MUTANTS.find(({ name }) => name === 'vote-before-durable')
   assert(mutant !== undefined)

@@ -31,6 +31,11 @@ export function chainOf(error: unknown): readonly ErrorFacts[] {
   return chain
 }
 
+/** The search for an order of the answers gave up: that fails a seed, but shows no bug. */
+export function isUndecided(chain: readonly ErrorFacts[]): boolean {
+  return chain.some(({ message }) => message.endsWith(': undecided'))
+}
+
 export function verdictOf(chain: readonly ErrorFacts[]): Verdict {
   const root = chain.at(-1)
   if (root === undefined) return { kind: 'broken', reason: 'an error without words' }
@@ -39,7 +44,7 @@ export function verdictOf(chain: readonly ErrorFacts[]): Verdict {
   if (hasStumbled) return { kind: 'broken', reason: `${root.name}: ${reason}` }
   // Node's own complaints; an assertion is one of ours.
   if (/\[ERR_/.test(root.name) && !/ERR_ASSERTION/.test(root.name)) return { kind: 'broken', reason }
-  if (SAYS_NOTHING.test(root.message)) return { kind: 'broken', reason }
+  if (SAYS_NOTHING.test(root.message) || isUndecided(chain)) return { kind: 'broken', reason }
   return { kind: 'killed', reason }
 }
 
