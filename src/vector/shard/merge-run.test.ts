@@ -125,6 +125,22 @@ function contentOf(view: ShardView): readonly unknown[] {
   return [tableOf(view.query(EVERYTHING)), partitions, view.rowCount]
 }
 
+/** The second merge puts the rows with keys 3 and 5 into another order than they have in memory. */
+const REORDERED: (typeof arbitraryStep extends fc.Arbitrary<infer Step> ? Step : never)[] = [
+  { write: [{ insert: [2], partition: 1, isYoung: false }, { remove: [0] }] },
+  {
+    write: [
+      { insert: [3, 0], partition: 2, isYoung: false },
+      { insert: [4, 5], partition: 1, isYoung: false },
+    ],
+  },
+  { from: 1, count: 3, by: 0 },
+  'load',
+  { sweep: 2, by: 0 },
+  { write: [{ insert: [0, 0], partition: 1, isYoung: false }] },
+  { write: [{ remove: [2, 4] }, { remove: [0] }] },
+]
+
 test('merged records give the same rows as those before, whoever reads them and whenever', () => {
   fc.assert(
     fc.property(fc.array(arbitraryStep, { maxLength: 40, size: 'max' }), (steps) => {
@@ -176,7 +192,7 @@ test('merged records give the same rows as those before, whoever reads them and 
       shard.write([{ kind: 'expiry', beforeSeconds: sinceSeconds }], views)
       for (const table of young) assert.deepEqual(table, tableOf(shard.live.query(EVERYTHING)))
     }),
-    { numRuns: 100 },
+    { numRuns: 100, examples: [[REORDERED]] },
   )
 })
 

@@ -61,7 +61,7 @@ export class RowOrigins {
   }
 
   /**
-   * Of the first `rows` rows of a segment: equal where they came with the same records, so that they have the same numbers. Null: no
+   * Of the first `rows` rows of a segment: equal where they came with the same records, so that they are the same rows. Null: no
    * record ends there.
    */
   fingerprintOf(segment: number, rows: number): string | null {

@@ -5,11 +5,14 @@
  * Pure and synchronous. A query sees every piece that was applied before it, and nothing of the next.
  */
 import assert from 'node:assert/strict'
+import { bytesToBuffer } from '../../base/bytes.ts'
+import { sha256Hex } from '../../base/checksum.ts'
 import { setBits } from '../bitmap.ts'
 import type { Column, Rows } from '../column.ts'
 import type { VectorArena } from '../distance/vector-arena.ts'
 import { type HybridTime, secondsOf } from '../hybrid-time.ts'
 import { type PlainPiece, plainPieces, type StoredPiece } from '../piece.ts'
+import { encodeRows } from '../rows-codec.ts'
 import { DataType, type Field, primaryKeyOf, type Schema } from '../schema.ts'
 import { bytesPerRow, checkRoom } from './answer-room.ts'
 import { type Choice, choose, countChosen } from './choice.ts'
@@ -137,9 +140,13 @@ export class ShardView {
     return living
   }
 
-  /** As `RowOrigins.fingerprintOf`. */
+  /** As `RowOrigins.fingerprintOf`, and of the order of their keys: a merge sorts the rows of a record by partition. */
   fingerprintOf(segment: number, rows: number): string | null {
-    return this.#origins.fingerprintOf(segment, rows)
+    const ofRecords = this.#origins.fingerprintOf(segment, rows)
+    if (ofRecords === null) return null
+    const places = Uint32Array.from({ length: rows }, (_, row) => placeOf(segment, row))
+    const keys = encodeRows(gatherPlaces(this.#segments, [this.keyField], places))
+    return sha256Hex(bytesToBuffer(ofRecords + sha256Hex(keys))).slice(0, ofRecords.length)
   }
 
   count(request: Choice): number {
