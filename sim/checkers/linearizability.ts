@@ -32,7 +32,12 @@ export type Model<State, Input, Output> = {
   readonly touches?: (input: Input) => number
   /** What of the state contradicts the answer, as bits; 0: `step` takes it. */
   readonly wrongFor?: (state: State, input: Input, output: Output) => number
+  /** Made for the very calls that are checked. It only takes orders away: a mistake in it can't make a history pass. */
+  readonly isDeadEnd?: DeadEndTest
 }
+
+/** Whether no order that begins with the calls taken, of which `latest` is the last, explains the rest. Calls by their indexes. */
+export type DeadEndTest = (latest: number, isTaken: (call: number) => boolean) => boolean
 
 export type Verdict = 'linearizable' | 'violated' | 'undecided'
 
@@ -230,7 +235,8 @@ class Search<State, Input, Output> {
     this.#flip(index)
     const isLimited = Number.isFinite(this.#runMax) && call.answer === null
     const runLength = isLimited ? run.calls.length + 1 : 0
-    if (!this.#visit(`${this.#hashA},${this.#hashB},${runLength}/${key}`)) {
+    const isDeadEnd = this.#model.isDeadEnd?.(index, (other) => this.#isTaken[other] === 1) ?? false
+    if (isDeadEnd || !this.#visit(`${this.#hashA},${this.#hashB},${runLength}/${key}`)) {
       this.#flip(index)
       return null
     }

@@ -4,8 +4,9 @@
  *
  * Time is a count of these events, not the clock: two events at one virtual moment have an order.
  */
-import { type Call, checkLinearizability, type Model, type Verdict } from '../checkers/linearizability.ts'
-import { makeRowModel, type Row, type RowAnswer, type RowOperation, type RowState } from './row-model.ts'
+import { type Call, checkLinearizability, type Verdict } from '../checkers/linearizability.ts'
+import { makeDeadEndTest } from './row-dead-ends.ts'
+import { makeRowModel, type Row, type RowAnswer, type RowOperation } from './row-model.ts'
 
 type OpenCall = {
   readonly client: string
@@ -97,10 +98,8 @@ export class RowHistory {
 }
 
 export function checkRowCalls(calls: readonly Call<RowOperation, RowAnswer>[], keyCount: number): Verdict {
-  const seen = new Map<number, number>()
-  for (const { answer } of calls)
-    for (const [, serial] of rowsOf(answer?.output)) seen.set(serial, (seen.get(serial) ?? 0) + 1)
-  const model = keepingRowsToBeSeen(makeRowModel(keyCount), seen)
+  const seen = new Set(calls.flatMap(({ answer }) => rowsOf(answer?.output)).map(([, serial]) => serial))
+  const model = makeRowModel(keyCount)
   // Rows that nobody ever saw explain nothing, and an explanation without them is found much sooner.
   const likely = calls.filter(
     ({ input, answer }) =>
@@ -112,42 +111,11 @@ export function checkRowCalls(calls: readonly Call<RowOperation, RowAnswer>[], k
     [likely, STEPS_LAST],
     [calls, STEPS_LAST],
   ] as const) {
-    verdict = checkLinearizability(candidates, model, stepsMax)
+    const isDeadEnd = makeDeadEndTest(candidates, model)
+    verdict = checkLinearizability(candidates, { ...model, isDeadEnd }, stepsMax)
     if (verdict === 'linearizable') break
   }
   return verdict
-}
-
-/** `owed`: by key, how many reads have yet to see its present row. */
-type Watched = { readonly rows: RowState; readonly owed: readonly number[] }
-
-/**
- * No row is written twice: an order that replaces one before all reads have seen it that did is a dead end, however late that
- * would show. `seen`: by serial, how many reads did.
- */
-function keepingRowsToBeSeen(
-  model: Required<Model<RowState, RowOperation, RowAnswer>>,
-  seen: ReadonlyMap<number, number>,
-): Model<Watched, RowOperation, RowAnswer> {
-  return {
-    ...model,
-    initial: { rows: model.initial, owed: model.initial.map(() => 0) },
-    step: (before, operation, answer) => {
-      const rows = model.step(before.rows, operation, answer)
-      if (rows === null) return null
-      const owed = [...before.owed]
-      for (const [key, serial] of rows.entries()) {
-        if (serial === before.rows[key]) continue
-        if (owed[key] !== 0) return null
-        owed[key] = seen.get(serial) ?? 0
-      }
-      for (const [key] of rowsOf(answer)) owed[key] = (owed[key] as number) - 1
-      return { rows, owed }
-    },
-    // What is owed follows from the rows and from the reads that are taken, which the search tells apart.
-    keyOf: ({ rows }) => model.keyOf(rows),
-    wrongFor: ({ rows }, operation, answer) => model.wrongFor(rows, operation, answer),
-  }
 }
 
 function rowsOf(answer: RowAnswer | undefined): readonly Row[] {

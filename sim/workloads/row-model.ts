@@ -29,6 +29,8 @@ export type RowAnswer =
 /** The serial of each key's row; 0: there is none. */
 export type RowState = readonly number[]
 
+export type RowModel = Required<Omit<Model<RowState, RowOperation, RowAnswer>, 'isDeadEnd'>>
+
 export const DONE: RowAnswer = { kind: 'done' }
 export const PARTITIONS = 2
 const SIDE = 32
@@ -47,7 +49,7 @@ export function distanceTo([x, y]: Point, serial: number): number {
   return (x - ownX) ** 2 + (y - ownY) ** 2
 }
 
-export function makeRowModel(keyCount: number): Required<Model<RowState, RowOperation, RowAnswer>> {
+export function makeRowModel(keyCount: number): RowModel {
   return {
     initial: new Array<number>(keyCount).fill(0),
     step: (state, operation, answer) => {
