@@ -13,6 +13,7 @@ import { openSharedLog } from '../../src/storage/log/open-shared-log.ts'
 import { createSimCluster, formCluster, type SimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import { createSimDisk } from '../disk/disk.ts'
+import { segmentsOf, usedBytes } from '../log/log-damage.ts'
 import { missingAt, NumberedWriter } from '../workloads/numbered-writer.ts'
 import { createSimClock } from '../world/clock.ts'
 import { driveUntilSettled } from '../world/drive.ts'
@@ -98,6 +99,8 @@ async function assertRefuses(
     assert.equal(failure.name, name)
     assert.match(failure.message, message)
     assert(failure.hint.length > 0)
+    if (name === 'logDamaged')
+      assert(!failure.healsByItself, 'no peer fills the log of a node that does not start')
     victim.crash('reset', false)
     for (const path of before) assert(victim.disk.paths().includes(path), `${path} was removed`)
   }
@@ -263,6 +266,28 @@ describe('a log that is rotten', () => {
     })
     await assertRefuses(lost, 'checksumMismatch', /prepared log segment/, isLog)
     disk.setFaults(null)
+    await assertComesBack(lost)
+  })
+
+  test('all of it, while the engines are replaced: written again from memory (seed 549306)', async () => {
+    const lost = await formed({
+      nodes: 3,
+      victim: 2,
+      writes: 20,
+      beforeCrash: async (node) => node.rotEngines(1),
+    })
+    const { cluster, victim } = lost
+    victim.start()
+    await cluster.runUntil('its replicas are open', () => victim.replicas.length === 2, SERVING_MS)
+    const used = segmentsOf(victim.disk).filter((path) => usedBytes(victim.disk, path) > SECTOR_BYTES)
+    for (const path of used) {
+      for (const sector of [0, 1]) victim.disk.zeroSector(path, sector)
+    }
+    const isWell = (): boolean =>
+      !victim.hasRottenEngines &&
+      victim.running?.status().groups.every(({ local }) => local?.healthy) === true
+    await cluster.runUntil('it is well without a restart', isWell, SERVING_MS)
+    victim.crash('reset', true)
     await assertComesBack(lost)
   })
 

@@ -86,6 +86,7 @@ export function lostGroup(group: GroupId, losses: readonly LogDamage[]): Error {
   const what = losses.map(({ path, offset, detail }) => `${path} at ${offset}: ${detail}`).join('; ')
   return storageError('logDamaged', {
     message: `the log has lost everything of group ${group}, of which this node is a replica (${what || 'no trace of it is left'})`,
+    healsByItself: false,
     hint: 'This node may have forgotten a vote, so it must not come back under its old identity: start it on an empty data directory with --join, and remove the old node from the cluster. Keep the old directory until that is done.',
   })
 }

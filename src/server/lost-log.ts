@@ -9,6 +9,7 @@ import { LOG_DIRECTORY } from '../storage/log/open-shared-log.ts'
 export function lostLog(identity: Identity): StorageError {
   return storageError('logDamaged', {
     message: `node ${identity.nodeId} is replica ${identity.replicaId} of cluster ${identity.clusterId}, but its log is gone`,
+    healsByItself: false,
     hint: 'Put the log directory back, or start the node on an empty data directory with --join so that it comes back as a new replica.',
   })
 }

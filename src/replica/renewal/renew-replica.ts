@@ -195,17 +195,18 @@ async function reopen(context: RenewalContext, found: RecoveredGroup, isSoleVote
 
 /** What rotted of its log the replica still has in memory, closed as it is. */
 async function readWhole(log: SharedLog, replica: AnyGroup): Promise<RecoveredGroup> {
-  const found = await readBack(log, replica.id)
-  if (found.damage === null || replica.raft.isRepairing || !(await replica.rewriteLog())) return found
-  return readBack(log, replica.id)
+  const { id, raft } = replica
+  let found = await readBack(log, id)
+  const isWhole = found !== null && found.damage === null
+  if (!isWhole && !raft.isRepairing && (await replica.rewriteLog())) found = await readBack(log, id)
+  if (found === null) throw new EngineFault('corruption', `group-${id}`, 'the log knows nothing of it')
+  return found
 }
 
-/** Behind everything that the replica has written. */
-async function readBack(log: SharedLog, id: GroupId): Promise<RecoveredGroup> {
+/** Behind everything that the replica has written. Null: not one record of it can be read. */
+async function readBack(log: SharedLog, id: GroupId): Promise<RecoveredGroup | null> {
   await new Promise<void>((resolve, reject) =>
     log.append([], (error) => (error === undefined ? resolve() : reject(error))),
   )
-  const found = (await log.readBack()).find(({ group }) => group === id)
-  if (found === undefined) throw new EngineFault('corruption', `group-${id}`, 'the log knows nothing of it')
-  return found
+  return (await log.readBack()).find(({ group }) => group === id) ?? null
 }

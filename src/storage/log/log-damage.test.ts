@@ -130,6 +130,21 @@ describe('a missing file', () => {
   })
 })
 
+test('nothing more goes into a segment that could not be read back (seed 549306)', async () => {
+  const sim = createSimDisk({ random: createSimRandom('unreadable') })
+  const log = await openLogOn(sim, DAMAGE_SEGMENT_BYTES)
+  await append(log, entries(1 as GroupId, 1, 1, 10))
+  const [whole = assert.fail()] = await log.readBack()
+  for (const sector of [0, 1]) sim.zeroSector(segmentsOf(sim)[0] as string, sector)
+  assert.deepEqual(await log.readBack(), [])
+  await append(log, [{ kind: 'whole', ...whole }])
+  await log.collectGarbage()
+  assert(sim.paths().includes('log/evidence/0000000001.segment'))
+  sim.crash()
+  const [found] = (await openLogOn(sim, DAMAGE_SEGMENT_BYTES)).takeRecovered()
+  assert.deepEqual([found?.damage, found?.entries], [null, whole.entries])
+})
+
 describe('the file in use, removed under a process that lives on,', () => {
   const GROUP = 1 as GroupId
   const running = async (): Promise<{ sim: SimDisk; log: SharedLog; whole: RecoveredGroup }> => {

@@ -183,7 +183,9 @@ export class SegmentedLog implements SharedLog {
     try {
       await this.#garbageEnds()
       await this.#leaveIfGone()
-      const { groups } = await this.#readAgain()
+      const { groups, segments } = await this.#readAgain()
+      // What the caller writes again must not go where it could be as unreadable as what it replaces.
+      for (const { number, isDamaged } of segments) if (isDamaged) this.#markDamaged(number)
       return [...groups.values()].map((replay) => replay.finish().recovered)
     } finally {
       this.#readers--
@@ -238,6 +240,12 @@ export class SegmentedLog implements SharedLog {
     if (number === (this.#active as FreshSegment).identity.number) await this.#appended(() => {}, 0)
     const groups = [...this.#book.groups.values()]
     return groups.filter((index) => index.oldestSegment() <= number).map((index) => index.group)
+  }
+
+  /** It will be kept as evidence, and no further frame is begun in it. */
+  #markDamaged(number: number): void {
+    for (const segment of this.#segments) segment.isDamaged ||= segment.number === number
+    this.#leftSegment = Math.max(this.#leftSegment, number)
   }
 
   /** Somebody removed the file: what goes into it would be gone with the process. */

@@ -129,6 +129,7 @@ export interface SharedLog {
   /**
    * What an `open` would find now, of all groups, read from the disk while the log goes on: for a replica
    * that begins anew. Holds what was durable at the call; damage that it finds is told, and not yet noted.
+   * Nothing that is appended afterwards goes into a segment that it found damaged.
    */
   readBack(): Promise<readonly RecoveredGroup[]>
   /**
