@@ -72,6 +72,12 @@ test('the catalog hears at once of slots that are gone, though their new group d
   assert.deepEqual(told, [{ kind: 'endMove', move: MOVE.number, isDone: true }])
 })
 
+test('when the control group does not answer a leader of slots that are gone lets another one lead (seed 541987)', async () => {
+  const { scheduler, handOvers } = lead([MOVE], 'gone')
+  await scheduler.run({ untilMs: 3_000 })
+  assert.deepEqual(handOvers, [2_100])
+})
+
 for (const [state, expected] of [
   ['frozen', [2_100, 6_400]],
   ['sending', []],

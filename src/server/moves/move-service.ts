@@ -24,10 +24,11 @@ const PAUSE_MS = 200
 const MOVES_MAX = 8
 const MOVES_TO_GROUP_MAX = 4
 /**
- * Nobody serves frozen slots. When the other group has not answered for so long, another node of this one may reach it: it is to lead.
+ * Nobody serves frozen slots, and nobody finds released ones before the catalog knows of them. When the group that is needed for
+ * that has not answered for so long, another node of this one may reach it: it is to lead.
  * Twice as long each time, since that group may be the one that is in trouble.
  */
-const FROZEN_MS = 2_000
+const HAND_OVER_MS = 2_000
 const COMMAND_BYTES = 64
 /** A later leader's are higher. Each attempt takes one, and each FLUSHALL amid a move. */
 const EPOCHS_PER_TERM = 2 ** 20
@@ -106,7 +107,8 @@ export class MoveService {
         source,
         ask: (group, command, bytes) => {
           const answer = this.#ask(group, command, bytes, lanes)
-          return group === to ? this.#orLetAnotherLead(move, source, answer) : answer
+          if (group !== to) return answer
+          return this.#orLetAnotherLead(number, source, answer, () => isFrozen(source.store.scope, first))
         },
         slotsOf: (group) => this.#options.catalog()?.groups.find((one) => one.group === group)?.slots ?? [],
         isCancelled: () => this.#isCancelled(number),
@@ -122,7 +124,7 @@ export class MoveService {
       const outcome = await mover.run()
       if (outcome === 'not yet') this.#pause(number)
       else {
-        await this.#end(move, outcome === 'done')
+        await this.#end(move, source, outcome === 'done')
         // The catalog here may not know of it yet.
         this.#pause(number)
         logger.info(outcome === 'done' ? 'slots moved to another group' : 'a move of slots was given up', {
@@ -143,14 +145,15 @@ export class MoveService {
   }
 
   #orLetAnotherLead<Answer>(
-    { number, first }: SlotMove,
+    number: number,
     source: MoveSource,
     answer: Promise<Answer>,
+    keepsClientsWaiting: () => boolean,
   ): Promise<Answer> {
     const { clock, logger } = this.#options
     const handOvers = this.#handOvers.get(number) ?? 0
-    const timer = clock.setTimer(FROZEN_MS * 2 ** handOvers, () => {
-      if (this.#isStopped || !isFrozen(source.store.scope, first) || !source.handOver()) return
+    const timer = clock.setTimer(HAND_OVER_MS * 2 ** handOvers, () => {
+      if (this.#isStopped || !keepsClientsWaiting() || !source.handOver()) return
       this.#handOvers.set(number, handOvers + 1)
       logger.info('slots that move wait for a group that does not answer here: another node is to lead', {
         move: number,
@@ -170,8 +173,9 @@ export class MoveService {
   }
 
   /** Everybody has to know before the groups forget it: a driver that slept could begin it again. */
-  async #end({ number, from, to }: SlotMove, isDone: boolean): Promise<void> {
-    const reply = await this.#tellCluster({ kind: 'endMove', move: number, isDone })
+  async #end({ number, from, to }: SlotMove, source: MoveSource, isDone: boolean): Promise<void> {
+    const told = this.#tellCluster({ kind: 'endMove', move: number, isDone })
+    const reply = await this.#orLetAnotherLead(number, source, told, () => isDone)
     const open = reply.kind === 'catalog' ? reply.catalog.moves.map((move) => move.number) : []
     const floor = Math.min(...open, reply.kind === 'catalog' ? reply.catalog.nextMove : number)
     for (const group of [from, to])
