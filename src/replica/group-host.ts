@@ -116,6 +116,7 @@ export class GroupHost {
     return {
       ...this.#world,
       self: this.#self,
+      groups: this.#groups,
       factory: this.#factory,
       limits: this.#options.store,
       partitionOf: (id) => (key) => this.#callbacks.machineOf(id).machine.partitionOf(key),

@@ -388,7 +388,9 @@ export class Group<Command, Reply> {
     // Another one may have read the log meanwhile, and go on from there.
     else if (wasRunning) return false
     const written = this.raft.written()
-    return written !== null && this.#persister.rewrite(written)
+    if (written === null) return false
+    const isRetired = this.health.kind === 'renewing' && !this.raft.isRepairing
+    return isRetired ? this.#persister.rewriteStopped(written) : this.#persister.rewrite(written)
   }
 
   /** Everything that its engine holds; durable on return. Fails where that can't be read. */

@@ -93,9 +93,19 @@ export class Persister {
    * durable, and is not tried again.
    */
   async rewrite(written: WrittenState): Promise<boolean> {
-    if (this.#failure !== null) return false
-    const whole = wholeOf(this.#group, written)
-    return new Promise((resolve) => this.#log.append([whole], (error) => resolve(error === undefined)))
+    return this.#failure === null && this.#appendOnce([wholeOf(this.#group, written)])
+  }
+
+  /**
+   * As `rewrite`, for a replica that has stopped with nothing left to repair. Nobody tells it when the log is reopened: the failure
+   * that it saw may be over, and the log may have noted damage of its group meanwhile.
+   */
+  rewriteStopped(written: WrittenState): Promise<boolean> {
+    return this.#appendOnce([wholeOf(this.#group, written), { kind: 'repaired', group: this.#group }])
+  }
+
+  #appendOnce(records: readonly LogRecord[]): Promise<boolean> {
+    return new Promise((resolve) => this.#log.append(records, (error) => resolve(error === undefined)))
   }
 
   #add(records: readonly LogRecord[], onDurable: () => void): void {

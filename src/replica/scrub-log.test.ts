@@ -3,9 +3,11 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimRandom, type SimRandom } from '../../sim/world/random.ts'
 import { type ClusterNode, groupOf, propose, query, ReplicaCluster } from '../../test/replica-cluster.ts'
+import { makeGroupId } from '../base/ids.ts'
 import { EngineFault } from '../env/engine.ts'
 import { scrubLog } from './scrub-log.ts'
 
+const FIRST_SEGMENT = 'log/0000000001.segment'
 /** The log is cut every few entries, and grows over several segments. */
 const SMALL = {
   logBytesMax: 20_000,
@@ -29,6 +31,15 @@ function rot({ disk }: ClusterNode, random: SimRandom): string {
   const offset = random.below(used)
   disk.flipBit(path, offset, random.below(8))
   return `${path} at ${offset}`
+}
+
+/** The engine of the first group refuses writes until its replica has noticed: that will begin anew. */
+async function failEngine(node: ClusterNode): Promise<void> {
+  const fault = new EngineFault('io', 'group-0', 'no room', { errno: 'ENOSPC' })
+  node.engineFaults = (call, name) =>
+    name === 'group-0' && (call === 'write' || call === 'persist') ? fault : null
+  while (isHealthy(node)) await propose(node, { kind: 'count' })
+  node.engineFaults = null
 }
 
 const scrub = (node: ClusterNode) => scrubLog(node.log, node.groups.groups, () => undefined)
@@ -100,12 +111,48 @@ test('a replica whose engine refuses writes begins anew although its log rotted 
     const [node] = cluster.nodes as [ClusterNode]
     for (let round = 0; round < 10; round++) {
       await append(cluster, 20, round)
-      const fault = new EngineFault('io', 'group-0', 'no room', { errno: 'ENOSPC' })
-      node.engineFaults = (call) => (call === 'write' || call === 'persist' ? fault : null)
-      while (isHealthy(node)) await propose(node, { kind: 'count' })
+      await failEngine(node)
       const place = rot(node, random)
-      node.engineFaults = null
       await cluster.until(`it is well after ${place}`, () => isHealthy(node), 10_000)
     }
   })
 })
+
+test('when a replica that begins anew finds its log rotten, the others of its node write theirs again too', () => {
+  const cluster = new ReplicaCluster(73, SMALL)
+  const other = makeGroupId(1)
+  return cluster.run(async () => {
+    await cluster.found(1)
+    const node = await cluster.leader()
+    await node.groups.found(other, (groupOf(node) ?? assert.fail()).raft.status().membership)
+    await failEngine(node)
+    for (const sector of [0, 1]) node.disk.zeroSector(FIRST_SEGMENT, sector)
+    await cluster.until('it is well', () => isHealthy(node))
+    cluster.crash(node)
+    await cluster.start(node)
+    assert.equal(node.groups.groups.get(other)?.raft.isRepairing, false)
+  })
+})
+
+for (const failing of [1, 2, 3, 4]) {
+  test(`a replica begins anew on a rotten log although write ${failing} of that fails`, () => {
+    const cluster = new ReplicaCluster(74, SMALL)
+    return cluster.run(async () => {
+      await cluster.found(1)
+      const node = await cluster.leader()
+      await append(cluster, 5)
+      await failEngine(node)
+      for (const sector of [4, 5, 6, 7]) node.disk.zeroSector(FIRST_SEGMENT, sector)
+      let writes = 0
+      node.disk.setFaults(({ operation, path }) => {
+        const isFailing = operation === 'write' && path.endsWith('.segment') && ++writes === failing
+        return isFailing ? { kind: 'error', errno: 'EIO' } : null
+      })
+      await cluster.until('it is well', () => isHealthy(node))
+      assert(writes > failing)
+      cluster.crash(node)
+      await cluster.start(node)
+      assert.equal(await query(await cluster.leader(), { kind: 'get', key: 'k4' }), '4 '.padEnd(200, '.'))
+    })
+  })
+}

@@ -24,6 +24,8 @@ export type RenewalContext = RefillWorld & {
   readonly self: ReplicaId
   readonly log: SharedLog
   readonly engines: EngineStore
+  /** All replicas of the node: they share the log. */
+  readonly groups: ReadonlyMap<GroupId, AnyGroup>
   readonly factory: GroupFactory
   readonly limits: StateStoreLimits
   /** Fails while the disk takes no writes. */
@@ -56,7 +58,7 @@ export async function renewReplica(context: RenewalContext, replica: AnyGroup): 
   const wasSoleVoter = replica.isSoleVoter
   await replica.retire()
   try {
-    const found = await readWhole(context.log, replica)
+    const found = await readWhole(context, replica)
     const loss = replica.lossIn({ damage: found.damage, lastIndex: found.base.index + found.entries.length })
     if (loss !== null) throw loss
     const successor = made ?? (wasSoleVoter ? await findSuccessor(context, replica.id) : null)
@@ -194,11 +196,15 @@ async function reopen(context: RenewalContext, found: RecoveredGroup, isSoleVote
 }
 
 /** What rotted of its log the replica still has in memory, closed as it is. */
-async function readWhole(log: SharedLog, replica: AnyGroup): Promise<RecoveredGroup> {
+async function readWhole({ log, groups }: RenewalContext, replica: AnyGroup): Promise<RecoveredGroup> {
   const { id, raft } = replica
   let found = await readBack(log, id)
   const isWhole = found !== null && found.damage === null
-  if (!isWhole && !raft.isRepairing && (await replica.rewriteLog())) found = await readBack(log, id)
+  if (!isWhole && !raft.isRepairing && (await replica.rewriteLog())) {
+    // The same damage may have hit the others, and a crash may come long before the log is read again.
+    for (const other of groups.values()) if (other.isRunning) await other.rewriteLog()
+    found = await readBack(log, id)
+  }
   if (found === null) throw new EngineFault('corruption', `group-${id}`, 'the log knows nothing of it')
   return found
 }
