@@ -37,7 +37,7 @@ import {
 import type { GroupOptions } from './group-options.ts'
 import { type GroupHooks, makeGroupParts } from './group-parts.ts'
 import { ImmediateReads } from './immediate-reads.ts'
-import { isOnlyMember, isOnlyVoter, LeadershipWatch, Succession } from './leadership.ts'
+import { isOnlyMember, isOnlyVoter, LeadershipWatch, quorumNeedsSnapshot, Succession } from './leadership.ts'
 import type { LogCutter } from './log-cutter.ts'
 import type { FoundAgain } from './log-reopener.ts'
 import { LogRepair } from './log-repair.ts'
@@ -493,8 +493,15 @@ export class Group<Command, Reply> {
   }
 
   #offerLeadership(what: string): void {
-    if (!this.handOver()) return
-    this.#world.logger.warning(`${what} for a while: leadership is offered`, { group: this.id })
+    const { logger } = this.#world
+    if (!this.#isFit && quorumNeedsSnapshot(this.raft)) {
+      // It can't send one, and its heartbeats keep the follower from voting for a replica that can.
+      this.raft.resign()
+      this.schedule()
+      logger.warning(`${what} for a while: leadership is given up`, { group: this.id })
+    } else if (this.handOver()) {
+      logger.warning(`${what} for a while: leadership is offered`, { group: this.id })
+    }
   }
 
   #onApplied(index: LogIndex): void {

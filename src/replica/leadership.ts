@@ -1,6 +1,7 @@
 /** Who leads a group: whether that changed since it was last told, and who could lead it next. */
 import type { ReplicaId } from '../base/ids.ts'
 import { allMembers, type Membership } from '../raft/membership.ts'
+import { quorumValue } from '../raft/quorum.ts'
 import type { Raft } from '../raft/raft.ts'
 
 /** Tells a change of role, term or leader once, however many steps it took. */
@@ -70,6 +71,17 @@ export function bestSuccessor(raft: Raft, behind: ReplicaId = raft.id): ReplicaI
   )
   const whole = others.find((voter) => matchOf(voter) >= commit)
   return whole ?? others.toSorted((left, right) => matchOf(right) - matchOf(left))[0] ?? null
+}
+
+/** Asked of the leader: those that answer are a quorum, but not without one that is too far behind for the log. */
+export function quorumNeedsSnapshot(raft: Raft): boolean {
+  const { progress, membership, firstIndex } = raft.status()
+  const next = quorumValue(membership, (voter) => {
+    if (voter === raft.id) return firstIndex
+    const peer = progress?.get(voter)
+    return peer?.recentlyActive === true ? peer.next : 0
+  })
+  return next > 0 && next < firstIndex
 }
 
 export function isOnlyMember(raft: Raft): boolean {

@@ -120,6 +120,31 @@ test('a leader whose state differs from the majority gives it to nobody', () => 
   })
 })
 
+test('a leader that can not send the snapshot which its only follower needs makes way for one that can (seed 543488)', () => {
+  const cluster = new ReplicaCluster(49, SMALL)
+  return cluster.run(async () => {
+    await cluster.found(3)
+    const leader = await cluster.leader()
+    const [late, sound] = cluster.nodes.filter((node) => node !== leader) as [ClusterNode, ClusterNode]
+    cluster.crash(late)
+    await append(cluster, 100)
+    await cluster.wait(500)
+    // The link breaks when the snapshot meets the damage: the offer of leadership does not get through.
+    leader.engineFaults = () => {
+      cluster.network.block(leader.host, sound.host)
+      cluster.network.block(sound.host, leader.host)
+      return rotten()
+    }
+    await cluster.start(late)
+    await cluster.until('the damage shows', () => !isHealthy(leader))
+    await cluster.wait(500)
+    assert.equal(groupOf(late)?.raft.leader, leader.id)
+    await cluster.until('the sound one leads', () => groupOf(sound)?.isLeader === true, 2_000)
+    await append(cluster, 1, [sound])
+    assert.match(await query(late, { kind: 'get', key: 'k3' }), /^53 /)
+  })
+})
+
 test('a replica that applies nothing any more is not read where others apply more, though they have no vote', () => {
   const cluster = new ReplicaCluster(43, SMALL)
   return cluster.run(async () => {
