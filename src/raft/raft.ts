@@ -222,7 +222,7 @@ export interface Raft {
 
   /**
    * For a log that lost something while this replica lives: written as it is, it stands for every Ready taken so far.
-   * Null while a snapshot is on its way into log and engine.
+   * Null until a snapshot that was accepted is `applied`: the log must not begin behind what the engine has.
    */
   written(): WrittenState | null
 

@@ -61,8 +61,9 @@ export function takeReady(core: Core): Ready {
 }
 
 export function written(core: Core): WrittenState | null {
-  if (core.snapshot !== null || core.installing !== null) return null
-  const { log, durability } = core
+  const { log, durability, installing } = core
+  // No waiting for the snapshot's record to be durable: a damaged log takes it only when it is written again.
+  if (core.snapshot !== null || (installing !== null && core.applied < installing.index)) return null
   const first = (log.base.index + 1) as LogIndex
   const last = durability.handedOutIndex
   return {

@@ -5,6 +5,7 @@ import { createTinyMachine, type TinyCommand } from '../../test/tiny-machine.ts'
 import { makeGroupId, makeReplicaId } from '../base/ids.ts'
 import { makeLogIndex, makeTerm } from '../base/log-entry.ts'
 import type { Raft } from '../raft/raft.ts'
+import type { LogRecord } from '../storage/log/shared-log.ts'
 import { createMemoryEngineStore } from '../storage/memory-engine.ts'
 import { Group } from './group.ts'
 import { DEFAULT_GROUP_OPTIONS } from './group-options.ts'
@@ -43,8 +44,10 @@ function makeCore(isRepairing: boolean) {
     ticks: 0,
     isReady: false,
     takesProposals: true,
-    // As while a snapshot is installed: memory does not stand for the log.
-    written: () => null,
+    /** A snapshot is on its way into the engine: memory does not stand for the log. */
+    isInstalling: false,
+    written: () =>
+      core.isInstalling ? null : { base: {}, membership: core.membershipAt(), entries: [], hardState: {} },
     proposals: 0,
     cuts: 0,
     tick: () => {
@@ -88,6 +91,7 @@ async function makeGroup(isRepairing = false, persist: (() => Promise<void>) | n
   const opened = await createMemoryEngineStore().open('e')
   const engine = persist === null ? opened : { ...opened, persist }
   const changes: string[] = []
+  const logged: string[] = []
   const group = new Group<TinyCommand, string>(
     {
       id: makeGroupId(1),
@@ -102,7 +106,7 @@ async function makeGroup(isRepairing = false, persist: (() => Promise<void>) | n
       clock,
       random: { u32: () => 1, next: () => 0.5 } as never,
       logger: recordingLogger([]),
-      log: {} as never,
+      log: { append: (records: LogRecord[]) => logged.push(...records.map(({ kind }) => kind)) } as never,
       transport: {} as never,
       incarnation: 1,
       nextStream: () => 1,
@@ -120,7 +124,7 @@ async function makeGroup(isRepairing = false, persist: (() => Promise<void>) | n
   group.schedule()
   clock.endTurn()
   clock.turns = 0
-  return { group, core, clock, changes }
+  return { group, core, clock, changes, logged }
 }
 
 test('a tick that changed nothing asks for no turn', async () => {
@@ -136,19 +140,33 @@ test('a tick that changed nothing asks for no turn', async () => {
   assert.equal(core.isReady, false)
 })
 
-test('damage that was known before stops a reopened replica, when it has grown and memory can not replace it', async () => {
-  const damage = { path: 'log/1', offset: 0, lastSyncedIndex: null, isVoteLost: false, detail: 'rotten' }
+const ROTTEN = { path: 'log/1', offset: 0, lastSyncedIndex: null, isVoteLost: false, detail: 'rotten' }
+
+test('damage that was known before makes a replica write its reopened log again, when it has grown', async () => {
   const cases = [
-    { isRepairing: true, damage, lastIndex: 7, health: 'healthy' },
-    { isRepairing: true, damage, lastIndex: 6, health: 'failed' },
-    { isRepairing: false, damage, lastIndex: 7, health: 'failed' },
-    { isRepairing: false, damage: null, lastIndex: 7, health: 'healthy' },
+    { isRepairing: true, damage: ROTTEN, lastIndex: 7, records: [] },
+    { isRepairing: true, damage: ROTTEN, lastIndex: 6, records: ['whole'] },
+    { isRepairing: false, damage: ROTTEN, lastIndex: 7, records: ['whole', 'repaired'] },
+    { isRepairing: false, damage: null, lastIndex: 7, records: [] },
   ]
-  for (const { isRepairing, health, ...found } of cases) {
-    const { group } = await makeGroup(isRepairing)
+  for (const { isRepairing, records, ...found } of cases) {
+    const { group, logged } = await makeGroup(isRepairing)
     group.resumeLog(found)
-    assert.equal(group.health.kind, health, JSON.stringify(found))
+    assert.deepEqual(logged, records, JSON.stringify(found))
   }
+})
+
+test('a log that waits for a snapshot to be written again is not called repaired meanwhile', async () => {
+  const { group, core, clock, logged } = await makeGroup(true)
+  core.isInstalling = true
+  group.resumeLog({ damage: ROTTEN, lastIndex: 6 })
+  core.isRepairing = false
+  clock.endTurn()
+  assert.deepEqual([...logged], [])
+  core.isInstalling = false
+  group.schedule()
+  clock.endTurn()
+  assert.deepEqual(logged, ['whole', 'repaired'])
 })
 
 test('proposals that were refused for the time of a transfer are proposed by the tick that ends it', async () => {

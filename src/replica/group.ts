@@ -370,10 +370,7 @@ export class Group<Command, Reply> {
   /** The log was reopened; `found`: what it showed of this group, if it had to read itself again. */
   resumeLog(found: FoundAgain | null): void {
     if (!this.isRunning) return
-    const loss = found === null ? null : this.lossIn(found)
-    if (loss === null) {
-      if (this.#persister.hasFailed) this.#persister.resume()
-    } else if (!this.#logRepair.restore(loss)) this.#fail(loss.message, loss)
+    this.#logRepair.resume(found)
     this.schedule()
   }
 
@@ -478,7 +475,7 @@ export class Group<Command, Reply> {
     if (!this.isLeader || !this.#cutter.isFull) this.#proposer.proposePending()
     this.#reader.askRound()
     this.#runner.run()
-    this.#logRepair.endIfFilled()
+    this.#logRepair.goOn()
     if (this.#isFit) this.#cutter.consider()
     if (this.#leadership.takeNews()) {
       this.receiver.termChanged()

@@ -22,6 +22,8 @@ export class LogRepair {
   #isRepairing: boolean
   /** The log says that it lost something of this group, and will until `repaired` is durable. */
   #isDamageKnown: boolean
+  /** What is still to be written again: that waits while a snapshot is on its way into the engine. */
+  #loss: StorageError | null = null
 
   constructor(
     group: GroupId,
@@ -49,20 +51,32 @@ export class LogRepair {
     return damage === null || isKnown ? null : lostLog(damage.detail)
   }
 
-  /** Writes again what the log lost; false when memory does not have all of it either. */
-  restore(loss: StorageError): boolean {
+  /** The log was reopened; `found`: what it showed of this group, if it had to read itself again. */
+  resume(found: FoundAgain | null): void {
+    if (found !== null) this.#loss ??= this.lossIn(found)
+    if (this.#loss !== null) this.#restore(this.#loss)
+    else if (this.#persister.hasFailed) this.#persister.resume()
+  }
+
+  /** Called after the core ran: a snapshot may be in the engine now, or its peers may have filled the gap. */
+  goOn(): void {
+    if (this.#loss !== null) this.#restore(this.#loss)
+    // A log must not be called repaired while it lacks anything.
+    if (this.#loss === null) this.#endIfFilled()
+  }
+
+  #restore(loss: StorageError): void {
     const written = this.#raft.written()
-    if (written === null) return false
+    if (written === null) return
+    this.#loss = null
     this.#persister.restore(written, this.#isRepairing)
     this.#logger.warning('what the log lost is written again from memory', {
       group: this.#group,
       detail: loss.message,
     })
-    return true
   }
 
-  /** Called after the core ran: its peers may have filled the gap. */
-  endIfFilled(): void {
+  #endIfFilled(): void {
     if (!this.#isRepairing || this.#raft.isRepairing) return
     this.#isRepairing = false
     this.#persister.markRepaired(() => {

@@ -2,7 +2,14 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimRandom, type SimRandom } from '../../sim/world/random.ts'
-import { type ClusterNode, groupOf, propose, query, ReplicaCluster } from '../../test/replica-cluster.ts'
+import {
+  CLUSTER_GROUP,
+  type ClusterNode,
+  groupOf,
+  propose,
+  query,
+  ReplicaCluster,
+} from '../../test/replica-cluster.ts'
 import { makeGroupId } from '../base/ids.ts'
 import { EngineFault } from '../env/engine.ts'
 import { scrubLog } from './scrub-log.ts'
@@ -102,6 +109,40 @@ test('a log that lost something when it is opened again after a failure gets it 
     assert(restored > 3, `${restored} restored`)
   })
 })
+
+for (const where of ['in the engine', 'on its way into the engine']) {
+  test(`a log that lost something is written again although a snapshot is ${where} (seed 550944)`, () => {
+    const cluster = new ReplicaCluster(75, SMALL)
+    return cluster.run(async () => {
+      await cluster.found(3)
+      const leader = await cluster.leader()
+      const node = cluster.nodes.find((one) => one !== leader) as ClusterNode
+      await append(cluster, 5)
+      cluster.network.block(leader.host, node.host)
+      await append(cluster, 200)
+      cluster.network.reset(leader.host, node.host)
+      node.disk.setFaults((call) => (call.operation === 'write' ? { kind: 'error', errno: 'EIO' } : null))
+      // As another group would: this one has nothing to write yet.
+      node.log.append([{ kind: 'repaired', group: CLUSTER_GROUP }], () => undefined)
+      if (where !== 'in the engine') node.engineDelayMs = 300
+      cluster.network.unblock(leader.host, node.host)
+      const { raft } = groupOf(node) ?? assert.fail()
+      await cluster.until('it takes a snapshot', () => raft.status().firstIndex > 100)
+      if (where === 'in the engine') await cluster.until('that is installed', () => raft.appliedIndex > 100)
+
+      node.disk.zeroSector(FIRST_SEGMENT, 2)
+      node.disk.setFaults(null)
+      await node.groups.resume()
+      assert.equal(raft.appliedIndex > 100, where === 'in the engine')
+      node.engineDelayMs = 0
+      await append(cluster, 1)
+      await cluster.until('it has caught up', () => raft.appliedIndex === groupOf(leader)?.raft.lastIndex)
+      cluster.crash(node)
+      await cluster.start(node)
+      assert(isHealthy(node), 'after a power cut')
+    })
+  })
+}
 
 test('a replica whose engine refuses writes begins anew although its log rotted meanwhile', () => {
   const cluster = new ReplicaCluster(72, SMALL)
