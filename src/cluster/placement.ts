@@ -6,18 +6,9 @@
  */
 import assert from 'node:assert/strict'
 import { type GroupId, SLOT_COUNT } from '../base/ids.ts'
-import {
-  type Catalog,
-  type GroupRecord,
-  moveOfSlot,
-  type SlotMove,
-  slotOwners,
-  withGroups,
-} from './catalog.ts'
+import { type Catalog, type GroupRecord, type SlotMove, withGroups } from './catalog.ts'
 import type { Decision } from './members.ts'
 
-/** In `slotOwners`. */
-const NOBODY = 0
 /** What moves at once: everybody waits for the last part of it, which is short only if the whole is not large. */
 const MOVE_SLOTS_MAX = 512
 
@@ -147,35 +138,34 @@ export function emptyLeavingGroups(catalog: Catalog): Catalog {
 
 /** How many of its slots are in no move. */
 function countOfStaying({ moves }: Catalog, { group, slots }: GroupRecord): number {
-  let count = 0
-  for (const [first, last] of slots) count += last - first + 1
+  let count = countOfSlots(slots)
   for (const { first, last, from } of moves) if (from === group) count -= last - first + 1
   return count
 }
 
+function countOfSlots(slots: readonly SlotPair[]): number {
+  return slots.reduce((count, [first, last]) => count + last - first + 1, 0)
+}
+
 function level(catalog: Catalog, mayGive: (group: GroupRecord) => boolean): Catalog {
-  const { groups, moves } = catalog
-  const owners = slotOwners(catalog).slice()
-  for (const { first, last, to, isCancelled } of moves) if (!isCancelled) owners.fill(to, first, last + 1)
-  const surplus = surpluses(groups, owners)
-  const givers = new Set<number>(groups.filter(mayGive).map(({ group }) => group))
-  let excess = 0
-  for (const [group, slots] of surplus) if (givers.has(group)) excess += Math.max(0, slots)
-  const isMoving = (slot: number): boolean => moveOfSlot(catalog, slot) !== undefined
-  let next = catalog
+  const surplus = surpluses(catalog)
+  const surplusOf = (group: GroupId): number => surplus.get(group) ?? 0
+  const givers = new Set(catalog.groups.filter(mayGive).map(({ group }) => group))
+  const changes: { readonly first: number; readonly last: number; readonly to: GroupId }[] = []
   // From the end: what is left of a group stays in one piece, as far as it was.
-  for (let slot = SLOT_COUNT - 1; slot >= 0 && excess > 0; slot--) {
-    const owner = owners[slot] as number
-    const over = surplus.get(owner) ?? 0
-    if (over <= 0 || !givers.has(owner) || isMoving(slot)) continue
-    const to = groups.find(({ group }) => (surplus.get(group) ?? 0) < 0)?.group
-    assert(to !== undefined, 'what one has too much another lacks')
-    surplus.set(owner, over - 1)
-    surplus.set(to, (surplus.get(to) ?? 0) + 1)
-    owners[slot] = to
-    excess -= 1
+  for (const { first, last, group } of stayingRanges(catalog).toReversed()) {
+    for (let end = last; end >= first && givers.has(group) && surplusOf(group) > 0; ) {
+      const to = catalog.groups.find((one) => surplusOf(one.group) < 0)?.group
+      assert(to !== undefined, 'what one has too much another lacks')
+      const count = Math.min(end - first + 1, surplusOf(group), -surplusOf(to))
+      surplus.set(group, surplusOf(group) - count)
+      surplus.set(to, surplusOf(to) + count)
+      changes.push({ first: end - count + 1, last: end, to })
+      end -= count
+    }
   }
-  for (const { first, last, to } of changesBetween(catalog, owners, isMoving)) {
+  let next = catalog
+  for (const { first, last, to } of changes.toReversed()) {
     const placed = moveSlots(next, first, last, to)
     assert('catalog' in placed)
     next = placed.catalog
@@ -183,44 +173,41 @@ function level(catalog: Catalog, mayGive: (group: GroupRecord) => boolean): Cata
   return next
 }
 
+/** What is in no move, ascending. */
+function stayingRanges(catalog: Catalog): readonly Owned[] {
+  const moves = catalog.moves.toSorted((left, right) => left.first - right.first)
+  const staying: Owned[] = []
+  for (const { first, last, group } of ownedRanges(catalog)) {
+    let begin = first
+    for (const move of moves) {
+      if (move.last < first || move.first > last) continue
+      if (move.first > begin) staying.push({ first: begin, last: move.first - 1, group })
+      begin = move.last + 1
+    }
+    if (begin <= last) staying.push({ first: begin, last, group })
+  }
+  return staying
+}
+
 /** It may get slots. */
 export function isTaker({ isLeaving, founding }: GroupRecord): boolean {
   return !isLeaving && founding === null
 }
 
-/** How many slots each group has beyond its equal share; those that have most keep what can't be shared. */
-function surpluses(groups: Catalog['groups'], owners: Uint32Array): Map<number, number> {
-  const counts = new Map<number, number>(groups.map(({ group }) => [group, 0]))
-  let first = 0
-  for (let slot = 1; slot <= SLOT_COUNT; slot++) {
-    if (owners[slot] === owners[first]) continue
-    const owner = owners[first] as number
-    if (owner !== NOBODY) counts.set(owner, (counts.get(owner) ?? 0) + slot - first)
-    first = slot
+/** How many slots each group will have beyond its equal share; those that have most keep what can't be shared. */
+function surpluses({ groups, moves }: Catalog): Map<GroupId, number> {
+  const counts = new Map(groups.map(({ group, slots }) => [group, countOfSlots(slots)]))
+  const countOf = (group: GroupId): number => counts.get(group) ?? 0
+  for (const { first, last, from, to, isCancelled } of moves) {
+    if (isCancelled) continue
+    counts.set(from, countOf(from) - (last - first + 1))
+    counts.set(to, countOf(to) + (last - first + 1))
   }
   const total = [...counts.values()].reduce((sum, count) => sum + count, 0)
   const staying = groups.filter(isTaker).map(({ group }) => group)
   const share = Math.floor(total / staying.length)
   const rest = total - share * staying.length
-  const countOf = (group: GroupId): number => counts.get(group) as number
   const ranked = staying.sort((left, right) => countOf(right) - countOf(left) || left - right)
   for (const [at, group] of ranked.entries()) counts.set(group, countOf(group) - share - (at < rest ? 1 : 0))
   return counts
-}
-
-function changesBetween(
-  catalog: Catalog,
-  owners: Uint32Array,
-  isMoving: (slot: number) => boolean,
-): readonly { readonly first: number; readonly last: number; readonly to: GroupId }[] {
-  const changes: { first: number; last: number; to: GroupId }[] = []
-  const present = slotOwners(catalog)
-  for (let slot = 0; slot < SLOT_COUNT; slot++) {
-    const owner = owners[slot] as GroupId
-    if (owner === present[slot] || isMoving(slot)) continue
-    const before = changes.at(-1)
-    if (before?.to === owner && before.last === slot - 1) before.last = slot
-    else changes.push({ first: slot, last: slot, to: owner })
-  }
-  return changes
 }
