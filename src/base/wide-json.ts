@@ -3,18 +3,28 @@
  * is told from them by a list: `{ "int64": [value] }`.
  */
 const KEY = 'int64'
+/** Looked for first: a function called for each value makes writing and reading several times slower. */
+const MARK = `{"${KEY}":`
 
 export function toWideJson(value: unknown): string {
-  return JSON.stringify(value, (_key, inner: unknown) => {
-    if (typeof inner === 'bigint') return { [KEY]: String(inner) }
-    return isMarked(inner) ? { [KEY]: [inner[KEY]] } : inner
-  })
+  try {
+    const text = JSON.stringify(value)
+    if (!text.includes(MARK)) return text
+  } catch (error) {
+    // That is how a bigint shows; what else is wrong shows again below.
+    if (!(error instanceof TypeError)) throw error
+  }
+  return JSON.stringify(value, mark)
 }
 
 /** Throws a `SyntaxError` for what is not JSON. */
 export function fromWideJson(text: string): unknown {
-  // Looked for first: a function called for each value makes reading several times slower.
-  return text.includes(`{"${KEY}":`) ? JSON.parse(text, revive) : JSON.parse(text)
+  return text.includes(MARK) ? JSON.parse(text, revive) : JSON.parse(text)
+}
+
+function mark(_key: string, value: unknown): unknown {
+  if (typeof value === 'bigint') return { [KEY]: String(value) }
+  return isMarked(value) ? { [KEY]: [value[KEY]] } : value
 }
 
 function revive(_key: string, value: unknown): unknown {

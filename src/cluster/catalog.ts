@@ -13,6 +13,7 @@ import {
   type ReplicaId,
   SLOT_COUNT,
 } from '../base/ids.ts'
+import { rememberLast } from '../base/remember-last.ts'
 
 export type Endpoint = { readonly host: string; readonly port: number }
 
@@ -84,6 +85,8 @@ export type Catalog = {
 }
 
 const FORMAT_VERSION = 1
+/** Every command reads one, and whoever watches the catalog reads it again, some changes later. */
+const CATALOGS_REMEMBERED = 8
 /** Of catalogs that were written before nodes and groups could be removed. */
 const STAYING_NODE = { leaving: null }
 export const STAYING_GROUP = { founding: null, isLeaving: false, request: 0 }
@@ -98,7 +101,9 @@ export function encodeCatalog(catalog: Catalog): ByteString {
 }
 
 /** Throws for bytes that `encodeCatalog` did not write: they passed a checksum, so a program is wrong. */
-export function decodeCatalog(bytes: ByteString): Catalog {
+export const decodeCatalog = rememberLast(CATALOGS_REMEMBERED, parseCatalog)
+
+function parseCatalog(bytes: ByteString): Catalog {
   const { version, ...catalog } = JSON.parse(bytesToUtf8(bytes)) as Catalog & { readonly version: number }
   if (version !== FORMAT_VERSION) throw new Error(`catalog of unknown version ${version}`)
   for (const node of catalog.nodes) {
@@ -133,8 +138,8 @@ export function moveOfSlot({ moves }: Catalog, slot: number): SlotMove | undefin
   return moves.find(({ first, last }) => first <= slot && slot <= last)
 }
 
-/** The owner of each slot, not to be written to. 0: nobody; the control group has none. */
-export function slotOwners(catalog: Catalog): Uint32Array {
+/** The owner of each slot. 0: nobody; the control group has none. */
+function slotOwners(catalog: Catalog): Uint32Array {
   let table = slotTables.get(catalog)
   if (table === undefined) {
     table = new Uint32Array(SLOT_COUNT)

@@ -82,7 +82,6 @@ export type ClusterReply =
   | { readonly kind: 'refused'; readonly reason: string; readonly mayPass?: boolean }
 
 export function createClusterMachine(): Machine<ClusterCommand, ClusterReply> {
-  const read = catalogReader()
   return {
     version: MACHINE_VERSION,
     partitionOf: () => META_PARTITION,
@@ -91,21 +90,12 @@ export function createClusterMachine(): Machine<ClusterCommand, ClusterReply> {
     decode: (reader) => ({ reachable: [], ...(readJson(reader) as object) }) as unknown as ClusterCommand,
     execute: (view, command) => {
       const stored = view.get(CATALOG_KEY)
-      return stored === undefined ? NEED_CATALOG : change(stored === null ? null : read(stored), command)
+      return stored === undefined
+        ? NEED_CATALOG
+        : change(stored === null ? null : decodeCatalog(stored), command)
     },
     query: (view, command) =>
-      command.kind === 'readConfiguration'
-        ? answerConfiguration(view, command.configuration)
-        : answer(view, read),
-  }
-}
-
-/** Most commands change nothing: the same bytes are read again and again, and a catalog is never modified. */
-function catalogReader(): (bytes: ByteString) => Catalog {
-  let last: { readonly bytes: ByteString; readonly catalog: Catalog } | null = null
-  return (bytes) => {
-    if (last === null || last.bytes !== bytes) last = { bytes, catalog: decodeCatalog(bytes) }
-    return last.catalog
+      command.kind === 'readConfiguration' ? answerConfiguration(view, command.configuration) : answer(view),
   }
 }
 
@@ -124,11 +114,11 @@ export function readJson(reader: ByteReader): unknown {
 
 const NEED_CATALOG: Need = { kind: 'need', keys: [CATALOG_KEY], ranges: [] }
 
-function answer(view: MachineView, read: (bytes: ByteString) => Catalog): Done<ClusterReply> | Need {
+function answer(view: MachineView): Done<ClusterReply> | Need {
   const stored = view.get(CATALOG_KEY)
   if (stored === undefined) return NEED_CATALOG
   if (stored === null) return refuse(NOT_FOUNDED)
-  return reply({ kind: 'catalog', catalog: read(stored) })
+  return reply({ kind: 'catalog', catalog: decodeCatalog(stored) })
 }
 
 function answerConfiguration(view: MachineView, number: number): Done<ClusterReply> | Need {

@@ -3,7 +3,6 @@
  * records and knows nothing of the other's. Its scope is the version of the collections, which every write of rows asks for: their
  * record may be larger than the cache.
  */
-import type { ByteString } from '../../base/bytes.ts'
 import {
   type Done,
   type Machine,
@@ -47,21 +46,20 @@ const KNOWN: Done<ControlReply> = {
 
 export function createControlMachine(): Machine<ControlCommand, ControlReply> {
   const cluster = createClusterMachine()
-  const read = collectionsReader()
   return {
     ...cluster,
     // Both are JSON, and what it reads it does not look at.
     encode: (command, writer) => cluster.encode(command as ClusterCommand, writer),
     execute: (view, command, context) => {
       if (!isOfCollections(command)) return cluster.execute(view, command, context)
-      const before = stateIn(view, read)
+      const before = stateIn(view)
       if (before === undefined) return NEED_COLLECTIONS
       return command.kind === 'readCollections' ? reply(before) : change(before, command, context.timeMs)
     },
     query: (view, command, context) => {
       if (!isOfCollections(command)) return cluster.query(view, command, context)
       if (command.kind === 'readCollections' && String(command.known) === context.scope) return KNOWN
-      const collections = stateIn(view, read)
+      const collections = stateIn(view)
       return collections === undefined ? NEED_COLLECTIONS : reply(collections)
     },
   }
@@ -71,21 +69,9 @@ function isOfCollections(command: ControlCommand): command is CollectionsCommand
   return command.kind === 'changeCollections' || command.kind === 'readCollections'
 }
 
-function stateIn(
-  view: MachineView,
-  read: (stored: ByteString | null) => Collections,
-): Collections | undefined {
+function stateIn(view: MachineView): Collections | undefined {
   const stored = view.get(COLLECTIONS_KEY)
-  return stored === undefined ? undefined : read(stored)
-}
-
-/** The same bytes are read again and again, and what they say is never modified. */
-export function collectionsReader(): (stored: ByteString | null) => Collections {
-  let last: { readonly stored: ByteString | null; readonly collections: Collections } | null = null
-  return (stored) => {
-    if (last === null || last.stored !== stored) last = { stored, collections: decodeCollections(stored) }
-    return last.collections
-  }
+  return stored === undefined ? undefined : decodeCollections(stored)
 }
 
 function reply(collections: Collections): Done<ControlReply> {

@@ -3,6 +3,7 @@
  * what its rows are lies in shards.
  */
 import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
+import { rememberLast } from '../../base/remember-last.ts'
 import { fromWideJson, toWideJson } from '../../base/wide-json.ts'
 import type { Field, Schema } from '../schema.ts'
 
@@ -90,7 +91,13 @@ export function encodeCollections(collections: Collections): ByteString {
 
 /** Null: nothing was stored yet. */
 export function decodeCollections(stored: ByteString | null): Collections {
-  if (stored === null) return NO_COLLECTIONS
+  return stored === null ? NO_COLLECTIONS : decodeStored(stored)
+}
+
+/** The machine and whoever watches it read the same, one change apart at most. Each may have megabytes. */
+const decodeStored = rememberLast(2, parseCollections)
+
+function parseCollections(stored: ByteString): Collections {
   const { format, ...collections } = fromWideJson(bytesToUtf8(stored)) as Collections & {
     readonly format: number
   }
