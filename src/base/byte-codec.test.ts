@@ -109,3 +109,15 @@ describe('bytes that end too soon', () => {
     assert.throws(() => new ByteReader(Buffer.alloc(8, 0xff)).varint(), MalformedBytes)
   })
 })
+
+it('what is written in place with its size is what `bytes` writes', () => {
+  for (const length of [0, 1, 127, 128, 253, 254, 255, 16_383, 16_384, 2_097_152]) {
+    const value = Buffer.alloc(length, 'abcdefg')
+    const [inPlace, copied] = [new ByteWriter(), new ByteWriter()]
+    for (let count = 0; count < 2; count++) {
+      inPlace.sized(value, (bytes, writer) => writer.raw(bytes))
+      copied.bytes(value)
+    }
+    assert(inPlace.takeBytes().equals(copied.takeBytes()), `${length} bytes`)
+  }
+})

@@ -10,6 +10,8 @@ import type { ByteString } from './bytes.ts'
 import { crc32OfRange } from './checksum.ts'
 
 const INITIAL_BYTES = 256
+/** A few bytes often follow a large value: they must not cost a buffer of twice its size. */
+const SLACK_BYTES = 32
 const NONE = Buffer.alloc(0)
 
 export class ByteWriter {
@@ -58,15 +60,8 @@ export class ByteWriter {
   /** A non-negative safe integer in 1–8 bytes: seven bits a byte, low bits first (LEB128). */
   varint(value: number): void {
     if (!(Number.isSafeInteger(value) && value >= 0)) notUnsigned(value)
-    let rest = value
-    let at = this.#reserve(varintBytes(value))
-    const buffer = this.#buffer
-    while (rest > 0x7f) {
-      buffer[at] = (rest % 0x80) | 0x80
-      rest = Math.floor(rest / 0x80)
-      at += 1
-    }
-    buffer[at] = rest
+    const at = this.#reserve(varintBytes(value))
+    putVarint(this.#buffer, at, value)
   }
 
   /** varint length, then the bytes. */
@@ -80,6 +75,20 @@ export class ByteWriter {
   bytes(value: Uint8Array): void {
     this.varint(value.length)
     this.raw(value)
+  }
+
+  /** As `bytes` of what `encode` writes, without a buffer of its own. */
+  sized<Value>(value: Value, encode: (value: Value, writer: ByteWriter) => void): void {
+    const at = this.#reserve(1)
+    encode(value, this)
+    const end = this.#length
+    const length = end - at - 1
+    const more = varintBytes(length) - 1
+    if (more > 0) {
+      this.#reserve(more)
+      this.#buffer.copyWithin(at + 1 + more, at + 1, end)
+    }
+    putVarint(this.#buffer, at, length)
   }
 
   /** The bytes alone. */
@@ -123,7 +132,9 @@ export class ByteWriter {
     const at = this.#length
     const needed = at + bytes
     if (needed > this.#buffer.length) {
-      const grown = Buffer.allocUnsafe(Math.max(needed, this.#buffer.length * 2, this.#nextBytes))
+      const grown = Buffer.allocUnsafe(
+        Math.max(needed + SLACK_BYTES, this.#buffer.length * 2, this.#nextBytes),
+      )
       this.#buffer.copy(grown, 0, 0, at)
       this.#buffer = grown
     }
@@ -135,6 +146,17 @@ export class ByteWriter {
 // Apart from the callers: a text built for each number that is written would cost more than the writing.
 function notUnsigned(value: number): never {
   assert.fail(`not an unsigned safe integer: ${value}`)
+}
+
+function putVarint(buffer: Buffer, from: number, value: number): void {
+  let at = from
+  let rest = value
+  while (rest > 0x7f) {
+    buffer[at] = (rest % 0x80) | 0x80
+    rest = Math.floor(rest / 0x80)
+    at += 1
+  }
+  buffer[at] = rest
 }
 
 function varintBytes(value: number): number {

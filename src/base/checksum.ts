@@ -19,14 +19,16 @@ export function crc32(bytes: Uint8Array, seed: number = 0): number {
 }
 
 const CRC32_POLYNOMIAL = 0xedb88320
-const CRC32_TABLE = Int32Array.from({ length: 256 }, (_, byte) => {
-  let crc = byte
-  for (let bit = 0; bit < 8; bit++) crc = crc & 1 ? (crc >>> 1) ^ CRC32_POLYNOMIAL : crc >>> 1
+/** At 256 n + byte: what that byte does when n more follow it, so that four are taken at once ("slicing by 4"). */
+const CRC32_TABLE = Int32Array.from({ length: 4 * 256 }, (_, at) => {
+  let crc = at & 0xff
+  for (let bit = 0; bit < 8 * (1 + (at >> 8)); bit++)
+    crc = crc & 1 ? (crc >>> 1) ^ CRC32_POLYNOMIAL : crc >>> 1
   return crc
 })
 
 /** Up to here a loop is quicker than a view of the bytes and a call into zlib. */
-const SHORT_RANGE_BYTES = 64
+const SHORT_RANGE_BYTES = 128
 
 /** `crc32` of the bytes from `from` up to `to`, which is not included. Most frames between peers are short. */
 export function crc32OfRange(bytes: Uint8Array, from: number, to: number, seed: number = 0): number {
@@ -34,18 +36,29 @@ export function crc32OfRange(bytes: Uint8Array, from: number, to: number, seed: 
   if (to - from > SHORT_RANGE_BYTES)
     return zlibCrc32(to - from === bytes.length ? bytes : bytes.subarray(from, to), seed)
   let crc = ~seed
-  for (let at = from; at < to; at++)
-    crc = (crc >>> 8) ^ (CRC32_TABLE[(crc ^ (bytes[at] as number)) & 0xff] as number)
+  let at = from
+  for (; at + 4 <= to; at += 4) {
+    const low = (bytes[at] as number) | ((bytes[at + 1] as number) << 8)
+    const high = (bytes[at + 2] as number) | ((bytes[at + 3] as number) << 8)
+    crc = afterWord(crc ^ low ^ (high << 16))
+  }
+  for (; at < to; at++) crc = (crc >>> 8) ^ (CRC32_TABLE[(crc ^ (bytes[at] as number)) & 0xff] as number)
   return ~crc >>> 0
 }
 
-/** `crc32` of the four little-endian bytes of a whole number below 2^32: a sixth of the cost of a call into zlib. */
+/** `crc32` of the four little-endian bytes of a whole number below 2^32, without a call into zlib. */
 export function crc32OfU32(value: number): number {
-  let crc = -1
-  for (let shift = 0; shift < 32; shift += 8) {
-    crc = (crc >>> 8) ^ (CRC32_TABLE[(crc ^ (value >>> shift)) & 0xff] as number)
-  }
-  return ~crc >>> 0
+  return ~afterWord(~value) >>> 0
+}
+
+/** `mixed`: the checksum so far, exclusive-or the next four bytes. */
+function afterWord(mixed: number): number {
+  return (
+    (CRC32_TABLE[0x300 + (mixed & 0xff)] as number) ^
+    (CRC32_TABLE[0x200 + ((mixed >>> 8) & 0xff)] as number) ^
+    (CRC32_TABLE[0x100 + ((mixed >>> 16) & 0xff)] as number) ^
+    (CRC32_TABLE[mixed >>> 24] as number)
+  )
 }
 
 export function sha256Hex(bytes: Uint8Array): string {

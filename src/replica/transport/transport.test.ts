@@ -3,6 +3,7 @@ import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
 import { createWire, PORT, type Wire, type WireNode } from '../../../test/replica-wire.ts'
 import type { ByteReader } from '../../base/byte-reader.ts'
+import type { ByteWriter } from '../../base/byte-writer.ts'
 import { makeGroupId, makeReplicaId } from '../../base/ids.ts'
 import type { Connection } from '../../env/network.ts'
 import { FrameType, makeFrame } from './frame.ts'
@@ -10,6 +11,8 @@ import { PROTOCOL_VERSION } from './peer-connection.ts'
 
 const GROUP = makeGroupId(4)
 const ECHO = 77
+
+const asItIs = (bytes: Buffer, writer: ByteWriter): void => writer.raw(bytes)
 
 async function pair(wire: Wire): Promise<[WireNode, WireNode]> {
   const nodes: [WireNode, WireNode] = [await wire.add(1), await wire.add(2)]
@@ -48,8 +51,8 @@ test('members hear of each other, and messages and notices arrive in order', () 
     const [one, two] = await pair(wire)
     assert(withEvents('heard', two).includes('heard of 1 n1'))
     assert.equal(one.transport.isConnected(two.id), true)
-    one.transport.sendRaft(GROUP, two.id, [Buffer.from('a'), Buffer.from('b')])
-    one.transport.sendRaft(GROUP, two.id, [Buffer.from('c')])
+    one.transport.sendRaft(GROUP, two.id, [Buffer.from('a'), Buffer.from('b')], asItIs)
+    one.transport.sendRaft(GROUP, two.id, [Buffer.from('c')], asItIs)
     assert.equal(
       one.transport.notify(9, two.id, (writer) => writer.byteString('digest')),
       true,
@@ -66,7 +69,7 @@ test('while a large message comes in, both sides hear that it does', () => {
   const wire = createWire(1)
   return wire.run(async () => {
     const [one, two] = await pair(wire)
-    one.transport.sendRaft(GROUP, two.id, [Buffer.alloc(2_000_000)])
+    one.transport.sendRaft(GROUP, two.id, [Buffer.alloc(2_000_000)], asItIs)
     await wire.wait(1_000)
     const told = withEvents('receiving', two)
     assert.ok(told.length >= 1 && told.every((event) => event === 'receiving from 1'), told.join())
@@ -115,14 +118,14 @@ test('a lost connection is made again, and messages meanwhile are reported as dr
     const [one, two] = await pair(wire)
     wire.network.reset('n1', 'n2')
     await wire.wait(1)
-    one.transport.sendRaft(GROUP, two.id, [Buffer.from('lost')])
+    one.transport.sendRaft(GROUP, two.id, [Buffer.from('lost')], asItIs)
     assert.deepEqual(withEvents('unreachable', one), ['unreachable 2'])
     assert.equal(
       one.transport.notify(9, two.id, () => undefined),
       false,
     )
     await wire.wait(1_000)
-    one.transport.sendRaft(GROUP, two.id, [Buffer.from('again')])
+    one.transport.sendRaft(GROUP, two.id, [Buffer.from('again')], asItIs)
     await wire.wait(50)
     assert.deepEqual(withEvents('raft', two), ['raft 4 from 1: again'])
   })
@@ -152,7 +155,7 @@ test('a node of another cluster is refused, whoever calls', () => {
     wire.connect([one, two])
     await wire.wait(2_000)
     assert.equal(one.transport.isConnected(two.id), false)
-    one.transport.sendRaft(GROUP, two.id, [Buffer.from('x')])
+    one.transport.sendRaft(GROUP, two.id, [Buffer.from('x')], asItIs)
     assert.equal(await ask(one, 2, 'x'), null)
     assert.deepEqual(two.events, [])
     assert(one.lines.some((line) => line.includes('belongs to cluster theirs')))
@@ -168,7 +171,7 @@ test('a node that is joining may ask, but has no say', () => {
     joining.transport.setPeers(new Map([[member.id, { host: 'n1', port: PORT }]]))
     await wire.wait(100)
     assert.equal(await ask(joining, 1, 'may I?'), 'may I?!')
-    joining.transport.sendRaft(GROUP, member.id, [Buffer.from('vote for me')])
+    joining.transport.sendRaft(GROUP, member.id, [Buffer.from('vote for me')], asItIs)
     await wire.wait(100)
     assert.deepEqual(member.events, ['asked by null: may I?'])
     assert(member.lines.some((line) => line.includes('unexpected frame type 2')))
@@ -340,7 +343,7 @@ test('a peer that does not read: what is sent is dropped beyond a bound, and tha
     const [one, two] = await pair(wire)
     wire.network.block('n1', 'n2')
     const large = Buffer.alloc(32 * 1024 * 1024)
-    for (let count = 0; count < 8; count++) one.transport.sendRaft(GROUP, two.id, [large])
+    for (let count = 0; count < 8; count++) one.transport.sendRaft(GROUP, two.id, [large], asItIs)
     const dropped = withEvents('unreachable', one).length
     assert(dropped >= 2 && dropped < 8, `${dropped} of 8 dropped`)
     assert.equal(one.transport.hasRoom(two.id), false)

@@ -114,7 +114,12 @@ export class Transport {
     return this.#links.get(peer)?.isUp ?? false
   }
 
-  sendRaft(group: GroupId, to: ReplicaId, messages: readonly Uint8Array[]): void {
+  sendRaft<Message>(
+    group: GroupId,
+    to: ReplicaId,
+    messages: readonly Message[],
+    encode: (message: Message, writer: ByteWriter) => void,
+  ): void {
     const link = this.#links.get(to)
     // Nothing is made for a peer that is gone: as long as it is, every heartbeat comes this way.
     if (link?.isUp !== true) {
@@ -124,7 +129,7 @@ export class Transport {
     const frame = makeFrame(FrameType.raft, (writer) => {
       writer.varint(group)
       writer.varint(messages.length)
-      for (const message of messages) writer.bytes(message)
+      for (const message of messages) writer.sized(message, encode)
     })
     if (!link.send(frame)) this.#callbacks.onUnreachable(to)
   }
