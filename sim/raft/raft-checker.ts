@@ -193,7 +193,7 @@ class Checker implements RaftChecker {
     shadow.applied = appliedIndex
     if (raft.role === 'leader') this.#checkLeader(raft)
     if (commit > shadow.commit) {
-      this.#checkCommits(raft, shadow.commit + 1, raft.status().membership)
+      this.#checkCommits(raft, shadow.commit + 1, raft.membershipAt(raft.lastIndex))
       shadow.commit = commit
     }
   }

@@ -34,9 +34,6 @@ const WRITES_PER_COMMAND_LOG2 = 3
  */
 const CHECKS_PASSED_MAX = 100
 
-/** More than an entry has commands: the product with an index is still exact. */
-const PLACES_PER_ENTRY = 2 ** 20
-
 /** The proposer's own copy of an entry: commands need no decoding, replies have somebody to go to. */
 export type LocalEntry<Command, Reply> = Waiters<Reply> & { readonly payload: EntryPayload<Command> }
 
@@ -309,32 +306,15 @@ export class Applier<Command, Reply> {
   *#upcoming(): Iterable<Upcoming<Command>> {
     const work = this.#work
     if (work?.payload?.kind === 'commands')
-      yield* this.#commandsOf(work.payload, work.entry.index, work.nextOrdinal + 1)
+      yield { index: work.entry.index, payload: work.payload, from: work.nextOrdinal + 1 }
     for (let at = this.#queueHead; at < this.#queue.length; at++) {
       const queued = this.#queue[at] as Queued<Command>
       if (queued.entry.kind !== EntryKind.command) continue
       queued.payload ??= decodePayload(this.#machine, queued.entry.payload)
       // What follows a change of the version may mean something only to the new one.
       if (queued.payload.kind === 'version') return
-      if (queued.payload.kind === 'commands') yield* this.#commandsOf(queued.payload, queued.entry.index, 0)
-    }
-  }
-
-  *#commandsOf(
-    { commands, seed, timeMs }: EntryPayload<Command> & { readonly kind: 'commands' },
-    index: LogIndex,
-    from: number,
-  ): Iterable<Upcoming<Command>> {
-    const { scope, timeMs: appliedMs } = this.#store
-    const { machineVersion } = this.#store.applied
-    for (let ordinal = from; ordinal < commands.length; ordinal++) {
-      const context = {
-        timeMs: Math.max(timeMs, appliedMs),
-        seed: commandSeed(seed, ordinal),
-        machineVersion,
-        scope,
-      }
-      yield { place: index * PLACES_PER_ENTRY + ordinal, command: commands[ordinal] as Command, context }
+      if (queued.payload.kind === 'commands')
+        yield { index: queued.entry.index, payload: queued.payload, from: 0 }
     }
   }
 

@@ -81,16 +81,19 @@ export class ExecutionView implements MachineView {
       this.#rounds <= NEED_ROUNDS_MAX,
       `the machine asked for data ${this.#rounds} times for one command`,
     )
-    const before = this.#fetched
     const more = await this.#store.fetch(keys, ranges)
+    const before = this.#fetched
     if (before === null || !this.#store.isCurrent(before) || before.flushCount !== more.flushCount) {
       this.#hold(more)
       return
     }
-    const values = new Map(before.values)
-    for (const [key, value] of more.values) values.set(key, value)
+    const { values } = before
+    for (const [key, value] of more.values) {
+      this.#fetchedBytes += (value?.length ?? 0) - (values.get(key)?.length ?? 0)
+      values.set(key, value)
+    }
     // The newest first: an older one of the same bounds did not suffice any more.
-    this.#hold({ ...more, values, ranges: [...more.ranges, ...before.ranges] })
+    if (more.ranges.length > 0) this.#fetched = { ...before, ranges: [...more.ranges, ...before.ranges] }
   }
 
   #hold(fetched: Fetched | null): void {

@@ -9,7 +9,6 @@ import type { StateStore } from './state/state-store.ts'
 /** A command reads one key, then writes another. */
 type Copy = { readonly from: ByteString; readonly to: ByteString }
 
-const context = { timeMs: 1, seed: 1, machineVersion: 1, scope: '' }
 const executed: Copy[] = []
 const machine = {
   execute(view: MachineView, command: Copy): Done<string> | Need {
@@ -28,10 +27,19 @@ function lookAhead(
 ): readonly ByteString[] {
   const view = { fetched: null, get: (key: ByteString) => (known.has(key) ? 'v' : undefined) }
   const store = {
+    applied: { machineVersion: 1 },
     unknownOldValues: (writes: readonly { readonly key: ByteString }[]) =>
       writes.map(({ key }) => key).filter((key) => !known.has(key)),
   }
-  const upcoming = commands.map((command, place): Upcoming<Copy> => ({ place, command, context }))
+  // Two entries; the first command of the first is the one that waits.
+  const upcoming: Upcoming<Copy>[] = [
+    {
+      index: 1,
+      payload: { commands: [{ from: '-', to: '-' }, ...commands.slice(0, 2)], seed: 1, timeMs: 1 },
+      from: 1,
+    },
+    { index: 2, payload: { commands: commands.slice(2), seed: 1, timeMs: 1 }, from: 0 },
+  ]
   executed.length = 0
   const ahead = keysAhead(
     machine,

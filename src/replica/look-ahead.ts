@@ -7,7 +7,8 @@
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
-import type { Context, Machine } from '../base/machine.ts'
+import type { Done, Machine, Need } from '../base/machine.ts'
+import { commandSeed } from './entry-payload.ts'
 import type { ExecutionView } from './execution.ts'
 import type { StateStore } from './state/state-store.ts'
 
@@ -19,11 +20,14 @@ const AHEAD_KEYS_MAX = 512
 /** What one trip should bring at most; values may be so large that a single one is more. */
 const TRIP_BYTES_MAX = 4 * 1024 * 1024
 
-/** `place` names the command among all of the group. */
+/** More than an entry has commands: the product with an index is still exact. */
+const PLACES_PER_ENTRY = 2 ** 20
+
+/** The commands of an entry from the ordinal `from` on. */
 export type Upcoming<Command> = {
-  readonly place: number
-  readonly command: Command
-  readonly context: Context
+  readonly index: number
+  readonly payload: { readonly commands: readonly Command[]; readonly seed: number; readonly timeMs: number }
+  readonly from: number
 }
 
 /** Commands remembered as needing nothing: a few trips' worth. */
@@ -45,20 +49,37 @@ export function keysAhead<Command, Reply>(
   const keys = new Set<ByteString>()
   let commands = 0
   if (complete.size > COMPLETE_MAX) complete.clear()
-  for (const { place, command, context } of upcoming) {
-    commands += 1
-    if (commands > AHEAD_COMMANDS_MAX || keys.size >= keysMax) break
-    if (complete.has(place)) continue
-    const outcome = machine.execute(view, command, context)
-    if (outcome.kind === 'need') {
-      for (const key of outcome.keys) keys.add(key)
-      continue
+  const { scope } = store
+  const { machineVersion } = store.applied
+  for (const { index, payload, from } of upcoming) {
+    const timeMs = Math.max(payload.timeMs, store.timeMs)
+    for (let ordinal = from; ordinal < payload.commands.length; ordinal++) {
+      commands += 1
+      if (commands > AHEAD_COMMANDS_MAX || keys.size >= keysMax) return keys
+      const place = index * PLACES_PER_ENTRY + ordinal
+      if (complete.has(place)) continue
+      const context = { timeMs, seed: commandSeed(payload.seed, ordinal), machineVersion, scope }
+      const wanted = wantedBy(
+        machine.execute(view, payload.commands[ordinal] as Command, context),
+        store,
+        view,
+      )
+      if (wanted === null) complete.add(place)
+      else for (const key of wanted) keys.add(key)
     }
-    const unknown = outcome.clearsData ? [] : store.unknownOldValues(outcome.writes, false, view.fetched)
-    if (unknown.length === 0) complete.add(place)
-    for (const key of unknown) keys.add(key)
   }
   return keys
+}
+
+/** Null: nothing, neither keys nor ranges. */
+function wantedBy(
+  outcome: Done<unknown> | Need,
+  store: StateStore,
+  view: ExecutionView,
+): readonly ByteString[] | null {
+  if (outcome.kind === 'need') return outcome.keys
+  const unknown = outcome.clearsData ? [] : store.unknownOldValues(outcome.writes, false, view.fetched)
+  return unknown.length === 0 ? null : unknown
 }
 
 /** After a trip that brought `bytes`: twice as many keys next time, or, after too much, a quarter. */

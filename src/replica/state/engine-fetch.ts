@@ -20,7 +20,8 @@ const RANGE_SLACK = 16
 
 /** Answers from the engine to one round of needs, or to the first of them; see `StateStore.fetch`. */
 export type Fetched = {
-  readonly values: ReadonlyMap<ByteString, ByteString | null>
+  /** Belongs to whoever asked, who may add what later trips bring. */
+  readonly values: Map<ByteString, ByteString | null>
   readonly ranges: readonly FetchedRange[]
   readonly flushCount: number
   readonly keys: EngineKeys
