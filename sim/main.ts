@@ -179,7 +179,8 @@ function summary(results: readonly SeedResult[], failed: number, realMs: number,
     `${(virtualMs / 1000).toFixed(0)} virtual s in ${(realMs / 1000).toFixed(0)} s (${(virtualMs / realMs).toFixed(1)}×${jobs === 1 ? '' : `, ${jobs} at a time`});`,
     `${sum((result) => result.answered)} answered, ${sum((result) => result.unknown)} unknown,`,
     `${sum((result) => result.serials)} serials, ${sum((result) => result.rows)} about rows,`,
-    `${sum((result) => result.elections)} elections`,
+    `${sum((result) => result.elections)} elections;`,
+    `a majority served alone in ${sum((result) => Number(result.wasMajorityTried))}`,
   ].join(' ')
 }
 

@@ -26,8 +26,8 @@ export function checkServedSlots(
     if (group === CONTROL_GROUP) continue
     const slots = shares.find((share) => share.group === group)?.slots ?? []
     const held = newest.get(`group-${group}`)
-    // Lost with all of its machines.
-    if (held === undefined) return
+    // Removed while the nodes stopped. If it had slots, they are served by nobody.
+    if (held === undefined) continue
     const scope = scopeOf(held.applied.scope) ?? scopeFoundedWith(slots)
     checkNoStrayRecords(group, scope, held.records)
     const { serves, ranges } = scope

@@ -23,6 +23,7 @@ import {
   type MemoryEngineStore,
 } from '../../src/storage/memory-engine.ts'
 import { STILL_COMPRESSION } from '../backup/still-compression.ts'
+import { isBug, watchLogger } from '../checkers/broken-assertions.ts'
 import { digestingStore } from '../checkers/engine-digests.ts'
 import { createSimDisk, type SimDisk } from '../disk/disk.ts'
 import type { DeathNotice, SimNetwork } from '../network/network.ts'
@@ -188,7 +189,11 @@ export class SimNode {
     const isPresent = (): boolean => this.#incarnation === incarnation && this.#clock !== null
     const watch = new CallWatch()
     this.#watch = watch
-    const logger = this.#world.log.logger(this.host)
+    // What a process still does in the turn in which it died is nobody's business.
+    const judge = (cause: unknown): void => {
+      if (isPresent() && isBug(cause)) this.#report(new Error(`${this.host} has met a bug`, { cause }))
+    }
+    const logger = watchLogger(this.#world.log.logger(this.host), judge)
     this.views = this.#indexes?.views(clock, random.fork('indexes'), logger) ?? createLocalViews()
     const engines = digestingStore(this.#engines, (name, index, digest) => this.#onState(name, index, digest))
     const network = this.frames.wrap(this.#world.network.attach(this.host, clock))
@@ -211,10 +216,12 @@ export class SimNode {
         if (!isPresent()) return
         this.#running = node
         void node.failed.then((error) => {
+          judge(error)
           if (isPresent()) this.failure = error
         })
       },
       (error: unknown) => {
+        judge(error)
         if (isPresent()) this.startFailure = error instanceof Error ? error : new Error(String(error))
       },
     )

@@ -8,6 +8,7 @@
  */
 import assert from 'node:assert/strict'
 import { toStorageError } from '../../src/base/errors.ts'
+import { isBug } from '../checkers/broken-assertions.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'
 import { PEER_PORT, type SimNode } from '../cluster/sim-node.ts'
 import type { SimRandom } from '../world/random.ts'
@@ -32,9 +33,6 @@ const CORE_ENOUGH_SHARE = 0.25
 const REFUSED_PAUSE_MS = 1_000
 /** A request to join travels and waits no longer than that. */
 const LATE_JOIN_MS = 20_000
-
-/** An invariant, ours or the checker's, does not hold. */
-const BROKEN = /(Assertion|Type|Range|Reference)Error/
 
 const PERFORMERS: Performers = {
   ...PROCESS_FAULTS,
@@ -157,7 +155,6 @@ export class Nemesis implements Harm {
   }
 
   crash(node: SimNode, losesPower: boolean, downMs: number): void {
-    this.#checkReplicas(node)
     const facts = this.factsOf(node)
     const notice = losesPower ? 'nothing' : this.random.pick(['close', 'reset'] as const)
     this.note(node, losesPower ? 'loses power' : 'dies', { downMs, notice })
@@ -196,7 +193,8 @@ export class Nemesis implements Harm {
       },
       (error: unknown) => {
         if (!isSame()) return
-        if (facts.isExcused || this.atlas.isDamaged(node)) this.crash(node, false, this.downMs())
+        const isExcusable = facts.isExcused || this.atlas.isDamaged(node)
+        if (isExcusable && !isBug(error)) this.crash(node, false, this.downMs())
         else {
           this.after(0, () => {
             throw new Error(`${node.host} did not stop well`, { cause: error })
@@ -296,9 +294,7 @@ export class Nemesis implements Harm {
     const isDisplaced = facts.mayBeDisplacedUntilMs > 0 && DISPLACED.test(String(failure))
     const isDamaged = this.atlas.isDamaged(node) || isDisplaced
     const isExcusable = facts.isExcused || isDamaged || isTransient(failure)
-    if (!isExcusable || isBug(failure)) {
-      throw new Error(`${node.host} gave up without a reason`, { cause: failure })
-    }
+    if (!isExcusable) throw new Error(`${node.host} gave up without a reason`, { cause: failure })
     const { hint } = toStorageError(failure)
     assert(hint.length > 0, `${node.host} gives up and does not say what to do: ${String(failure)}`)
     this.cluster.log.logger(node.host).warning('nemesis: the process ended', { error: String(failure) })
@@ -350,19 +346,6 @@ export class Nemesis implements Harm {
     node.loseEngines()
   }
 
-  /** A replica may stop for good because of its disk, never because something that must hold did not. */
-  #checkReplicas(node: SimNode): void {
-    for (const { gid, local } of node.running?.status().groups ?? []) {
-      if (local !== null && BROKEN.test(local.reason ?? '')) {
-        const { reason } = local
-        // Whoever calls may be the process that dies.
-        this.after(0, () => {
-          throw new Error(`${node.host} group ${gid}: ${reason}`)
-        })
-      }
-    }
-  }
-
   #thaw(node: SimNode): void {
     this.factsOf(node).isFrozen = false
     this.note(node, 'thaws')
@@ -392,11 +375,6 @@ function hasGivenUp(node: SimNode): boolean {
 /** A machine of the core, or one that is no machine of the cluster: a client. */
 function isOf(core: ReadonlySet<string>, nodes: readonly SimNode[], host: string): boolean {
   return core.has(host) || nodes.every((node) => node.host !== host)
-}
-
-/** What nothing excuses. */
-function isBug(failure: unknown): boolean {
-  return failure instanceof Error && BROKEN.test(failure.name)
 }
 
 /** A start that only came too early: whoever started the process starts it again. */

@@ -53,6 +53,8 @@ export type SeedResult = {
   /** Answers about rows of collections. */
   readonly rows: number
   readonly elections: number
+  /** A majority had to serve alone; not asked where voters were about to change, or no majority was whole. */
+  readonly wasMajorityTried: boolean
   /** Strikes of the nemesis. */
   readonly strikes: number
   readonly faults: NemesisCounts
@@ -171,6 +173,7 @@ class SeedRun {
   readonly #movedKeys: string[] = []
   readonly #stories: NodeStories
   #undecided = ''
+  #wasMajorityTried = false
 
   constructor(seed: number, plan: SeedPlan, cluster: SimCluster) {
     this.#seed = seed
@@ -233,6 +236,7 @@ class SeedRun {
     const isChanging = this.#cluster.nodes.some(({ running }) => (running?.status().changes.length ?? 0) > 0)
     const core = isChanging ? null : this.#nemesis.chooseCore()
     if (core === null) return
+    this.#wasMajorityTried = true
     this.#nemesis.healOnly(core)
     const served = serveSomewhere(this.#cluster, core, this.#keys, 'core')
     await this.#until(`${core.map((node) => node.host).join()} serve alone`, this.#serveMs, served)
@@ -493,6 +497,7 @@ class SeedRun {
       unknown: sum((history) => history.unknown),
       serials: this.#serials.reduce((total, client) => total + client.acknowledged, 0),
       rows: this.#collections?.answered ?? 0,
+      wasMajorityTried: this.#wasMajorityTried,
       strikes: this.#nemesis.strikes,
       elections: [...checkers.values()].reduce((total, checker) => total + checker.elections, 0),
       faults: this.#nemesis.counts,

@@ -1,0 +1,24 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { storageError } from '../../src/base/errors.ts'
+import { createSimCluster, formCluster } from '../cluster/sim-cluster.ts'
+import { isBug } from './broken-assertions.ts'
+
+test('a bug is one also where it is the cause of an error of the catalogue', () => {
+  const broken = new assert.AssertionError({ message: 'what must hold does not' })
+  assert(isBug(broken))
+  assert(isBug(new Error('outer', { cause: storageError('diskFault', { cause: new TypeError('inner') }) })))
+  assert(!isBug(storageError('diskFault', { cause: new Error('EIO') })))
+})
+
+test('a broken assertion that a node only logs fails the run', async () => {
+  const cluster = createSimCluster({ seed: 1, nodes: 1 })
+  await formCluster(cluster)
+  const broken = new assert.AssertionError({ message: 'what must hold does not' })
+  // Whoever looks at the free space catches what is thrown, and looks again later.
+  cluster.nodes[0]?.disk.setFaults(({ operation }) => {
+    if (operation === 'freeSpace') throw broken
+    return null
+  })
+  await assert.rejects(cluster.run(10_000), { message: 'n1 has met a bug', cause: broken })
+})
