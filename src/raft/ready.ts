@@ -62,7 +62,7 @@ export function takeReady(core: Core): Ready {
 
 export function written(core: Core): WrittenState | null {
   const { log, durability, installing } = core
-  // No waiting for the snapshot's record to be durable: a damaged log takes it only when it is written again.
+  // The engine must have the snapshot; the log need not, or one that is damaged could never be written again.
   if (core.snapshot !== null || (installing !== null && core.applied < installing.index)) return null
   const first = (log.base.index + 1) as LogIndex
   const last = durability.handedOutIndex

@@ -475,7 +475,7 @@ export class Group<Command, Reply> {
     if (!this.isLeader || !this.#cutter.isFull) this.#proposer.proposePending()
     this.#reader.askRound()
     this.#runner.run()
-    this.#logRepair.goOn()
+    this.#logRepair.afterRun()
     if (this.#isFit) this.#cutter.consider()
     if (this.#leadership.takeNews()) {
       this.receiver.termChanged()

@@ -54,20 +54,21 @@ export class LogRepair {
   /** The log was reopened; `found`: what it showed of this group, if it had to read itself again. */
   resume(found: FoundAgain | null): void {
     if (found !== null) this.#loss ??= this.lossIn(found)
-    if (this.#loss !== null) this.#restore(this.#loss)
+    if (this.#loss !== null) this.#restoreOrWait(this.#loss)
     else if (this.#persister.hasFailed) this.#persister.resume()
   }
 
   /** Called after the core ran: a snapshot may be in the engine now, or its peers may have filled the gap. */
-  goOn(): void {
-    if (this.#loss !== null) this.#restore(this.#loss)
+  afterRun(): void {
+    if (this.#loss !== null) this.#restoreOrWait(this.#loss)
     // A log must not be called repaired while it lacks anything.
     if (this.#loss === null) this.#endIfFilled()
   }
 
-  #restore(loss: StorageError): void {
+  #restoreOrWait(loss: StorageError): void {
     const written = this.#raft.written()
-    if (written === null) return
+    // The snapshot's record must not come first: in a log that has nothing else of the group, it would look whole, without the vote.
+    if (written === null) return this.#persister.hold(loss)
     this.#loss = null
     this.#persister.restore(written, this.#isRepairing)
     this.#logger.warning('what the log lost is written again from memory', {

@@ -74,6 +74,11 @@ export class Persister {
     for (const step of steps) this.#add(step.records, step.onDurable)
   }
 
+  /** Nothing is appended until `restore`, as after a failure of its own. */
+  hold(loss: Error): void {
+    this.#failure ??= loss
+  }
+
   /**
    * As `resume`, for a log that lost what had been durable: what this replica holds in memory is all that it ever
    * acknowledged, and stands for everything handed over so far.

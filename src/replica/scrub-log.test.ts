@@ -49,6 +49,17 @@ async function failEngine(node: ClusterNode): Promise<void> {
   node.engineFaults = null
 }
 
+/** The kinds of what is appended to its log from now on. */
+function noteRecords({ log }: ClusterNode): readonly string[] {
+  const kinds: string[] = []
+  const append = log.append.bind(log)
+  log.append = (records, onDurable) => {
+    kinds.push(...records.map(({ kind }) => kind))
+    append(records, onDurable)
+  }
+  return kinds
+}
+
 const scrub = (node: ClusterNode) => scrubLog(node.log, node.groups.groups, () => undefined)
 
 for (const size of [1, 3]) {
@@ -134,9 +145,11 @@ for (const where of ['in the engine', 'on its way into the engine']) {
       node.disk.setFaults(null)
       await node.groups.resume()
       assert.equal(raft.appliedIndex > 100, where === 'in the engine')
+      const kinds = noteRecords(node)
       node.engineDelayMs = 0
       await append(cluster, 1)
       await cluster.until('it has caught up', () => raft.appliedIndex === groupOf(leader)?.raft.lastIndex)
+      if (where !== 'in the engine') assert.equal(kinds[0], 'whole', 'nothing is appended before it')
       cluster.crash(node)
       await cluster.start(node)
       assert(isHealthy(node), 'after a power cut')
