@@ -12,7 +12,7 @@ import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { parseArgs } from 'node:util'
 import { numberOption } from '../tools/number-option.ts'
-import { JUDGE_NAMES, type JudgeName } from './judges.ts'
+import { JUDGE_NAMES, type JudgeName, judge as runJudge } from './judges.ts'
 import type { Mutant } from './mutants/mutant.ts'
 import { MUTANTS } from './mutants/mutant-table.ts'
 import { type Attempt, type Budget, FIRST_SEED, judgesOf, type Trial, tryMutant } from './mutants/trial.ts'
@@ -50,11 +50,11 @@ async function main(): Promise<number> {
   const kills = JSON.parse(await readFile(KILLS_FILE, 'utf8')) as Kills
   const chosen = MUTANTS.filter(({ name }) => names === null || names.includes(name))
   const startMs = performance.now()
-  const trials = await tryAll(chosen, kills, numberOption('--jobs', values.jobs), (mutant) =>
+  const trials = await tryAll(chosen, numberOption('--jobs', values.jobs), (mutant) =>
     values.quick
       ? quickAttempts(mutant, kills[mutant.name])
-      : attemptsOf(mutant, numberOption('--effort', values.effort)).filter(({ judge }) =>
-          values.judges.split(',').includes(judge),
+      : attemptsOf(mutant, numberOption('--effort', values.effort)).filter((attempt) =>
+          values.judges.split(',').includes(attempt.judge),
         ),
   )
   const alive = trials.filter((trial) => trial.fate !== 'killed')
@@ -72,7 +72,6 @@ async function main(): Promise<number> {
 
 async function tryAll(
   mutants: readonly Mutant[],
-  kills: Kills,
   jobs: number,
   attempts: (mutant: Mutant) => readonly Attempt[],
 ): Promise<readonly Trial[]> {
@@ -80,23 +79,38 @@ async function tryAll(
   const left = [...mutants]
   const work = async (): Promise<void> => {
     for (let mutant = left.shift(); mutant !== undefined; mutant = left.shift()) {
-      const trial = await sound(await tryMutant(mutant, attempts(mutant)), kills[mutant.name])
+      const trial = await tryMutant(mutant, attempts(mutant))
       trials.push(trial)
       console.log(describe(trial))
     }
   }
   await Promise.all(Array.from({ length: Math.max(1, jobs) }, work))
-  return trials
+  return withSoundSeeds(trials)
 }
 
-/** A seed that was not known to find it must pass without the bug: else it is the seed that is wrong, or the product. */
-async function sound(trial: Trial, kill: Kill | undefined): Promise<Trial> {
-  const { mutant, judge, seed } = trial
-  if (judge === null || !hasMoved(trial, kill)) return trial
-  const budget = { seedsMax: 1, cpuSeconds: QUICK_CPU_SECONDS }
-  const without = await tryMutant({ ...mutant, edits: [] }, [{ judge, from: seed, budget }])
-  if (without.fate === 'survived') return trial
-  return { ...trial, fate: 'broken', reason: `seed ${seed} fails without the bug: ${without.reason}` }
+/** A seed that finds a bug must pass without it: else it is the seed that is wrong, or the product. Many bugs share one. */
+async function withSoundSeeds(trials: readonly Trial[]): Promise<readonly Trial[]> {
+  const failures = new Map<string, string | null>()
+  const sound: Trial[] = []
+  for (const trial of trials) {
+    const { mutant, fate, judge, seed } = trial
+    if (fate !== 'killed' || judge === null) {
+      sound.push(trial)
+      continue
+    }
+    const hasCollections = mutant.isOfCollections === true
+    const run = `seed ${seed} of ${judge}${hasCollections ? ' with collections' : ''}`
+    if (!failures.has(run))
+      failures.set(run, await runJudge(judge, seed, hasCollections).then(() => null, String))
+    const failure = failures.get(run)
+    sound.push(
+      failure === null
+        ? trial
+        : { ...trial, fate: 'broken', reason: `${run} fails without the bug: ${failure}` },
+    )
+  }
+  console.log(`${failures.size} seeds that found bugs were run without them`)
+  return sound
 }
 
 function attemptsOf(mutant: Mutant, effort: number): readonly Attempt[] {
