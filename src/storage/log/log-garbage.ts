@@ -46,7 +46,9 @@ export async function collectSegments(context: GarbageContext): Promise<void> {
       if (!(await copyForward(context, oldest))) return
       if (!context.mayCollect() || pinnedBy(context, oldest).length > 0) return
     }
-    const free = segments.filter((segment) => segment !== active && pinnedBy(context, segment).length === 0)
+    // Others may have been begun behind `active` while the copies were written: the next round has those.
+    const before = segments.slice(0, segments.indexOf(active))
+    const free = before.filter((segment) => pinnedBy(context, segment).length === 0)
     assert(free[0] === oldest)
     await context.raiseFloor((free.at(-1) as SegmentInfo).number + 1)
     for (const segment of free) {
@@ -57,6 +59,7 @@ export async function collectSegments(context: GarbageContext): Promise<void> {
 }
 
 async function removeOldest(context: GarbageContext, oldest: SegmentInfo): Promise<void> {
+  assert(context.segments()[0] === oldest, 'segments go oldest first')
   assert(pinnedBy(context, oldest).length === 0, `segment ${oldest.number} is needed again`)
   // A removal whose folder sync failed is found done.
   if (await context.disk.exists(context.files.path(oldest.number))) {

@@ -381,6 +381,18 @@ describe('garbage collection', () => {
     assert(log.metrics().segments <= 2, `${log.metrics().segments} segments`)
   })
 
+  test('segments that are begun while an idle group is copied forward go in their turn (seed 550093)', async () => {
+    const { open } = fixture(8192)
+    const log = await open()
+    await append(log, base(1, 0, 0), base(2, 0, 0))
+    const fill = (index: number): Promise<void> =>
+      append(log, entries(1, entry(index, 1, Buffer.alloc(5000))), base(1, index, 1))
+    for (let index = 1; index <= 4; index++) await fill(index)
+    // Each needs a segment of its own, and the copy comes behind them.
+    await Promise.all([fill(5), fill(6), log.collectGarbage()])
+    assert.equal(log.metrics().segments, 1)
+  })
+
   test('a group that did not cut its log holds its segments', async () => {
     const { open } = fixture(8192)
     const log = await open()
