@@ -96,3 +96,36 @@ test('a node that stops in the pause after a merge leaves no timer behind', asyn
   assert.equal(node.calls.timers, 0)
   assert.equal(await countPieces(node), 1)
 })
+
+test('a collection that is released and loaded again amid a merge loses no row (seed 550089)', async () => {
+  let syncMs = 0
+  let engineMs = 0
+  const story = await beginStory({
+    seed: 10,
+    nodes: 1,
+    diskLatencyMs: (_random, operation) => (operation === 'datasync' ? syncMs : 0),
+    engineLatencyMs: () => engineMs,
+  })
+  const client = new CollectionClient(story)
+  const [node] = story.cluster.nodes as [SimNode]
+  const call = (method: string): Promise<unknown> =>
+    client.call(node.running as RunningNode, method, { db_name: '', collection_name: 'rows' })
+  await client.create(node.running as RunningNode)
+  // Three runs of records; the first is merged within a second, and a long pause follows.
+  const rows = 700
+  for (let id = 0; id < rows; id++) await client.upsert(node.running as RunningNode, [id], id)
+  syncMs = 600
+  await story.cluster.run(2_000)
+  syncMs = 0
+  await call('ReleaseCollection')
+  // When the pause is over, most rows are not in memory yet.
+  engineMs = 400
+  await call('LoadCollection')
+  await story.cluster.run(10_000)
+  engineMs = 0
+  await story.settle('it stops', (node.running as RunningNode).stop())
+  node.crash('nothing', true)
+  node.start()
+  await story.cluster.runUntil('it serves again', () => node.running !== null, 30_000)
+  assert.equal((await client.read(node.running as RunningNode)).size, rows)
+})

@@ -148,6 +148,8 @@ export class ShardFeed {
 
   stop(): void {
     this.#isStopped = true
+    // What is in memory under this name from now on is another feed's, which may have only begun.
+    this.#isLoaded = false
     this.#run += 1
     this.#unwatch()
     this.#timer?.cancel()

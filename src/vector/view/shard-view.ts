@@ -41,6 +41,8 @@ export class ShardView {
   readonly keyField: Field
   readonly #origins = new RowOrigins()
   #time: HybridTime = 0n
+  /** Of the last piece. */
+  #sequence = 0
   #wasteCount = 0
   readonly #deadRowsMin: number
   readonly #mostlyDead = new Set<number>()
@@ -93,6 +95,7 @@ export class ShardView {
   apply({ sequence, time, piece }: StoredPiece): void {
     assert(time >= this.#time, 'pieces come in their order')
     this.#time = time
+    this.#sequence = sequence
     const pieces = plainPieces(piece)
     const rowCount = pieces.reduce((sum, one) => sum + (one.kind === 'rows' ? one.rows.count : 0), 0)
     // Rows of one record stay together, since their numbers are told by it.
@@ -129,6 +132,11 @@ export class ShardView {
    * have been applied; whether before or after they were merged does not matter.
    */
   livingRows(keys: Column, last: number): Uint8Array {
+    // What is not here yet would count as dead, and be merged away on every replica.
+    assert(
+      last <= this.#sequence,
+      `asked which rows live up to piece ${last}, with only ${this.#sequence} in memory`,
+    )
     const living = new Uint8Array(Math.ceil(keys.length / 8))
     const end = this.#origins.endOf(last)
     const latest = createKeyIndex(keys.kind)
