@@ -233,7 +233,26 @@ test("the leader's disk stands still: another leads within two seconds, and noth
   })
 })
 
-test('it is noticed whatever the moment, also where the quorum is checked as often as the log', async () => {
+test('all disks are as slow: the leader stays, since another would be no better (seed 549978)', () => {
+  const cluster = new ReplicaCluster(26)
+  return cluster.run(async () => {
+    await cluster.found(3)
+    await cluster.execute({ kind: 'count' })
+    const leader = await cluster.leader()
+    for (const { disk } of cluster.nodes)
+      disk.setFaults((call) => (call.operation === 'datasync' ? { kind: 'stall' } : null))
+    const written = propose(leader, { kind: 'count' })
+    await cluster.wait(3_050)
+    for (const { disk } of cluster.nodes) {
+      disk.setFaults(null)
+      disk.releaseStalls()
+    }
+    assert.equal(await written, '2')
+    assert(!cluster.log.lines.some(({ message }) => message.endsWith('leadership is offered')))
+  })
+})
+
+test('a disk that stands still is noticed whatever the moment, also where the quorum is checked as often as the log', async () => {
   const tickMs = 50
   const electionTicks = 20
   for (let phase = 0; phase < electionTicks; phase++) {

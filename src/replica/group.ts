@@ -7,8 +7,8 @@
  *
  * Failure model. The log fails: nothing more is acknowledged, what is under way is answered as
  * unknown, leadership is given up (a sole voter keeps it, for its reads), and after the log was
- * reopened the same records are appended again. The log, or the applying, or an engine that a full
- * log waits for, stands still: leadership is offered to another voter. The engine fails or the state
+ * reopened the same records are appended again. The log (and not everybody's), or the applying, or an engine
+ * that a full log waits for, stands still: leadership is offered to another voter. The engine fails or the state
  * diverges: the replica is `unfit`, offers its leadership, takes no writes and serves what reads it can, until its host lets
  * it begin anew. An entry can't be applied whatever the engine does: it stops for good and says why
  * (`health`); the rest of the group goes on without it.
@@ -37,7 +37,14 @@ import {
 import type { GroupOptions } from './group-options.ts'
 import { type GroupHooks, makeGroupParts } from './group-parts.ts'
 import { ImmediateReads } from './immediate-reads.ts'
-import { isOnlyMember, isOnlyVoter, LeadershipWatch, quorumNeedsSnapshot, Succession } from './leadership.ts'
+import {
+  isOnlyMember,
+  isOnlyVoter,
+  isOvertaken,
+  LeadershipWatch,
+  quorumNeedsSnapshot,
+  Succession,
+} from './leadership.ts'
 import type { LogCutter } from './log-cutter.ts'
 import type { FoundAgain } from './log-reopener.ts'
 import { LogRepair } from './log-repair.ts'
@@ -133,9 +140,8 @@ export class Group<Command, Reply> {
     this.#snapshots = parts.snapshots
     const isUnfit = (): boolean => this.health.kind === 'unfit'
     const isShort = (): boolean => world.shortage() !== null
-    this.#stalls = new Stalls({ ...parts, isUnfit, isShort }, options.tickMs, (what) =>
-      this.#offerLeadership(what),
-    )
+    const watched = { ...parts, isOvertaken: () => isOvertaken(raft), isUnfit, isShort }
+    this.#stalls = new Stalls(watched, options.tickMs, (what) => this.#offerLeadership(what))
     this.#logGrowthMax = UNFIT_LOG_FACTOR * options.logBytesMax
     this.#logBytesMax = raft.logBytes + this.#logGrowthMax
     this.#electionTicks = options.electionTicks

@@ -73,6 +73,12 @@ export function bestSuccessor(raft: Raft, behind: ReplicaId = raft.id): ReplicaI
   return whole ?? others.toSorted((left, right) => matchOf(right) - matchOf(left))[0] ?? null
 }
 
+/** Asked of the leader: another voter has entries on its disk that are not yet on this one. */
+export function isOvertaken(raft: Raft): boolean {
+  const { progress, membership, persistedIndex } = raft.status()
+  return membership.voters.some((voter) => (progress?.get(voter)?.match ?? 0) > persistedIndex)
+}
+
 /** Asked of the leader: those that answer are a quorum, but not without one that is too far behind for the log. */
 export function quorumNeedsSnapshot(raft: Raft): boolean {
   const { progress, membership, firstIndex } = raft.status()

@@ -55,6 +55,8 @@ export type StallParts = {
   readonly persister: Pick<Persister, 'oldestWaiting'>
   readonly applier: Pick<Applier<unknown, unknown>, 'queuedEntries' | 'progress'>
   readonly cutter: Pick<LogCutter, 'isFull' | 'cuts'>
+  /** Asked of a leader: a follower has written entries that its own log has not. */
+  readonly isOvertaken: () => boolean
   readonly isUnfit: () => boolean
   /** Disk or memory are short: see `GroupWorld.shortage`. */
   readonly isShort: () => boolean
@@ -71,14 +73,21 @@ export class Stalls {
 
   /** `onStall` is told what a leader has not done for a while. */
   constructor(
-    { persister, applier, cutter, isUnfit, isShort }: StallParts,
+    { persister, applier, cutter, isOvertaken, isUnfit, isShort }: StallParts,
     tickMs: number,
     onStall: (what: string) => void,
   ) {
     const watch = (waiting: Waiting, what: string, stallMs?: number): StallWatch =>
       new StallWatch(waiting, tickMs, () => onStall(what), stallMs)
     this.#tickMs = tickMs
-    this.#log = watch(() => persister.oldestWaiting, 'the log has not finished a write')
+    // Where all disks are as slow, leadership would go round and round, and each election costs more syncs.
+    this.#log = new StallWatch(
+      () => persister.oldestWaiting,
+      tickMs,
+      () => {
+        if (isOvertaken()) onStall('the log has not finished a write')
+      },
+    )
     this.#applying = watch(() => (applier.queuedEntries > 0 ? applier.progress : null), 'nothing was applied')
     this.#cutting = watch(
       () => (cutter.isFull ? cutter.cuts : null),
