@@ -91,7 +91,8 @@ export class CollectionService {
         return group === null ? [] : sources.othersWith(group)
       },
     })
-    this.#merges = new MergeKeeper({ clock, logger, views, router: this.router, feeds: this.feeds })
+    const { router, feeds, catalog } = this
+    this.#merges = new MergeKeeper({ clock, logger, views, router, feeds, catalog })
     this.#abandoned = new AbandonedIndexes({
       clock,
       logger,

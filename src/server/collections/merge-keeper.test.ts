@@ -2,8 +2,14 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 import { beginStory } from '../../../sim/cluster/story.ts'
+import { createSimClock, WALL_START_MS } from '../../../sim/world/clock.ts'
+import { createSimLog } from '../../../sim/world/logger.ts'
+import { createScheduler } from '../../../sim/world/scheduler.ts'
 import { CollectionClient } from '../../../test/vector/collection-client.ts'
+import { encodePiece } from '../../vector/piece.ts'
+import { NO_MERGES, shardId } from '../../vector/shard/shard-records.ts'
 import type { RunningNode } from '../node-options.ts'
+import { MergeKeeper, type MergeKeeperSources } from './merge-keeper.ts'
 
 /** Records of shards in the engine of the first group with keys. */
 async function countPieces(node: SimNode): Promise<number> {
@@ -73,6 +79,43 @@ test('rows expire at their age on every node, leave the records, and stay away a
   await cluster.run(3_000)
   for (const node of running()) await story.settle('it stops', node.stop())
   for (const node of cluster.nodes) assert.equal(await countPieces(node), 0)
+})
+
+test('rows die by the age that the cluster has now, not by the one that this node remembers', async () => {
+  const startSeconds = WALL_START_MS / 1_000
+  const shard = shardId({ collection: 7, number: 0 })
+  const feed = {
+    shard,
+    isLoaded: true,
+    group: { isLeader: true },
+    definition: { lifeSeconds: 10 },
+    merges: NO_MERGES,
+    loose: { count: 0 },
+  }
+  const cases = [
+    { ttl: '0', written: [] },
+    { ttl: '1000', written: [] },
+    { ttl: '50', written: [encodePiece({ kind: 'expiry', beforeSeconds: startSeconds + 1 - 50 })] },
+  ]
+  for (const { ttl, written } of cases) {
+    const scheduler = createScheduler()
+    const log = createSimLog(scheduler)
+    const pieces: unknown[] = []
+    new MergeKeeper({
+      clock: createSimClock(scheduler),
+      logger: log.logger('n1'),
+      feeds: { all: [feed] },
+      views: {
+        status: async () => [{ shard, oldestSeconds: startSeconds - 100, rowCount: 1, wasteCount: 0 }],
+      },
+      router: { ask: async (_shard: string, step: readonly string[]) => pieces.push(step.at(-1)) },
+      catalog: {
+        read: async () => ({ collections: [{ id: 7, properties: { 'collection.ttl.seconds': ttl } }] }),
+      },
+    } as unknown as MergeKeeperSources).start()
+    await scheduler.run({ untilMs: 1_500 })
+    assert.deepEqual([pieces, log.lines], [written, []], ttl)
+  }
 })
 
 test('a node that stops in the pause after a merge leaves no timer behind', async () => {

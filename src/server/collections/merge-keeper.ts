@@ -10,9 +10,12 @@
 import type { ByteString } from '../../base/bytes.ts'
 import type { Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
-import { expiredBefore } from '../../vector/catalog/row-life.ts'
+import { collectionWithId } from '../../vector/catalog/collections.ts'
+import { expiredBefore, lifeSecondsOf } from '../../vector/catalog/row-life.ts'
 import { encodePiece } from '../../vector/piece.ts'
 import { ShardStep } from '../../vector/shard/execute-shard.ts'
+import { parseShardId } from '../../vector/shard/shard-records.ts'
+import type { CollectionCatalog } from './collection-catalog.ts'
 import type { ShardFeed } from './shard-feed.ts'
 import type { ShardFeeds } from './shard-feeds.ts'
 import { ShardSweep, type SweepWorld } from './sweep-shard.ts'
@@ -27,6 +30,7 @@ const WASTE_MIN = 1_000
 export type MergeKeeperSources = Omit<SweepWorld, 'isStopped' | 'pause'> & {
   readonly logger: Logger
   readonly feeds: ShardFeeds
+  readonly catalog: Pick<CollectionCatalog, 'read'>
 }
 
 export class MergeKeeper {
@@ -92,8 +96,13 @@ export class MergeKeeper {
 
   /** Readers leave out by themselves what has expired; here it dies for all of them, so that merging drops it. */
   async #expire({ shard, definition }: ShardFeed, { oldestSeconds }: ShardStatus): Promise<void> {
-    const { clock, router } = this.#sources
-    const beforeSeconds = expiredBefore(definition.lifeSeconds, clock.wallMs())
+    const { catalog, clock, router } = this.#sources
+    const nowMs = clock.wallMs()
+    if (oldestSeconds >= expiredBefore(definition.lifeSeconds, nowMs)) return
+    // What this node knows may be old by any length of time, and rows may have been given longer to live since.
+    const collection = collectionWithId(await catalog.read(), parseShardId(shard).collection)
+    if (collection === null) return
+    const beforeSeconds = expiredBefore(lifeSecondsOf(collection.properties), nowMs)
     if (oldestSeconds >= beforeSeconds) return
     await router.ask(shard, [ShardStep.write, '0', encodePiece({ kind: 'expiry', beforeSeconds })], true)
   }

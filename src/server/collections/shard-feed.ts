@@ -158,6 +158,8 @@ export class ShardFeed {
 
   /** From the first piece on. */
   begin(): void {
+    // It would empty what its successor has loaded.
+    if (this.#isStopped) return
     this.#run += 1
     this.#isLoaded = false
     this.#isHere = false
