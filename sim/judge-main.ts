@@ -1,10 +1,10 @@
 /**
- * `node sim/judge-main.ts --judge raft|log|rot|scrub|moves|cluster --seeds A..B [--seconds S] [--collections]`: runs the seeds
+ * `node sim/judge-main.ts --judge raft|log|rot|scrub|moves|cluster --seeds A..B [--seconds S] [--with EXTRA]`: runs the seeds
  * of one judge until one fails or so much processor time is spent. The last line is the outcome as JSON, for sim/mutants.ts.
  */
 import { parseArgs } from 'node:util'
 import { numberOption } from '../tools/number-option.ts'
-import { JUDGE_NAMES, judge } from './judges.ts'
+import { EXTRAS, JUDGE_NAMES, judge } from './judges.ts'
 import { chainOf, type ErrorFacts, isUndecided } from './mutants/verdict.ts'
 
 export type JudgeOutcome = {
@@ -20,14 +20,15 @@ async function main(): Promise<number> {
       judge: { type: 'string' },
       seeds: { type: 'string' },
       seconds: { type: 'string' },
-      collections: { type: 'boolean', default: false },
+      with: { type: 'string' },
     },
   })
   const name = JUDGE_NAMES.find((known) => known === values.judge)
   const range = /^(\d+)\.\.(\d+)$/.exec(values.seeds ?? '')
-  if (name === undefined || range === null) {
+  const extra = EXTRAS.find((known) => known === values.with)
+  if (name === undefined || range === null || extra !== values.with) {
     console.error(
-      `node sim/judge-main.ts --judge ${JUDGE_NAMES.join('|')} --seeds A..B [--seconds S] [--collections]`,
+      `node sim/judge-main.ts --judge ${JUDGE_NAMES.join('|')} --seeds A..B [--seconds S] [--with ${EXTRAS.join('|')}]`,
     )
     return 2
   }
@@ -35,7 +36,7 @@ async function main(): Promise<number> {
     values.seconds === undefined
       ? Number.POSITIVE_INFINITY
       : numberOption('--seconds', values.seconds) * 1_000
-  const judgeSeed = (seed: number): Promise<void> => judge(name, seed, values.collections)
+  const judgeSeed = (seed: number): Promise<void> => judge(name, seed, extra)
   const outcome = await run(judgeSeed, Number(range[1]), Number(range[2]), limitMs)
   for (const { name: kind, message, stack } of outcome.failed?.chain ?? []) {
     console.log(stack === '' ? `${kind}: ${message}` : stack)

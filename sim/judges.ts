@@ -13,12 +13,16 @@ import { runSeed } from './seeds/run-seed.ts'
 export const JUDGE_NAMES = ['raft', 'log', 'rot', 'scrub', 'moves', 'cluster'] as const
 export type JudgeName = (typeof JUDGE_NAMES)[number]
 
+/** What clusters have beside keys and the faults that their seed draws. */
+export const EXTRAS = ['collections', 'upgrades'] as const
+export type Extra = (typeof EXTRAS)[number]
+
 const RAFT_STEPS = 4_000
 /** Damages to one log, one after the other. */
 const SCRUBS = 20
 
-/** Throws, saying what broke. `collections`: whether clusters have clients of collections, whatever the seed says. */
-export async function judge(name: JudgeName, seed: number, collections: boolean): Promise<void> {
+/** Throws, saying what broke. Clusters have no `Extra` but that one, whatever the seed says. */
+export async function judge(name: JudgeName, seed: number, extra?: Extra): Promise<void> {
   switch (name) {
     case 'raft':
       runRaftCluster(seed, RAFT_STEPS)
@@ -34,6 +38,6 @@ export async function judge(name: JudgeName, seed: number, collections: boolean)
       await runMoves(seed)
       return
     case 'cluster':
-      await runSeed(seed, { collections })
+      await runSeed(seed, { collections: extra === 'collections', upgrades: extra === 'upgrades' })
   }
 }

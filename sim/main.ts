@@ -12,6 +12,7 @@ import { shrink } from './seeds/shrink.ts'
 const USAGE = `npm run sim -- --seed N [--trace] [--strikes K] [--clients C] [--duration-ms D]
 npm run sim -- --seeds A..B [--minutes M] [--jobs J] [--keep-going] [--twice]
 Both: [--collections], with users of collections, whatever the seed says;
+[--upgrades], with new versions of the machines, and nodes whose programs are too old for them;
 [--shrink-seconds S], how long to look for the smallest run that fails; 0: not at all`
 const SHRINK_SECONDS = '60'
 const REPORT_EVERY_MS = 10_000
@@ -28,13 +29,17 @@ async function main(): Promise<number> {
       clients: { type: 'string' },
       'duration-ms': { type: 'string' },
       collections: { type: 'boolean', default: false },
+      upgrades: { type: 'boolean', default: false },
       'shrink-seconds': { type: 'string', default: SHRINK_SECONDS },
       trace: { type: 'boolean', default: false },
       twice: { type: 'boolean', default: false },
       'keep-going': { type: 'boolean', default: false },
     },
   })
-  const whole: PlanLimits = values.collections ? { collections: true } : {}
+  const whole: PlanLimits = {
+    ...(values.collections && { collections: true }),
+    ...(values.upgrades && { upgrades: true }),
+  }
   const limits = {
     ...whole,
     ...limit('strikes', values.strikes),
@@ -148,9 +153,10 @@ async function tellSmallest(seed: number, whole: PlanLimits, lines: number, shri
 }
 
 function tell({ seed, message, story, stack }: Failed, lines: number, limits: PlanLimits): void {
-  const { strikes, clients, durationMs, collections } = limits
+  const { strikes, clients, durationMs, collections, upgrades } = limits
   const options = [
     ...(collections === true ? ['--collections'] : []),
+    ...(upgrades === true ? ['--upgrades'] : []),
     ...(strikes === undefined ? [] : [`--strikes ${strikes}`]),
     ...(clients === undefined ? [] : [`--clients ${clients}`]),
     ...(durationMs === undefined ? [] : [`--duration-ms ${durationMs}`]),

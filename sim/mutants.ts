@@ -98,10 +98,9 @@ async function withSoundSeeds(trials: readonly Trial[]): Promise<readonly Trial[
       sound.push(trial)
       continue
     }
-    const hasCollections = mutant.isOfCollections === true
-    const run = `seed ${seed} of ${judge}${hasCollections ? ' with collections' : ''}`
-    if (!failures.has(run))
-      failures.set(run, await runJudge(judge, seed, hasCollections).then(() => null, String))
+    const { extra } = mutant
+    const run = `seed ${seed} of ${judge}${extra === undefined ? '' : ` with ${extra}`}`
+    if (!failures.has(run)) failures.set(run, await runJudge(judge, seed, extra).then(() => null, String))
     const failure = failures.get(run)
     sound.push(
       failure === null

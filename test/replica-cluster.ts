@@ -142,7 +142,7 @@ export class ReplicaCluster {
         mayCreate: () => true,
         onChange: () => undefined,
         onApplied: () => undefined,
-        onHealth: () => undefined,
+        onOutdated: () => undefined,
         onLogHealth: (error) => node.logHealth.push(error === null ? 'well' : error.message),
       },
     )

@@ -1,7 +1,14 @@
 /** docs/requirements.md cites only tests that exist, and forgets no requirement. */
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { checkRequirements, expectedItems, parseRequirements, REQUIREMENTS_PAGE } from './requirements.ts'
+import {
+  checkRequirements,
+  expectedItems,
+  isTest,
+  parseProofs,
+  parseRequirements,
+  REQUIREMENTS_PAGE,
+} from './requirements.ts'
 import { readSourceFiles, type SourceFile } from './source-files.ts'
 
 const TESTS: readonly SourceFile[] = [
@@ -55,4 +62,14 @@ it('the page of the project is true', () => {
   const page = files.find(({ path }) => path === REQUIREMENTS_PAGE)
   assert(page !== undefined, `${REQUIREMENTS_PAGE} is missing`)
   assert.deepEqual(checkRequirements(parseRequirements(page.text), files), [])
+})
+
+it('the bugs that the simulator found have the tests that their page names', () => {
+  const files = readSourceFiles()
+  const proofs = parseProofs(files.find(({ path }) => path === 'test/scripts/README.md')?.text ?? '')
+  assert.notEqual(proofs.length, 0)
+  assert.deepEqual(
+    proofs.filter((proof) => !isTest(proof, files)),
+    [],
+  )
 })

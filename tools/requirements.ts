@@ -30,8 +30,9 @@ export function parseRequirements(page: string): readonly Requirement[] {
   })
 }
 
-function parseProofs(cell: string): readonly Proof[] {
-  return [...cell.matchAll(/`([^`#]+)#([^`]+)`/g)].map(([, path = '', test = '']) => ({ path, test }))
+/** The tests that a text cites. */
+export function parseProofs(text: string): readonly Proof[] {
+  return [...text.matchAll(/`([^`#\s]+)#([^`]+)`/g)].map(([, path = '', test = '']) => ({ path, test }))
 }
 
 /** What is wrong with the page; nothing when it tells the truth about the tests there are. */
@@ -55,7 +56,7 @@ export function checkRequirements(
 }
 
 /** The name must stand in the file as that of a test or suite; a name put together at run time can't be cited. */
-function isTest({ path, test }: Proof, files: readonly SourceFile[]): boolean {
+export function isTest({ path, test }: Proof, files: readonly SourceFile[]): boolean {
   if (!path.endsWith('.test.ts')) return false
   const text = files.find((file) => file.path === path)?.text
   if (text === undefined) return false

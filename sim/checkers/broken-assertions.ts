@@ -7,13 +7,19 @@ import type { LogFields, Logger } from '../../src/env/logger.ts'
 const BROKEN = /^(Assertion|Type|Range|Reference)Error/
 const CAUSES_MAX = 10
 
+/** The error and what caused it, outermost first. Only the last may be something else than an error. */
+export function causesOf(error: unknown): readonly unknown[] {
+  const causes: unknown[] = []
+  for (let at = error; at !== undefined && at !== null && causes.length < CAUSES_MAX; ) {
+    causes.push(at)
+    at = at instanceof Error ? at.cause : undefined
+  }
+  return causes
+}
+
 /** It, or what has caused it. */
 export function isBug(error: unknown): boolean {
-  let cause = error
-  for (let depth = 0; depth < CAUSES_MAX && cause instanceof Error; depth++, cause = cause.cause) {
-    if (BROKEN.test(cause.name)) return true
-  }
-  return false
+  return causesOf(error).some((cause) => cause instanceof Error && BROKEN.test(cause.name))
 }
 
 /** Logs as `logger` does; `onError` hears of every error that is logged, at any level and under any name. */

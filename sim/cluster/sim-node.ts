@@ -34,6 +34,7 @@ import { createSimClock, type SimClock } from '../world/clock.ts'
 import type { SimLog } from '../world/logger.ts'
 import type { SimRandom } from '../world/random.ts'
 import { eventTag, type Scheduler } from '../world/scheduler.ts'
+import { machinesOfRelease, NEWEST_RELEASE } from './releases.ts'
 import { SimIndexes } from './sim-indexes.ts'
 import { slowEngineStore } from './slow-engine.ts'
 import { watchRaft } from './watched-raft.ts'
@@ -108,6 +109,10 @@ export class SimNode {
   engineDelayMsMax = 0
   /** Differs from the other machines' options; read at the next start. */
   changes: Partial<NodeOptions> = {}
+  /** The program of its next start (releases.ts); null: the product as it is. */
+  release: number | null = null
+  /** The present process, or the last one, does not know every version that may come. */
+  isOutdated = false
   /** What ended the start of the present incarnation, if anything did. */
   startFailure: Error | null = null
   /** Why the running process says that it can't go on, if it does. */
@@ -186,6 +191,7 @@ export class SimNode {
     this.startFailure = null
     this.failure = null
     this.#engineFault = null
+    this.isOutdated = this.release !== null && this.release < NEWEST_RELEASE
     const isPresent = (): boolean => this.#incarnation === incarnation && this.#clock !== null
     const watch = new CallWatch()
     this.#watch = watch
@@ -210,6 +216,7 @@ export class SimNode {
       views: this.views,
       makeRaft: this.#makeRaft,
       ...backupWorld(this.#world.bucket, watch),
+      ...this.#releaseWorld(),
     }
     program(world, this.#options()).then(
       (node) => {
@@ -273,6 +280,14 @@ export class SimNode {
   loseEngines(): void {
     assert(this.#clock === null, `${this.host} runs`)
     this.#engines = this.#makeEngines()
+  }
+
+  #releaseWorld(): Pick<World, 'makeMachines'> {
+    const { release } = this
+    if (release === null) return {}
+    const onUnknown = (version: number): void =>
+      this.#report(new Error(`${this.host} knows versions up to ${release}, and used a state of ${version}`))
+    return { makeMachines: machinesOfRelease(release, onUnknown) }
   }
 
   #onState(name: string, index: number, digest: number): void {

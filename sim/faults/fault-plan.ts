@@ -5,7 +5,7 @@
  */
 import type { SimRandom } from '../world/random.ts'
 
-export const FAULT_KINDS = [
+const FAULT_KINDS = [
   'kill',
   'powerLoss',
   'powerLossOfAll',
@@ -50,7 +50,8 @@ export const FAULT_KINDS = [
   'loseEngine',
   'wipe',
 ] as const
-export type FaultKind = (typeof FAULT_KINDS)[number]
+/** No seed draws `oldProgram`: it is asked for. */
+export type FaultKind = (typeof FAULT_KINDS)[number] | 'oldProgram'
 
 export type FaultPlan = {
   /** Weights of the kinds that happen; the others don't. None: a seed without faults. */
@@ -96,10 +97,20 @@ export function drawFaultPlan(random: SimRandom): FaultPlan {
   }
 }
 
-/** Null: this seed has no faults. */
-export function drawKind(plan: FaultPlan, random: SimRandom): FaultKind | null {
+/** About every third strike is of that kind, beside those that were drawn. */
+export function withFault(plan: FaultPlan, kind: FaultKind): FaultPlan {
+  return { ...plan, weights: new Map(plan.weights).set(kind, 1 + (sumOfWeights(plan) >> 1)) }
+}
+
+function sumOfWeights(plan: FaultPlan): number {
   let sum = 0
   for (const weight of plan.weights.values()) sum += weight
+  return sum
+}
+
+/** Null: this seed has no faults. */
+export function drawKind(plan: FaultPlan, random: SimRandom): FaultKind | null {
+  const sum = sumOfWeights(plan)
   if (sum === 0) return null
   let drawn = random.below(sum)
   for (const [kind, weight] of plan.weights) {

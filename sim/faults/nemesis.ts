@@ -9,6 +9,7 @@
 import assert from 'node:assert/strict'
 import { toStorageError } from '../../src/base/errors.ts'
 import { isBug } from '../checkers/broken-assertions.ts'
+import { NEWEST_RELEASE } from '../cluster/releases.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'
 import { PEER_PORT, type SimNode } from '../cluster/sim-node.ts'
 import type { SimRandom } from '../world/random.ts'
@@ -21,6 +22,7 @@ import { drawKind, type FaultKind, type FaultPlan } from './fault-plan.ts'
 import { freshFacts, type Harm, type MachineFacts, type Performers } from './harm.ts'
 import { NETWORK_FAULTS } from './network-faults.ts'
 import { PROCESS_FAULTS } from './process-faults.ts'
+import { RELEASE_FAULTS } from './release-faults.ts'
 import { REPLICATION_FAULTS } from './replication-faults.ts'
 
 const NEMESIS = eventTag('nemesis')
@@ -36,6 +38,7 @@ const LATE_JOIN_MS = 20_000
 
 const PERFORMERS: Performers = {
   ...PROCESS_FAULTS,
+  ...RELEASE_FAULTS,
   ...DISK_FAULTS,
   ...NETWORK_FAULTS,
   ...REPLICATION_FAULTS,
@@ -67,6 +70,7 @@ export class Nemesis implements Harm {
     this.random = random
     this.atlas = new Atlas(cluster)
     for (const node of cluster.nodes) this.#facts.set(node, freshFacts())
+    if (plan.weights.has('oldProgram')) for (const node of cluster.nodes) node.release = NEWEST_RELEASE
     this.#watch()
   }
 
@@ -291,6 +295,11 @@ export class Nemesis implements Harm {
       this.#endRemoved(node, facts)
       return
     }
+    if (node.isOutdated && toStorageError(failure).name === 'newerFormat') {
+      this.note(node, 'has a program that is too old', { error: String(failure) })
+      this.crash(node, false, this.downMs())
+      return
+    }
     const isDisplaced = facts.mayBeDisplacedUntilMs > 0 && DISPLACED.test(String(failure))
     const isDamaged = this.atlas.isDamaged(node) || isDisplaced
     const isExcusable = facts.isExcused || isDamaged || isTransient(failure)
@@ -361,7 +370,8 @@ export class Nemesis implements Harm {
     node.disk.releaseStalls()
     node.engineDelayMsMax = 0
     node.failEngine(null)
-    if (node.isUp && hasGivenUp(node)) this.crash(node, false, 0)
+    if (node.release !== null) node.release = NEWEST_RELEASE
+    if (node.isUp && (node.isOutdated || hasGivenUp(node))) this.crash(node, false, 0)
     if (!node.isUp) facts.restartAtMs = this.#nowMs
   }
 }

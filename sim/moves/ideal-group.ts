@@ -67,6 +67,7 @@ export class IdealReplica implements MoveSource {
     this.#applier = new Applier(MACHINE, this.store, clock, {
       takeLocal: ({ index }) => this.#proposed.get(index) ?? null,
       takeMarked: () => null,
+      requireVersion: () => {},
       onApplied: (index) => this.#proposed.delete(index),
       onCheck: () => {},
       onFailure,

@@ -166,4 +166,4 @@ const BUGS: readonly Mutant[] = [
   },
 ]
 
-export const COLLECTION_MUTANTS: readonly Mutant[] = BUGS.map((bug) => ({ ...bug, isOfCollections: true }))
+export const COLLECTION_MUTANTS: readonly Mutant[] = BUGS.map((bug) => ({ ...bug, extra: 'collections' }))

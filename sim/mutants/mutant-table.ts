@@ -24,6 +24,7 @@ import { REPLICA_MUTANTS } from './replica.ts'
 import { SERVER_MUTANTS } from './server.ts'
 import { SNAPSHOT_MUTANTS } from './snapshots.ts'
 import { STORAGE_MUTANTS } from './storage.ts'
+import { UPGRADE_MUTANTS } from './upgrades.ts'
 
 export const MUTANTS: readonly Mutant[] = [
   ...ELECTION_MUTANTS,
@@ -39,4 +40,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...GROWING_MUTANTS,
   ...MOVE_MUTANTS,
   ...COLLECTION_MUTANTS,
+  ...UPGRADE_MUTANTS,
 ]

@@ -7,14 +7,15 @@
  */
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
+import type { Extra } from '../judges.ts'
 
 export type Mutant = {
   readonly name: string
   /** Where the bug was seen, or which rule it breaks. */
   readonly source: string
   readonly edits: readonly Edit[]
-  /** Clusters are judged with clients of collections; otherwise without. */
-  readonly isOfCollections?: boolean
+  /** What the clusters that judge it need. */
+  readonly extra?: Extra
 }
 
 /** `find` must occur exactly once in the file. */

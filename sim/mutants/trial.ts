@@ -81,7 +81,7 @@ async function tryJudge(mutant: Mutant, folder: string, { judge, from, budget }:
     seeds,
     '--seconds',
     String(budget.cpuSeconds),
-    ...(mutant.isOfCollections === true ? ['--collections'] : []),
+    ...(mutant.extra === undefined ? [] : ['--with', mutant.extra]),
   ]
   const output = await run(folder, args, Math.max(HANG_MS_MIN, budget.cpuSeconds * 1_000 * HANG_FACTOR))
   if (output === null) return { ...trial, fate: 'broken', reason: 'a judge hangs' }

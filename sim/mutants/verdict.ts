@@ -3,6 +3,7 @@
  * checker or of an assertion of the product; a program that stumbles over its own `undefined`, in
  * the harness or in the mutated code, has found nothing: nobody knows what it would have done.
  */
+import { causesOf } from '../checkers/broken-assertions.ts'
 
 /** One error of a chain of causes, outermost first. */
 export type ErrorFacts = { readonly name: string; readonly message: string; readonly stack: string }
@@ -13,22 +14,16 @@ export type Verdict =
   /** To be looked at: the mutant counts as alive. */
   | { readonly kind: 'broken'; readonly reason: string }
 
-const CAUSES_MAX = 10
 const STUMBLE = /\b(Type|Reference|Syntax|Range)Error\b/
 /** Says only that something ended: the cause has to say why. */
 const SAYS_NOTHING = /gave up without a reason|did not stop well/
 
 export function chainOf(error: unknown): readonly ErrorFacts[] {
-  const chain: ErrorFacts[] = []
-  for (let at: unknown = error; at !== undefined && at !== null && chain.length < CAUSES_MAX; ) {
-    if (!(at instanceof Error)) {
-      chain.push({ name: 'not an error', message: JSON.stringify(at) ?? typeof at, stack: '' })
-      break
-    }
-    chain.push({ name: at.name, message: at.message, stack: at.stack ?? '' })
-    at = at.cause
-  }
-  return chain
+  return causesOf(error).map((at) =>
+    at instanceof Error
+      ? { name: at.name, message: at.message, stack: at.stack ?? '' }
+      : { name: 'not an error', message: JSON.stringify(at) ?? typeof at, stack: '' },
+  )
 }
 
 /** The search for an order of the answers gave up: that fails a seed, but shows no bug. */

@@ -5,14 +5,17 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { toStorageError } from '../../src/base/errors.ts'
+import { replayBackup } from '../../src/cli/backup/replay-backup.ts'
 import { restoreNode } from '../../src/server/backup/restore-node.ts'
 import { startNode } from '../../src/server/node.ts'
 import { listBackups } from '../../src/storage/backup/backup-objects.ts'
 import type { Manifest } from '../../src/storage/backup/manifest.ts'
 import { STILL_COMPRESSION } from '../backup/still-compression.ts'
 import { type ClientReply, RedisClient } from '../cluster/redis-client.ts'
+import { NEWEST_RELEASE } from '../cluster/releases.ts'
 import { createSimCluster, formCluster, type SimCluster } from '../cluster/sim-cluster.ts'
 import { REDIS_PORT, type SimNode, type SimProgram } from '../cluster/sim-node.ts'
+import { versionEntry } from '../faults/release-faults.ts'
 import { createSimObjectStore, type SimObjectStore } from '../object-store/object-store.ts'
 import { missingAt, NumberedWriter } from '../workloads/numbered-writer.ts'
 import { createSimClock } from '../world/clock.ts'
@@ -130,6 +133,26 @@ test('what was acknowledged before a backup is in the cluster that is made of it
   }
   assert.notEqual(nodeAt(next, 0).running?.status().clusterId, nodeAt(old, 0).running?.status().clusterId)
   assert((await write(next, 5)).length >= 5)
+})
+
+test('a backup of a newer version of a machine is refused before anything is written', async () => {
+  const bucket = createSimObjectStore()
+  const newer = machines(bucket, 'newer', 1)
+  const node = nodeAt(newer, 0)
+  node.release = NEWEST_RELEASE
+  await formCluster(newer)
+  node.replicas.at(-1)?.raft.propose(versionEntry(2))
+  await write(newer, 5)
+  await backUp(newer, node)
+  const [manifest = assert.fail()] = await manifests(newer, bucket)
+  const next = machines(bucket, 'older', 1)
+  nodeAt(next, 0).start(restoring(bucket, manifest))
+  await next.runUntil('it refuses', () => nodeAt(next, 0).startFailure !== null, SERVING_MS)
+  assert.match(String(nodeAt(next, 0).startFailure), /^newerFormat: .* group 1$/)
+  assert.deepEqual(nodeAt(next, 0).disk.paths(), [])
+  const source = { store: bucket.connect(), codec: CODEC }
+  const nobody = { address: { host: '127.0.0.1', port: 1 }, password: null }
+  await assert.rejects(replayBackup(source, manifest, nobody, 'old:'), { name: 'newerFormat' })
 })
 
 test('a backup that is begun while keys go to a new group has that group, and not one that is being made', async () => {

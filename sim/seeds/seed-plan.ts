@@ -1,7 +1,7 @@
 /** Everything a seed decides before the first event: cluster, limits, timeouts, workload, faults. */
 import { DEFAULT_GROUP_OPTIONS, type GroupOptions } from '../../src/replica/group-options.ts'
 import type { MachineClock } from '../cluster/sim-node.ts'
-import { drawFaultPlan, type FaultPlan } from '../faults/fault-plan.ts'
+import { drawFaultPlan, type FaultPlan, withFault } from '../faults/fault-plan.ts'
 import type { CollectionUsersWorkload } from '../workloads/collection-users.ts'
 import type { KeyWorkload } from '../workloads/key-client.ts'
 import type { SerialWorkload } from '../workloads/serial-client.ts'
@@ -42,6 +42,8 @@ export type PlanLimits = {
   readonly durationMs?: number
   /** Whether there are clients of collections, whatever the seed says. */
   readonly collections?: boolean
+  /** Groups go on to new versions of their machines, and some nodes have programs that do not know them. */
+  readonly upgrades?: boolean
 }
 
 const KIB = 1024
@@ -58,7 +60,8 @@ const RUN_SECONDS_MAX = 150
 
 export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPlan {
   const nodes = random.pick([1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7])
-  const faults = drawFaultPlan(random.fork('faults'))
+  const drawn = drawFaultPlan(random.fork('faults'))
+  const faults = limits.upgrades === true ? withFault(drawn, 'oldProgram') : drawn
   const isSmall = random.chance(0.6)
   // Nobody is left behind by a log that is never cut, and seldom by two snapshots where syncs are quick.
   const mustCut = faults.weights.has('leftBehind')

@@ -53,6 +53,7 @@ function makeWorld(
   world.applier = new Applier(machine, world.store, world.clock, {
     takeLocal: ({ index }) => world.locals.get(index) ?? null,
     takeMarked: () => null,
+    requireVersion: (version) => assert.equal(version, machine.version, 'an unknown version'),
     onApplied: (index) => world.applied.push(index),
     onCheck: (index, digest) => world.checks.push([index, digest]),
     onFailure: (error) => world.failures.push(error),
@@ -271,7 +272,8 @@ test('a machine version of which this program knows nothing stops the replica', 
   const world = makeWorld(await openEngine())
   const version = encodePayload(machine, { kind: 'version', timeMs: 30, machineVersion: 2 })
   world.applier.enqueue([rawEntry(1, EntryKind.command, version)])
-  assert.match(String(world.failures[0]), /runs machine version 1, the group 2/)
+  assert.match(String(world.failures[0]), /an unknown version/)
+  assert.equal(world.store.applied.position.index, 0)
 })
 
 test('a machine that throws stops the replica, and whoever waits for the rest of the entry is told', async () => {

@@ -42,6 +42,8 @@ export type ApplierCallbacks<Command, Reply> = {
   readonly takeLocal: (position: LogPosition) => LocalEntry<Command, Reply> | null
   /** Who waits here for commands that another node put into the log. */
   readonly takeMarked: (position: LogPosition, marks: readonly ProposalMark[]) => Waiters<Reply> | null
+  /** Throws where this program can't go on to that version of the machine. */
+  readonly requireVersion: (machineVersion: number) => void
   readonly onApplied: (index: LogIndex) => void
   readonly onCheck: (index: LogIndex, digest: string) => void
   readonly onFailure: (error: unknown) => void
@@ -248,10 +250,7 @@ export class Applier<Command, Reply> {
     const before = this.#store.applied
     const timeMs = Math.max(payload?.timeMs ?? 0, this.#store.timeMs)
     const version = payload?.kind === 'version' ? payload.machineVersion : before.machineVersion
-    assert(
-      version <= this.#machine.version,
-      `this program runs machine version ${this.#machine.version}, the group ${version}`,
-    )
+    if (payload?.kind === 'version') this.#callbacks.requireVersion(version)
     const membership = entry.kind === EntryKind.membership ? entry.payload : before.membership
     this.#store.finishEntry({ index: entry.index, term: entry.term }, timeMs, version, membership)
     if (payload?.kind === 'check') this.#check(entry.index)

@@ -104,6 +104,15 @@ export function isCheckPayload(bytes: Uint8Array): boolean {
   return bytes[0] === KIND_CHECK
 }
 
+/** The version of the machine that the payload raises its group to; null: it is of another kind. */
+export function payloadVersion(bytes: Uint8Array): number | null {
+  if (bytes[0] !== KIND_VERSION) return null
+  const reader = new ByteReader(bytes)
+  reader.u8()
+  reader.u64()
+  return reader.varint()
+}
+
 /** The seed of command `ordinal`: one multiply-mix round, so that neighbours share no pattern. */
 export function commandSeed(entrySeed: number, ordinal: number): number {
   let mixed = (entrySeed + Math.imul(ordinal + 1, 0x9e37_79b1)) >>> 0

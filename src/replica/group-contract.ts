@@ -57,6 +57,8 @@ export type GroupCallbacks = {
   readonly onApplied: () => void
   readonly onDigest: (index: LogIndex, digest: string) => void
   readonly onLogFailure: (error: Error) => void
+  /** Before a state of that version is used or made. Throws `newerFormat` where this program's machine is older. */
+  readonly requireVersion: (machineVersion: number) => void
 }
 
 export type OpenedGroup<Command, Reply> = {

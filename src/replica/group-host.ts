@@ -15,7 +15,7 @@ import { allMembers, type Membership } from '../raft/membership.ts'
 import { decodeMessage } from '../raft/message-codec.ts'
 import type { RecoveredGroup } from '../storage/log/shared-log.ts'
 import { dropGroup, endDroppedGroups } from './drop-group.ts'
-import type { GroupCallbacks, GroupHealth } from './group-contract.ts'
+import type { GroupCallbacks } from './group-contract.ts'
 import { type AnyGroup, GroupFactory, type GroupFactoryWorld } from './group-factory.ts'
 import type { GroupMachine } from './group-machine.ts'
 import { type GroupOptions, shareOf } from './group-options.ts'
@@ -57,8 +57,9 @@ export type GroupHostCallbacks = {
   readonly onChange: (group: GroupId) => void
   /** An entry was applied. Called often: must be cheap. */
   readonly onApplied: (group: GroupId) => void
-  readonly onHealth: (group: GroupId, health: GroupHealth) => void
   readonly onLogHealth: (error: Error | null) => void
+  /** A group has gone on to a version of its machine that this program does not know: only another program helps. */
+  readonly onOutdated: (error: StorageError) => void
 }
 
 export class GroupHost {
@@ -120,6 +121,7 @@ export class GroupHost {
       factory: this.#factory,
       limits: this.#options.store,
       partitionOf: (id) => (key) => this.#callbacks.machineOf(id).machine.partitionOf(key),
+      requireVersion: (id, machineVersion) => this.#requireVersion(id, machineVersion),
       isStopped: () => this.#isStopped,
       unreadable: this.#unreadable,
       shortage: () => this.#shortage,
@@ -348,14 +350,25 @@ export class GroupHost {
   #callbacksOf(id: GroupId): GroupCallbacks {
     return {
       onHealth: (health) => {
-        this.#callbacks.onHealth(id, health)
         if (health.kind === 'unfit' && !this.#dropped.has(id)) this.#renewer.onTrouble(id)
       },
       onChange: () => this.#callbacks.onChange(id),
       onApplied: () => this.#callbacks.onApplied(id),
       onDigest: (index, digest) => this.#sendDigest(id, index, digest),
       onLogFailure: (error) => this.#reopener.onFailure(error),
+      requireVersion: (machineVersion) => this.#requireVersion(id, machineVersion),
     }
+  }
+
+  #requireVersion(group: GroupId, machineVersion: number): void {
+    const { version } = this.#callbacks.machineOf(group).machine
+    if (machineVersion <= version) return
+    const error = storageError('newerFormat', {
+      message: `group ${group} runs version ${machineVersion} of its machine, and this program knows those up to ${version}`,
+      hint: 'Start this node with the release that the other nodes run, or ran last. It has lost nothing.',
+    })
+    this.#callbacks.onOutdated(error)
+    throw error
   }
 
   /** To learners too: a wrong one must not become a voter. */

@@ -41,6 +41,7 @@ export type GroupHooks = {
   readonly onSnapshotSent: (to: ReplicaId, index: LogIndex | null) => void
   readonly onDigest: (index: LogIndex, digest: string) => void
   readonly onLogFailure: (error: Error) => void
+  readonly requireVersion: (machineVersion: number) => void
   /** The engine's fault, or a mistake that a new beginning would meet again. `hasStopped`: nothing is applied any more. */
   readonly onError: (what: string, error: unknown, hasStopped: boolean) => void
   /** The states of the replicas differ; `isOurs`: a majority agrees on another one. */
@@ -87,6 +88,7 @@ export function makeGroupParts<Command, Reply>(
       return proposer.takeLocal(position)
     },
     takeMarked: ({ term }, marks) => sent.takeMarked(term, marks),
+    requireVersion: hooks.requireVersion,
     onApplied: hooks.onApplied,
     onCheck: (index, digest) => stateCheck.takeOwn(index, digest),
     onFailure: (error) => {
@@ -138,6 +140,7 @@ function makeReceiver<Command, Reply>(
   return new SnapshotReceiver({
     store,
     partitionOf: (key) => machine.partitionOf(key),
+    requireVersion: hooks.requireVersion,
     logger: world.logger,
     term: () => raft.term,
     offer: (position, membership, from, term) => {

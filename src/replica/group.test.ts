@@ -119,6 +119,7 @@ async function makeGroup(isRepairing = false, persist: (() => Promise<void>) | n
       onApplied: () => undefined,
       onDigest: () => undefined,
       onLogFailure: () => undefined,
+      requireVersion: () => undefined,
     },
   )
   group.schedule()

@@ -166,6 +166,7 @@ export class Group<Command, Reply> {
       onSnapshotSent: (to, index) => this.#onSnapshotSent(to, index),
       onDigest: (index, digest) => this.#callbacks.onDigest(index, digest),
       onLogFailure: (error) => this.#onLogFailure(error),
+      requireVersion: (machineVersion) => this.#callbacks.requireVersion(machineVersion),
       onError: (what, error, hasStopped) => this.#onError(what, error, hasStopped),
       onDivergence: (reason, isOurs) => this.#onDivergence(reason, isOurs),
     }

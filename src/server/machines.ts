@@ -29,6 +29,11 @@ function isGrowing(args: readonly ByteString[]): boolean {
   return kvCommands.get(args[0] as ByteString)?.info.flags.includes('denyoom') === true
 }
 
+/** Of the group's machine, that this program can run. */
+export function newestVersionOf(group: GroupId): number {
+  return (group === CONTROL_GROUP ? createControlMachine() : createKvMachine()).version
+}
+
 export function makeMachines(maxValueBytes: number): Machines {
   const cluster = createControlMachine()
   const keys = createKvMachine({ maxValueBytes, shards: executeShardStep })

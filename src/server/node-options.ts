@@ -18,6 +18,7 @@ import type { GroupOptions } from '../replica/group-options.ts'
 import type { BackupOptions, BackupWorld } from './backup/backup-options.ts'
 import type { CollectionViews } from './collections/collection-views.ts'
 import type { EraftServices } from './eraft/eraft-services.ts'
+import type { Machines } from './machines.ts'
 import type { Metric } from './metrics-text.ts'
 import type { MilvusService } from './milvus/milvus-service.ts'
 import type { Measurements } from './monitoring/measurements.ts'
@@ -43,6 +44,8 @@ export type World = {
   readonly views?: CollectionViews
   /** For the simulator: see replica/group-factory.ts. */
   readonly makeRaft?: MakeRaft
+  /** For the simulator: the machines of another release. */
+  readonly makeMachines?: (maxValueBytes: number) => Machines
 }
 
 export const ROLES = ['control', 'data', 'gateway'] as const

@@ -122,7 +122,7 @@ export class NodeParts implements RunningNode {
     })
     const scrubOptions = { intervalMs: options.scrubIntervalMs, bytesPerSecond: options.scrubBytesPerSecond }
     this.#scrubber = new Scrubber(world, scrubOptions, () => this.#scrubParts())
-    this.#machines = makeMachines(options.maxValueBytes)
+    this.#machines = (world.makeMachines ?? makeMachines)(options.maxValueBytes)
     this.#measurements = world.measurements
     this.#monitor = new NodeMonitor(world, options, this.#measurements, this.nodeId, () => this.status())
     this.#backups = this.#makeBackups()
@@ -365,7 +365,7 @@ export class NodeParts implements RunningNode {
           this.#control?.onApplied(group)
           this.#collections.onApplied(group, this.#groupHere(group))
         },
-        onHealth: () => {},
+        onOutdated: (error) => this.#fail(error),
         onLogHealth: (error) => {
           this.#logFailure = error
         },

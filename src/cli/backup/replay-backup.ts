@@ -1,10 +1,9 @@
 /** The keys of a backup as ordinary commands to a node that runs, under other names. */
-import { Buffer } from 'node:buffer'
 import { utf8ToBytes } from '../../base/bytes.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { RecordReplay } from '../../kv/replay-records.ts'
 import { scopeOf } from '../../kv/slots/scope.ts'
-import { decodeApplied } from '../../replica/state/engine-records.ts'
+import { appliedOf, refuseNewerBackup } from '../../server/backup/saved-state.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
 import { type RunSource, readState } from '../../storage/backup/run-reader.ts'
 import type { NodeTarget } from '../ask-node.ts'
@@ -17,15 +16,16 @@ export async function replayBackup(
   target: NodeTarget,
   prefix: string,
 ): Promise<number> {
+  refuseNewerBackup(manifest)
   const stream = new CommandStream(target)
   let keys = 0
   try {
     if (target.password !== null) await stream.send([['AUTH', utf8ToBytes(target.password)]])
-    for (const { group, runs, applied } of manifest.groups) {
-      if (group === CONTROL_GROUP) continue
-      const { scope } = decodeApplied(Buffer.from(applied, 'base64').toString('latin1'))
+    for (const backup of manifest.groups) {
+      if (backup.group === CONTROL_GROUP) continue
+      const { scope } = appliedOf(backup)
       const replay = new RecordReplay(utf8ToBytes(prefix), scopeOf(scope))
-      for await (const batch of readState(source, runs)) {
+      for await (const batch of readState(source, backup.runs)) {
         await stream.send(batch.flatMap((record) => replay.commandsFor(record)))
       }
       keys += replay.keys

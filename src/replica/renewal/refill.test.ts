@@ -31,6 +31,7 @@ test('who does not answer whether he sends is asked again', async () => {
       raft: raft as unknown as Raft,
       engine,
       limits: STORE_LIMITS,
+      requireVersion: () => undefined,
       partitionOf: () => 0,
       obstacle: () => (askedMs.length < 3 ? null : storageError('cancelled')),
     },

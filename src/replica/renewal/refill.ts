@@ -43,6 +43,7 @@ export type RefillTarget = {
   readonly engine: Engine
   readonly limits: StateStoreLimits
   readonly partitionOf: (key: ByteString) => number
+  readonly requireVersion: (machineVersion: number) => void
   /** Why it has to end before it is full; null: it may go on. */
   readonly obstacle: () => StorageError | null
 }
@@ -57,7 +58,7 @@ export class Refill {
   #accepted: LogPosition | null = null
 
   constructor(world: RefillWorld, target: RefillTarget) {
-    const { raft, engine, limits, partitionOf } = target
+    const { raft, engine, limits, partitionOf, requireVersion } = target
     this.#world = world
     this.#target = target
     const found = { applied: emptyApplied(new Uint8Array(0)), hash: new StoredHash() }
@@ -65,6 +66,7 @@ export class Refill {
     this.receiver = new SnapshotReceiver({
       store: this.#store,
       partitionOf,
+      requireVersion,
       logger: world.logger,
       term: () => raft.term,
       offer: (position) => this.#offer(position),

@@ -31,6 +31,7 @@ export type RenewalContext = RefillWorld & {
   /** Fails while the disk takes no writes. */
   readonly probe: () => Promise<void>
   readonly partitionOf: (group: GroupId) => (key: ByteString) => number
+  readonly requireVersion: (group: GroupId, machineVersion: number) => void
   readonly isStopped: () => boolean
   /** Whose own state could not be copied: it is not tried again. */
   readonly unreadable: WeakSet<AnyGroup>
@@ -148,6 +149,7 @@ async function fetchState(context: RenewalContext, { id, raft }: AnyGroup, engin
     engine,
     limits,
     partitionOf: partitionOf(id),
+    requireVersion: (machineVersion) => context.requireVersion(id, machineVersion),
     obstacle,
   })
   context.onRefill(id, refill)

@@ -33,6 +33,8 @@ type Receiving = {
 export type SnapshotReceiverDependencies = {
   readonly store: StateStore
   readonly partitionOf: (key: ByteString) => number
+  /** Throws where a state of that version must not be taken in. */
+  readonly requireVersion: (machineVersion: number) => void
   readonly logger: Logger
   /** Of the replica. */
   readonly term: () => Term
@@ -68,6 +70,7 @@ export class SnapshotReceiver {
       }
       if (current === null || current.number !== begin.id.number || current.from !== from) {
         const sent = decodeApplied(begin.applied)
+        this.#dependencies.requireVersion(sent.machineVersion)
         await this.#discard(current)
         const epoch = this.#dependencies.store.allocateEpoch()
         const applied = { ...sent, epochs: { data: epoch, meta: epoch } }

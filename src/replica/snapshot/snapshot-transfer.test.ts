@@ -76,6 +76,7 @@ async function receiving(wire: Wire, accepts = true): Promise<Receiving> {
   const receiver = new SnapshotReceiver({
     store,
     partitionOf,
+    requireVersion: () => undefined,
     logger: recordingLogger(lines),
     term: () => makeTerm(end.term),
     offer: (position) => {

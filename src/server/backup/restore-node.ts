@@ -6,10 +6,8 @@
  * takes over.
  */
 import assert from 'node:assert/strict'
-import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../base/bytes.ts'
-import { storageError } from '../../base/errors.ts'
-import { CONTROL_GROUP, type GroupId, makeGroupId, makeReplicaId, type NodeId } from '../../base/ids.ts'
+import { CONTROL_GROUP, makeGroupId, makeReplicaId, type NodeId } from '../../base/ids.ts'
 import type { KeyValue } from '../../base/machine.ts'
 import { decodeCatalog, encodeCatalog, type NodeRecord, refoundCatalog } from '../../cluster/catalog.ts'
 import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
@@ -20,7 +18,6 @@ import type { Logger } from '../../env/logger.ts'
 import type { Random } from '../../env/random.ts'
 import { groupEngineName } from '../../replica/open-group.ts'
 import { restoreGroup } from '../../replica/restore-group.ts'
-import { decodeApplied } from '../../replica/state/engine-records.ts'
 import type { GroupBackup, Manifest } from '../../storage/backup/manifest.ts'
 import { type RunSource, readState } from '../../storage/backup/run-reader.ts'
 import { checkState, verifyState } from '../../storage/backup/verify-backup.ts'
@@ -29,6 +26,7 @@ import { LOG_DIRECTORY, openSharedLog } from '../../storage/log/open-shared-log.
 import type { LogRecord, SharedLog } from '../../storage/log/shared-log.ts'
 import { beginRestoredIdentity, finishRestoredIdentity } from '../../storage/restored-identity.ts'
 import { makeMachines } from '../machines.ts'
+import { appliedOf, refuseNewerBackup } from './saved-state.ts'
 
 const FOUNDER = makeReplicaId(1)
 const MEMBERS = { voters: [FOUNDER], votersOutgoing: [], learners: [], learnersNext: [] }
@@ -54,6 +52,7 @@ export type RestoreRequest = {
 
 export async function restoreNode(world: RestoreWorld, request: RestoreRequest): Promise<Identity> {
   const { disk, random } = world
+  refuseNewerBackup(request.manifest)
   const identity = await beginRestoredIdentity(disk, random, request.nodeId, FOUNDER)
   await removeLeftovers(world)
   const logRecords: LogRecord[] = []
@@ -79,8 +78,7 @@ async function restoreOne(
   const group = makeGroupId(backup.group)
   const { machine } = makeMachines(ANY_VALUE_BYTES).of(group)
   const partitionOf = (key: ByteString): number => machine.partitionOf(key)
-  const applied = decodeApplied(Buffer.from(backup.applied, 'base64').toString('latin1'))
-  if (applied.machineVersion > machine.version) throw tooNew(manifest, group)
+  const applied = appliedOf(backup)
   const isControl = group === CONTROL_GROUP
   // What is written is not what was saved then: it is compared before.
   if (isControl) await verifyState(source, manifest, backup, partitionOf)
@@ -154,11 +152,5 @@ async function writeLog(
 function append(log: SharedLog, records: readonly LogRecord[]): Promise<void> {
   return new Promise((resolve, reject) => {
     log.append(records, (error) => (error === undefined ? resolve() : reject(error)))
-  })
-}
-
-function tooNew({ name, version }: Manifest, group: GroupId): Error {
-  return storageError('newerFormat', {
-    message: `backup ${name} was made by Holdfast ${version}; this version does not know the state of its group ${group}`,
   })
 }

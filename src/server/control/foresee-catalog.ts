@@ -21,9 +21,11 @@ import type { ControlCommand, ControlReply } from './control-machine.ts'
 export function foreseeCatalog(
   machine: Machine<ControlCommand, ControlReply>,
   stored: ByteString | null,
-  { position, machineVersion, timeMs, scope }: AppliedRecord,
+  applied: AppliedRecord,
   entries: readonly Entry[],
 ): Catalog | null {
+  const { position, timeMs, scope } = applied
+  let { machineVersion } = applied
   let encoded = stored
   // What is about collections needs other records, and is passed over.
   const view = {
@@ -33,6 +35,9 @@ export function foreseeCatalog(
   for (const entry of entries) {
     if (entry.index <= position.index || entry.kind !== EntryKind.command) continue
     const payload = decodePayload(machine, entry.payload)
+    if (payload.kind === 'version') machineVersion = payload.machineVersion
+    // What follows is in words that this program does not know.
+    if (machineVersion > machine.version) break
     if (payload.kind !== 'commands') continue
     for (const command of payload.commands) {
       const outcome = machine.execute(view, command, { timeMs, seed: payload.seed, machineVersion, scope })

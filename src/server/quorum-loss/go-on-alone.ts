@@ -20,7 +20,7 @@ import type { Logger } from '../../env/logger.ts'
 import type { Random } from '../../env/random.ts'
 import { isVoter } from '../../raft/membership.ts'
 import { decodeMembership, encodeMembership } from '../../raft/membership-codec.ts'
-import { encodePayload, payloadTimeMs } from '../../replica/entry-payload.ts'
+import { encodePayload, payloadTimeMs, payloadVersion } from '../../replica/entry-payload.ts'
 import { covers, droppedEngineName, emptyApplied, groupEngineName } from '../../replica/open-group.ts'
 import {
   APPLIED_KEY,
@@ -34,7 +34,7 @@ import { openSharedLog } from '../../storage/log/open-shared-log.ts'
 import type { LogRecord, RecoveredGroup, SharedLog } from '../../storage/log/shared-log.ts'
 import { foreseeCatalog } from '../control/foresee-catalog.ts'
 import { refuseLostLog } from '../lost-log.ts'
-import { makeMachines } from '../machines.ts'
+import { makeMachines, newestVersionOf } from '../machines.ts'
 
 export type SurvivorWorld = {
   readonly disk: Disk
@@ -121,9 +121,22 @@ async function readWhole({ engines }: SurvivorWorld, log: SharedLog): Promise<re
     const applied = await withEngine(engines, group, readApplied)
     const isBehind = (applied?.position.index ?? 0) < found.base.index
     if (isBehind || (applied !== null && !covers(found, applied.position))) throw unfinished(group)
+    refuseNewerVersion({ found, applied })
     groups.push({ found, applied })
   }
   return groups
+}
+
+/** All of the log will count, also what is not committed. */
+function refuseNewerVersion({ found: { group, entries }, applied }: Whole): void {
+  const logged = entries.map(({ kind, payload }) =>
+    kind === EntryKind.command ? payloadVersion(payload) : null,
+  )
+  const version = logged.findLast((one) => one !== null) ?? 0
+  if (Math.max(version, applied?.machineVersion ?? 0) <= newestVersionOf(group)) return
+  throw storageError('newerFormat', {
+    message: `this node can not go on alone: group ${group} runs a version of its machine that this program does not know`,
+  })
 }
 
 /** As it is at the end of the log. Throws where the node has no part in a group that has keys. */

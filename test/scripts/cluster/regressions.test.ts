@@ -2,18 +2,15 @@
  * What whole clusters once did wrong in runs from random seeds, as stories of their own: a seed tells
  * another story as soon as anything that is drawn changes.
  *
- * Told elsewhere: a founder that crashes early (start-crashes.test.ts); logs and engines that are
+ * Told elsewhere: a founder that crashes early (sim/seeds/start-crashes.test.ts); logs and engines that are
  * lost (lost-files.test.ts); damage of frames and logs (beside their sources).
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { DEFAULT_GROUP_OPTIONS } from '../../src/replica/group-options.ts'
-import type { RunningNode } from '../../src/server/node-options.ts'
-import { CollectionClient } from '../../test/vector/collection-client.ts'
-import { createSimCluster, formCluster, type SimCluster } from '../cluster/sim-cluster.ts'
-import type { SimNode } from '../cluster/sim-node.ts'
-import { beginStory } from '../cluster/story.ts'
-import { missingAt, NumberedWriter } from '../workloads/numbered-writer.ts'
+import { createSimCluster, formCluster, type SimCluster } from '../../../sim/cluster/sim-cluster.ts'
+import type { SimNode } from '../../../sim/cluster/sim-node.ts'
+import { beginStory } from '../../../sim/cluster/story.ts'
+import { missingAt, NumberedWriter } from '../../../sim/workloads/numbered-writer.ts'
 import {
   createRequest,
   ofCollection,
@@ -21,8 +18,11 @@ import {
   readQueryReply,
   renameRequest,
   writeRequest,
-} from '../workloads/row-messages.ts'
-import { driveUntilSettled } from '../world/drive.ts'
+} from '../../../sim/workloads/row-messages.ts'
+import { driveUntilSettled } from '../../../sim/world/drive.ts'
+import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/group-options.ts'
+import type { RunningNode } from '../../../src/server/node-options.ts'
+import { CollectionClient } from '../../vector/collection-client.ts'
 
 const SERVING_MS = 20_000
 /** Nothing fits: whatever is not being written right now is read from the engine. */

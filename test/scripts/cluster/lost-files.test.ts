@@ -6,17 +6,17 @@
  */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { StorageError, toStorageError } from '../../src/base/errors.ts'
-import { type GroupId, makeGroupId } from '../../src/base/ids.ts'
-import { decodeFrameHeader, decodeSegmentHeader, SECTOR_BYTES } from '../../src/storage/log/log-format.ts'
-import { openSharedLog } from '../../src/storage/log/open-shared-log.ts'
-import { createSimCluster, formCluster, type SimCluster } from '../cluster/sim-cluster.ts'
-import type { SimNode } from '../cluster/sim-node.ts'
-import { createSimDisk } from '../disk/disk.ts'
-import { segmentsOf, usedBytes } from '../log/log-damage.ts'
-import { missingAt, NumberedWriter } from '../workloads/numbered-writer.ts'
-import { createSimClock } from '../world/clock.ts'
-import { driveUntilSettled } from '../world/drive.ts'
+import { createSimCluster, formCluster, type SimCluster } from '../../../sim/cluster/sim-cluster.ts'
+import type { SimNode } from '../../../sim/cluster/sim-node.ts'
+import { createSimDisk } from '../../../sim/disk/disk.ts'
+import { segmentsOf, usedBytes } from '../../../sim/log/log-damage.ts'
+import { missingAt, NumberedWriter } from '../../../sim/workloads/numbered-writer.ts'
+import { createSimClock } from '../../../sim/world/clock.ts'
+import { driveUntilSettled } from '../../../sim/world/drive.ts'
+import { StorageError, toStorageError } from '../../../src/base/errors.ts'
+import { type GroupId, makeGroupId } from '../../../src/base/ids.ts'
+import { decodeFrameHeader, decodeSegmentHeader, SECTOR_BYTES } from '../../../src/storage/log/log-format.ts'
+import { openSharedLog } from '../../../src/storage/log/open-shared-log.ts'
 
 const SEGMENT_BYTES = 16 * 1024
 const SERVING_MS = 20_000

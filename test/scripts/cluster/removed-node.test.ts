@@ -1,13 +1,13 @@
 /** A node that was taken out of the cluster while it was away learns of it when it comes back, whatever it has lost. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { toStorageError } from '../../src/base/errors.ts'
-import { CONTROL_GROUP } from '../../src/base/ids.ts'
-import { RedisClient } from '../cluster/redis-client.ts'
-import { createSimCluster, formCluster, type SimCluster } from '../cluster/sim-cluster.ts'
-import { REDIS_PORT, type SimNode } from '../cluster/sim-node.ts'
-import { createSimClock } from '../world/clock.ts'
-import { driveUntilSettled } from '../world/drive.ts'
+import { RedisClient } from '../../../sim/cluster/redis-client.ts'
+import { createSimCluster, formCluster, type SimCluster } from '../../../sim/cluster/sim-cluster.ts'
+import { REDIS_PORT, type SimNode } from '../../../sim/cluster/sim-node.ts'
+import { createSimClock } from '../../../sim/world/clock.ts'
+import { driveUntilSettled } from '../../../sim/world/drive.ts'
+import { toStorageError } from '../../../src/base/errors.ts'
+import { CONTROL_GROUP } from '../../../src/base/ids.ts'
 
 const PATIENCE_MS = 30_000
 const CALLS = 40

@@ -1,0 +1,20 @@
+/** What a backup says of the state of each group, for those who are about to read its records. */
+import { Buffer } from 'node:buffer'
+import { storageError } from '../../base/errors.ts'
+import { makeGroupId } from '../../base/ids.ts'
+import { type AppliedRecord, decodeApplied } from '../../replica/state/engine-records.ts'
+import type { GroupBackup, Manifest } from '../../storage/backup/manifest.ts'
+import { newestVersionOf } from '../machines.ts'
+
+export function appliedOf({ applied }: GroupBackup): AppliedRecord {
+  return decodeApplied(Buffer.from(applied, 'base64').toString('latin1'))
+}
+
+/** Throws `newerFormat` where this program would misread the records of any group. */
+export function refuseNewerBackup({ name, version, groups }: Manifest): void {
+  const newer = groups.find((one) => appliedOf(one).machineVersion > newestVersionOf(makeGroupId(one.group)))
+  if (newer === undefined) return
+  throw storageError('newerFormat', {
+    message: `backup ${name} was made by Holdfast ${version}; this version does not know the state of its group ${newer.group}`,
+  })
+}
