@@ -13,8 +13,8 @@ import { runSeed } from './seeds/run-seed.ts'
 export const JUDGE_NAMES = ['raft', 'log', 'rot', 'scrub', 'moves', 'cluster'] as const
 export type JudgeName = (typeof JUDGE_NAMES)[number]
 
-/** What clusters have beside keys and the faults that their seed draws. */
-export const EXTRAS = ['collections', 'upgrades'] as const
+/** What only some seeds draw: see `PlanLimits`. */
+export const EXTRAS = ['collections', 'upgrades', 'leaps'] as const
 export type Extra = (typeof EXTRAS)[number]
 
 const RAFT_STEPS = 4_000
@@ -38,6 +38,10 @@ export async function judge(name: JudgeName, seed: number, extra?: Extra): Promi
       await runMoves(seed)
       return
     case 'cluster':
-      await runSeed(seed, { collections: extra === 'collections', upgrades: extra === 'upgrades' })
+      await runSeed(seed, {
+        collections: extra === 'collections',
+        upgrades: extra === 'upgrades',
+        leaps: extra === 'leaps',
+      })
   }
 }

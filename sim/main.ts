@@ -4,6 +4,7 @@
  */
 import { parseArgs } from 'node:util'
 import { numberOption } from '../tools/number-option.ts'
+import { EXTRAS } from './judges.ts'
 import { runSeed, type SeedResult } from './seeds/run-seed.ts'
 import type { PlanLimits } from './seeds/seed-plan.ts'
 import { createRunners, failureOf, type SeedOutcome, type SeedRunner, twice } from './seeds/seed-runner.ts'
@@ -11,8 +12,8 @@ import { shrink } from './seeds/shrink.ts'
 
 const USAGE = `npm run sim -- --seed N [--trace] [--strikes K] [--clients C] [--duration-ms D]
 npm run sim -- --seeds A..B [--minutes M] [--jobs J] [--keep-going] [--twice]
-Both: [--collections], with users of collections, whatever the seed says;
-[--upgrades], with new versions of the machines, and nodes whose programs are too old for them;
+Both: whatever the seed says, [--collections], with users of collections, [--upgrades], with programs that are too old
+for their cluster, [--leaps], with a clock that is wrong by days or years;
 [--shrink-seconds S], how long to look for the smallest run that fails; 0: not at all`
 const SHRINK_SECONDS = '60'
 const REPORT_EVERY_MS = 10_000
@@ -30,16 +31,16 @@ async function main(): Promise<number> {
       'duration-ms': { type: 'string' },
       collections: { type: 'boolean', default: false },
       upgrades: { type: 'boolean', default: false },
+      leaps: { type: 'boolean', default: false },
       'shrink-seconds': { type: 'string', default: SHRINK_SECONDS },
       trace: { type: 'boolean', default: false },
       twice: { type: 'boolean', default: false },
       'keep-going': { type: 'boolean', default: false },
     },
   })
-  const whole: PlanLimits = {
-    ...(values.collections && { collections: true }),
-    ...(values.upgrades && { upgrades: true }),
-  }
+  const whole: PlanLimits = Object.fromEntries(
+    EXTRAS.filter((extra) => values[extra]).map((extra) => [extra, true]),
+  )
   const limits = {
     ...whole,
     ...limit('strikes', values.strikes),
@@ -153,10 +154,9 @@ async function tellSmallest(seed: number, whole: PlanLimits, lines: number, shri
 }
 
 function tell({ seed, message, story, stack }: Failed, lines: number, limits: PlanLimits): void {
-  const { strikes, clients, durationMs, collections, upgrades } = limits
+  const { strikes, clients, durationMs } = limits
   const options = [
-    ...(collections === true ? ['--collections'] : []),
-    ...(upgrades === true ? ['--upgrades'] : []),
+    ...EXTRAS.filter((extra) => limits[extra] === true).map((extra) => `--${extra}`),
     ...(strikes === undefined ? [] : [`--strikes ${strikes}`]),
     ...(clients === undefined ? [] : [`--clients ${clients}`]),
     ...(durationMs === undefined ? [] : [`--duration-ms ${durationMs}`]),

@@ -16,6 +16,7 @@ import type { Membership } from '../src/raft/membership.ts'
 import type { Group } from '../src/replica/group.ts'
 import { GroupHost } from '../src/replica/group-host.ts'
 import { DEFAULT_GROUP_OPTIONS, type GroupOptions } from '../src/replica/group-options.ts'
+import { ClusterClock } from '../src/replica/transport/cluster-clock.ts'
 import { Transport } from '../src/replica/transport/transport.ts'
 import { openSharedLog } from '../src/storage/log/open-shared-log.ts'
 import type { SharedLog } from '../src/storage/log/shared-log.ts'
@@ -100,7 +101,7 @@ export class ReplicaCluster {
     node.log = await openSharedLog({ disk: node.disk.disk(), clock, random, logger, segmentBytes: 64 * 1024 })
     const address = { host: node.host, port: PORT }
     node.transport = new Transport(
-      { network, clock, random, logger },
+      { network, clock: new ClusterClock(clock, logger), random, logger },
       {
         clusterId: 'c',
         replicaId: node.id,

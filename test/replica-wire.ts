@@ -1,13 +1,14 @@
 /** Transports on the simulated network, for tests of what travels between nodes. */
 
 import { createSimNetwork, type SimNetwork } from '../sim/network/network.ts'
-import { createSimClock } from '../sim/world/clock.ts'
+import { createSimClock, type SimClock } from '../sim/world/clock.ts'
 import { driveUntilSettled } from '../sim/world/drive.ts'
 import { createSimRandom } from '../sim/world/random.ts'
 import { createScheduler, type Scheduler } from '../sim/world/scheduler.ts'
 import { makeNodeId, makeReplicaId, type ReplicaId } from '../src/base/ids.ts'
 import { sleep } from '../src/env/clock.ts'
 import type { Address, Network } from '../src/env/network.ts'
+import { ClusterClock } from '../src/replica/transport/cluster-clock.ts'
 import { Transport } from '../src/replica/transport/transport.ts'
 import { recordingLogger } from './replica-parts.ts'
 
@@ -18,6 +19,9 @@ export type WireNode = {
   readonly id: ReplicaId
   readonly transport: Transport
   readonly network: Network
+  /** Of its machine, and what it makes of that. */
+  readonly ownClock: SimClock
+  readonly clock: ClusterClock
   readonly events: string[]
   readonly lines: string[]
 }
@@ -25,7 +29,7 @@ export type WireNode = {
 export type Wire = {
   readonly scheduler: Scheduler
   readonly network: SimNetwork
-  readonly clock: ReturnType<typeof createSimClock>
+  readonly clock: SimClock
   /** A listening transport that knows nobody yet. */
   add(id: number, clusterId?: string, isMember?: boolean): Promise<WireNode>
   /** Each keeps a connection to all the others. */
@@ -50,11 +54,12 @@ export function createWire(seed: number): Wire {
       const lines: string[] = []
       const attached = network.attach(host, processClock)
       const replicaId = isMember ? makeReplicaId(id) : null
+      const logger = recordingLogger(lines)
       const world = {
         network: attached,
-        clock: processClock,
+        clock: new ClusterClock(processClock, logger),
         random: random.fork(host),
-        logger: recordingLogger(lines),
+        logger,
       }
       const address = { host, port: PORT }
       const identity = { clusterId, replicaId, nodeId: makeNodeId(host), incarnation, address }
@@ -71,7 +76,8 @@ export function createWire(seed: number): Wire {
         onPeerAddress: (peer, nodeId) => events.push(`heard of ${peer} ${nodeId}`),
       })
       await transport.listen(address)
-      return { host, id: makeReplicaId(id), transport, network: attached, events, lines }
+      const clocks = { ownClock: processClock, clock: world.clock }
+      return { host, id: makeReplicaId(id), transport, network: attached, ...clocks, events, lines }
     },
     connect(nodes) {
       const peers = new Map<ReplicaId, Address>(nodes.map(({ id, host }) => [id, { host, port: PORT }]))

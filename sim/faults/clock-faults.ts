@@ -1,4 +1,4 @@
-/** Wall clocks that jump, flicker and stand still. Drift and skew are drawn at each start (seed-plan.ts). */
+/** Wall clocks that jump, flicker, stand still, or leap by years. Drift and skew are drawn at each start (seed-plan.ts). */
 
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { SimClock } from '../world/clock.ts'
@@ -6,6 +6,9 @@ import type { Harm, Performers } from './harm.ts'
 
 const STROBE_MS = 40
 const STAND_STILL_MS = 10
+/** Ahead, which could not be undone. */
+const LEAP_DAYS = [2, 400, 10_000]
+const DAY_MS = 86_400_000
 
 export const CLOCK_FAULTS: Performers = {
   clockJump: (harm) => {
@@ -35,6 +38,25 @@ export const CLOCK_FAULTS: Performers = {
     repeat(harm, node, node.clock, STAND_STILL_MS, (clock) => clock.jump(-STAND_STILL_MS))
     return true
   },
+  // One wrong clock is promised for, so it is always the founder's: who hears nobody remembers a leap long after its end.
+  clockLeap: (harm) => {
+    const [node] = harm.cluster.nodes
+    if (node === undefined || node.clock === null || !isOutvoted(node)) return false
+    const { clock } = node
+    const byMs = harm.random.pick(LEAP_DAYS) * DAY_MS
+    harm.note(node, 'clock leaps', { byMs })
+    clock.jump(byMs)
+    harm.whileItLasts(harm.durationMs(), () => clock.jump(-byMs))
+    return true
+  },
+}
+
+/** It has heard another clock, and decides nothing alone (docs/design/0020-the-time-of-a-cluster.md). */
+function isOutvoted({ host, running, replicas }: SimNode): boolean {
+  const hasHeard = running?.status().nodes.some(({ id, state }) => id !== host && state !== 'unreachable')
+  return (
+    hasHeard === true && replicas.every(({ raft }) => raft.membershipAt(raft.lastIndex).voters.length > 1)
+  )
 }
 
 function drawJumpMs(harm: Harm): number {

@@ -57,5 +57,6 @@ function foreignHello(name: string, { random, cluster }: Harm): Uint8Array {
     writer.byteString(name)
     writer.byteString(utf8ToBytes(name))
     writer.u16(PEER_PORT)
+    writer.u64(0)
   })
 }

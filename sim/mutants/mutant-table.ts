@@ -10,6 +10,7 @@
  *   splits, merges  a read before the split served after it (tikv#1682)
  *   hibernation     an idle group that loses its leader and does not notice (tikv#14547)
  */
+import { CLOCK_MUTANTS } from './clocks.ts'
 import { COLLECTION_MUTANTS } from './collections.ts'
 import { FORWARDING_MUTANTS } from './forwarding.ts'
 import { GROWING_MUTANTS } from './growing.ts'
@@ -41,4 +42,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...MOVE_MUTANTS,
   ...COLLECTION_MUTANTS,
   ...UPGRADE_MUTANTS,
+  ...CLOCK_MUTANTS,
 ]

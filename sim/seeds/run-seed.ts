@@ -18,6 +18,7 @@ import type { Address } from '../../src/env/network.ts'
 import { compareRecords, compareViews, type ShardRows } from '../checkers/collection-rows.ts'
 import { compareEngines } from '../checkers/engine-records.ts'
 import { checkDirectories, checkProcesses } from '../checkers/leftovers.ts'
+import { checkLogicalTimes } from '../checkers/logical-time.ts'
 import { checkServedSlots } from '../checkers/served-slots.ts'
 import { type ServedKeys, serveEverything, serveSomewhere } from '../checkers/service.ts'
 import { createSimCluster, type SimCluster } from '../cluster/sim-cluster.ts'
@@ -263,6 +264,7 @@ class SeedRun {
     const groups = new Set(nodes.flatMap(({ replicas }) => replicas.map(({ group }) => group)))
     await this.#stopNodes()
     const held = await compareEngines(this.#cluster)
+    checkLogicalTimes(held, this.#cluster.scheduler.nowMs)
     checkServedSlots(held, groups, this.#plan.dataGroups)
     await checkDirectories(this.#cluster)
     if (rows !== null) compareRecords(nodes, held, rows)

@@ -42,8 +42,10 @@ export type PlanLimits = {
   readonly durationMs?: number
   /** Whether there are clients of collections, whatever the seed says. */
   readonly collections?: boolean
-  /** Groups go on to new versions of their machines, and some nodes have programs that do not know them. */
+  /** The same: whether groups go on to new versions of their machines, which the programs of some nodes do not know. */
   readonly upgrades?: boolean
+  /** The same: whether a clock is wrong by days or years now and then. */
+  readonly leaps?: boolean
 }
 
 const KIB = 1024
@@ -55,13 +57,13 @@ const SLOW_SYNC_MS_MAX = 200
 const SLOW_SYNC_BYTES_MIN = 64 * KIB
 /** Of seeds. */
 const COLLECTIONS_SHARE = 0.25
+const RARE_FAULT_SHARE = 0.1
 /** A seed with its healing takes no longer: what clocks drift apart by until then. */
 const RUN_SECONDS_MAX = 150
 
 export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPlan {
   const nodes = random.pick([1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7])
-  const drawn = drawFaultPlan(random.fork('faults'))
-  const faults = limits.upgrades === true ? withFault(drawn, 'oldProgram') : drawn
+  const faults = drawFaults(random, limits)
   const isSmall = random.chance(0.6)
   // Nobody is left behind by a log that is never cut, and seldom by two snapshots where syncs are quick.
   const mustCut = faults.weights.has('leftBehind')
@@ -106,6 +108,14 @@ export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPl
   }
 }
 
+function drawFaults(random: SimRandom, { upgrades, leaps }: PlanLimits): FaultPlan {
+  let faults = drawFaultPlan(random.fork('faults'))
+  const share = faults.weights.size === 0 ? 0 : RARE_FAULT_SHARE
+  if (upgrades ?? random.fork('upgrades').chance(share)) faults = withFault(faults, 'oldProgram')
+  if (leaps ?? random.fork('leaps').chance(share)) faults = withFault(faults, 'clockLeap')
+  return faults
+}
+
 function withRoom({ groupOptions, logSegmentBytes }: SeedPlan): Partial<SeedPlan> {
   const { maxMessageBytes = DEFAULT_GROUP_OPTIONS.maxMessageBytes } = groupOptions
   return {
@@ -145,7 +155,8 @@ function drawWorkload(random: SimRandom, faults: FaultPlan, clock: MachineClock)
     largeValueBytes: random.pick([2, 20, 200]) * KIB,
     expiryShare: random.chance(0.5) ? 0.4 : 0,
     // Two machines may be off in opposite directions, and either may jump any number of times.
-    expiryToleranceMs: faults.clockJumpMsMax > 0 ? Number.POSITIVE_INFINITY : apartMs + 10,
+    expiryToleranceMs:
+      faults.clockJumpMsMax > 0 || faults.weights.has('clockLeap') ? Number.POSITIVE_INFINITY : apartMs + 10,
     requestTimeoutMs: random.pick([300, 2_000, 12_000]),
     unknownWritesMax: UNKNOWN_WRITES_MAX,
   }

@@ -111,8 +111,8 @@ export const CLUSTER_ERRORS = {
     healsByItself: true,
     redis: 'CLUSTERDOWN',
     httpStatus: 503,
-    what: 'The clock of this node differs too much from those of its peers, so it does not lead.',
-    hint: 'Let NTP or chrony set the clock; the node takes part fully again when it agrees.',
+    what: 'The clock of this node differs from those of most of its peers, so it goes by theirs.',
+    hint: 'Let NTP or chrony set the clocks; holdfast doctor compares them. Of only two, the earlier one counts.',
   },
   nodeDraining: {
     code: 8013,

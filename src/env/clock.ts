@@ -1,8 +1,8 @@
 /**
  * Time, as the node sees it. The simulator drives a virtual one, with skew and freezes per node.
  *
- * `wallMs` may jump in both directions (a clock adjusted by an operator or NTP); only leaders read
- * it, to stamp entries. Every duration and timeout is measured on `monotonicMs`.
+ * `wallMs` may jump in both directions (a clock adjusted by an operator or NTP); a node keeps it near
+ * its peers' (replica/transport/cluster-clock.ts). Every duration and timeout is measured on `monotonicMs`.
  */
 export interface Clock {
   /** Milliseconds since 1970-01-01 UTC. Whole. */

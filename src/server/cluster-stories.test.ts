@@ -9,6 +9,7 @@ import { StorageError } from '../base/errors.ts'
 import { CONTROL_GROUP, makeNodeId } from '../base/ids.ts'
 import type { NodeFacts } from '../cluster/catalog.ts'
 import { isVoter } from '../raft/membership.ts'
+import { ClusterClock } from '../replica/transport/cluster-clock.ts'
 import { Transport } from '../replica/transport/transport.ts'
 import { joinCluster } from './control/join-request.ts'
 import type { NodeStatus } from './node-status.ts'
@@ -374,8 +375,9 @@ async function joinLate(story: Story, nodeId: string, joinToken: string): Promis
   const { scheduler, network, log, random } = story.cluster
   const clock = createSimClock(scheduler)
   const address = { host: 'late', port: PEER_PORT }
+  const logger = log.logger(address.host)
   const transport = new Transport(
-    { network: network.attach(address.host, clock), clock, random, logger: log.logger(address.host) },
+    { network: network.attach(address.host, clock), clock: new ClusterClock(clock, logger), random, logger },
     { clusterId: '', replicaId: null, nodeId: makeNodeId(nodeId), incarnation: 1, address },
     {
       onRaftMessages: () => {},

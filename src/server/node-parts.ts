@@ -23,7 +23,7 @@ import type { ServerFacts } from '../redis/server-facts.ts'
 import type { Group } from '../replica/group.ts'
 import type { AnyGroup } from '../replica/group-factory.ts'
 import { GroupHost } from '../replica/group-host.ts'
-import { Transport } from '../replica/transport/transport.ts'
+import { Transport, type TransportWorld } from '../replica/transport/transport.ts'
 import type { Identity } from '../storage/identity.ts'
 import type { SharedLog } from '../storage/log/shared-log.ts'
 import { backupControl } from './backup/backup-control.ts'
@@ -66,7 +66,7 @@ const HANDOVER_POLL_MS = 2
 /** Leadership is handed over within this, or lost to an election. */
 const HANDOVER_MS = 1_000
 
-type MeasuredWorld = World & { readonly measurements: Measurements }
+type NodeWorld = World & TransportWorld & { readonly measurements: Measurements }
 
 export type Founding = { readonly groups: readonly GroupId[]; readonly founding: Membership }
 
@@ -106,7 +106,7 @@ export class NodeParts implements RunningNode {
   #state: NodeState = 'starting'
   #stopping: Promise<void> | null = null
 
-  constructor(world: MeasuredWorld, options: NodeOptions, identity: Identity, log: SharedLog) {
+  constructor(world: NodeWorld, options: NodeOptions, identity: Identity, log: SharedLog) {
     this.#world = world
     this.#options = options
     this.#identity = identity

@@ -9,6 +9,7 @@ import { storageError } from '../base/errors.ts'
 import { CONTROL_GROUP, makeGroupId, makeReplicaId } from '../base/ids.ts'
 import { sleep } from '../env/clock.ts'
 import { NO_MEMBERSHIP } from '../replica/open-group.ts'
+import { ClusterClock } from '../replica/transport/cluster-clock.ts'
 import { assignReplica, type Identity, openIdentity } from '../storage/identity.ts'
 import { openSharedLog } from '../storage/log/open-shared-log.ts'
 import { joinCluster } from './control/join-request.ts'
@@ -39,7 +40,12 @@ export async function startNode(world: World, options: NodeOptions): Promise<Run
     logger,
     ...(options.logSegmentBytes === undefined ? {} : { segmentBytes: options.logSegmentBytes }),
   })
-  const parts = new NodeParts({ ...world, logger, measurements }, options, identity, log)
+  const parts = new NodeParts(
+    { ...world, clock: new ClusterClock(world.clock, logger), logger, measurements },
+    options,
+    identity,
+    log,
+  )
   try {
     await parts.openPorts()
     await enterCluster(parts, world, options, identity)

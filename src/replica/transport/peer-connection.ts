@@ -9,12 +9,11 @@ import type { ByteWriter } from '../../base/byte-writer.ts'
 import { bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
 import { isNodeId, makeReplicaId, type NodeId, type ReplicaId } from '../../base/ids.ts'
 import type { Address, Connection } from '../../env/network.ts'
+import type { ClockReading, ClusterClock } from './cluster-clock.ts'
 import { FRAME_BYTES_MAX, FrameError, FrameSplitter, FrameType, HELLO_BYTES_MAX, makeFrame } from './frame.ts'
 import type { OnResponse } from './transport.ts'
 
-export const PROTOCOL_VERSION = 6
-const PING = makeFrame(FrameType.ping, () => {})
-const PONG = makeFrame(FrameType.pong, () => {})
+export const PROTOCOL_VERSION = 7
 /** Shorter parts are complete before anybody misses what waits behind them. */
 const LARGE_PART_BYTES = 256 * 1024
 const STATUS_ANSWERED = 0
@@ -33,6 +32,8 @@ export type PeerConnectionCallbacks = {
   /** Before anything else of the other side is believed; a reason closes the connection. */
   readonly admit: (hello: Hello) => string | null
   readonly onHello: (hello: Hello) => void
+  /** Of an outgoing connection: with the hello, before `onHello`, and with every pong. */
+  readonly onClock?: (hello: Hello, reading: ClockReading) => void
   /** Every frame but hello and response; false: the frame does not belong here, close. */
   readonly onFrame: (type: number, body: ByteReader) => boolean
   /** More of a large frame has come; nothing else can until it is complete. */
@@ -41,9 +42,17 @@ export type PeerConnectionCallbacks = {
   readonly onProblem: (problem: string) => void
 }
 
+/** This side. */
+export type Speaker = {
+  readonly hello: () => Hello
+  readonly clock: Pick<ClusterClock, 'ownWallMs' | 'monotonicMs'>
+}
+
 export class PeerConnection {
   readonly #connection: Connection
-  readonly #makeHello: () => Hello
+  readonly #speaker: Speaker
+  /** Monotonic. The other side of an outgoing connection has said nothing on it before. */
+  readonly #beganMs: number
   readonly #callbacks: PeerConnectionCallbacks
   readonly #splitter = new FrameSplitter()
   readonly #requests = new Map<number, OnResponse>()
@@ -58,11 +67,12 @@ export class PeerConnection {
   constructor(
     connection: Connection,
     direction: 'outgoing' | 'incoming',
-    makeHello: () => Hello,
+    speaker: Speaker,
     callbacks: PeerConnectionCallbacks,
   ) {
     this.#connection = connection
-    this.#makeHello = makeHello
+    this.#speaker = speaker
+    this.#beganMs = Math.floor(speaker.clock.monotonicMs())
     this.#callbacks = callbacks
     this.#splitter.bytesMax = HELLO_BYTES_MAX
     connection.handle({
@@ -116,9 +126,10 @@ export class PeerConnection {
     )
   }
 
-  /** Asks for a sign of life; see `receivedChunks`. */
+  /** Asks for a sign of life, see `receivedChunks`, and for the time. */
   ping(): void {
-    this.send(PING)
+    const ageMs = Math.floor(this.#speaker.clock.monotonicMs()) - this.#beganMs
+    this.send(makeFrame(FrameType.ping, (writer) => writer.varint(ageMs)))
   }
 
   respond(id: number, write: ((writer: ByteWriter) => void) | null): void {
@@ -169,8 +180,8 @@ export class PeerConnection {
       this.#refuse('closing a peer connection: it did not begin with a hello')
       return
     }
-    if (type === FrameType.ping) this.send(PONG)
-    else if (type === FrameType.pong) body.expectEnd()
+    if (type === FrameType.ping) this.#onPingFrame(body)
+    else if (type === FrameType.pong) this.#onPongFrame(this.#hello, body)
     else if (type === FrameType.response) this.#onResponseFrame(body)
     else if (!this.#callbacks.onFrame(type, body))
       this.#refuse(`closing a peer connection: unexpected frame type ${type}`)
@@ -178,7 +189,9 @@ export class PeerConnection {
 
   #onHelloFrame(body: ByteReader): void {
     const hello = decodeHello(body)
-    const ours = this.#makeHello()
+    const wallMs = body.u64()
+    body.expectEnd()
+    const ours = this.#speaker.hello()
     const isForeign = hello.clusterId !== '' && ours.clusterId !== '' && hello.clusterId !== ours.clusterId
     if (isForeign) {
       this.#refuse(
@@ -194,7 +207,31 @@ export class PeerConnection {
     this.#hello = hello
     this.#splitter.bytesMax = FRAME_BYTES_MAX
     this.#neverUp = null
+    this.#callbacks.onClock?.(hello, { wallMs, askedMs: this.#beganMs })
     this.#callbacks.onHello(hello)
+  }
+
+  #onPingFrame(body: ByteReader): void {
+    const ageMs = body.varint()
+    body.expectEnd()
+    this.send(
+      makeFrame(FrameType.pong, (writer) => {
+        writer.varint(ageMs)
+        this.#writeClock(writer)
+      }),
+    )
+  }
+
+  #onPongFrame(hello: Hello, body: ByteReader): void {
+    const askedMs = this.#beganMs + body.varint()
+    const wallMs = body.u64()
+    body.expectEnd()
+    if (askedMs <= this.#speaker.clock.monotonicMs()) this.#callbacks.onClock?.(hello, { wallMs, askedMs })
+  }
+
+  /** A clock may be as wrong as to show a time before 1970. */
+  #writeClock(writer: ByteWriter): void {
+    writer.u64(Math.max(0, this.#speaker.clock.ownWallMs()))
   }
 
   #onResponseFrame(body: ByteReader): void {
@@ -223,7 +260,7 @@ export class PeerConnection {
   }
 
   #sendHello(): void {
-    const { clusterId, from, incarnation, nodeId, address } = this.#makeHello()
+    const { clusterId, from, incarnation, nodeId, address } = this.#speaker.hello()
     this.send(
       makeFrame(FrameType.hello, (writer) => {
         writer.u8(PROTOCOL_VERSION)
@@ -233,6 +270,7 @@ export class PeerConnection {
         writer.byteString(nodeId)
         writer.byteString(utf8ToBytes(address.host))
         writer.u16(address.port)
+        this.#writeClock(writer)
       }),
     )
   }
@@ -248,7 +286,6 @@ function decodeHello(body: ByteReader): Hello {
   const nodeId = body.byteString()
   const host = bytesToUtf8(body.byteString())
   const port = body.u16()
-  body.expectEnd()
   if (from !== 0 && clusterId === '') throw new MalformedBytes('hello of a member without a cluster')
   if (!isNodeId(nodeId)) throw new MalformedBytes('hello with an invalid node id')
   const replica = from === 0 ? null : makeReplicaId(from)

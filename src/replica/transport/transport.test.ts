@@ -45,6 +45,23 @@ function withEvents(kind: string, node: WireNode): string[] {
   return node.events.filter((event) => event.startsWith(kind))
 }
 
+test("a peer's clock is known as soon as he can be asked anything, follows his pongs, and is forgotten with him", () => {
+  const wire = createWire(1)
+  return wire.run(async () => {
+    const [ahead, peer] = [await wire.add(1), await wire.add(2)]
+    const secondsAhead = (): number => Math.floor((ahead.clock.wallMs() - wire.clock.wallMs()) / 1_000)
+    ahead.ownClock.jump(100_000)
+    wire.connect([ahead, peer])
+    while (!ahead.transport.isConnected(peer.id)) await wire.wait(0.1)
+    assert.equal(secondsAhead(), 0)
+    peer.ownClock.jump(20_000)
+    await wire.wait(600)
+    assert.equal(secondsAhead(), 20)
+    ahead.transport.setPeers(new Map())
+    assert.equal(secondsAhead(), 100)
+  })
+})
+
 test('members hear of each other, and messages and notices arrive in order', () => {
   const wire = createWire(1)
   return wire.run(async () => {
@@ -227,6 +244,7 @@ function hello(clusterId = 'cluster', from = 2, version = PROTOCOL_VERSION, inca
     writer.byteString('n2')
     writer.byteString('n2')
     writer.u16(PORT)
+    writer.u64(0)
   })
 }
 

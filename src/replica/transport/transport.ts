@@ -9,13 +9,13 @@ import assert from 'node:assert/strict'
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import type { GroupId, NodeId, ReplicaId } from '../../base/ids.ts'
-import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Address, Connection, Listener, Network } from '../../env/network.ts'
 import type { Random } from '../../env/random.ts'
+import type { ClusterClock } from './cluster-clock.ts'
 import { FrameType, makeFrame } from './frame.ts'
 import { Incarnations } from './incarnations.ts'
-import { type Hello, PeerConnection } from './peer-connection.ts'
+import { type Hello, PeerConnection, type PeerConnectionCallbacks, type Speaker } from './peer-connection.ts'
 import { PeerLink } from './peer-link.ts'
 import { readGroupId } from './read-group-id.ts'
 
@@ -53,7 +53,8 @@ export type TransportWorld = {
   readonly network: Network
   /** Taken instead, where there is one of its own for this. */
   readonly peerNetwork?: Network
-  readonly clock: Clock
+  /** It is told what the peers' clocks show. */
+  readonly clock: ClusterClock
   readonly random: Random
   readonly logger: Logger
 }
@@ -66,6 +67,7 @@ export class Transport {
   readonly #links = new Map<ReplicaId, PeerLink>()
   readonly #incoming = new Set<PeerConnection>()
   readonly #incarnations = new Incarnations()
+  readonly #speaker: Speaker
   #identity: TransportIdentity
   #listener: Listener | null = null
   #isStopped = false
@@ -75,6 +77,7 @@ export class Transport {
     this.#network = world.peerNetwork ?? world.network
     this.#identity = identity
     this.#callbacks = callbacks
+    this.#speaker = { hello: () => this.#hello(), clock: world.clock }
   }
 
   async listen(address: Address): Promise<Address> {
@@ -101,6 +104,7 @@ export class Transport {
       if (peers.has(peer)) continue
       link.stop()
       this.#links.delete(peer)
+      this.#world.clock.forget(peer)
     }
     for (const [peer, address] of peers) {
       if (peer === this.#identity.replicaId) continue
@@ -186,18 +190,21 @@ export class Transport {
   }
 
   #makeLink(peer: ReplicaId, address: Address): PeerLink {
+    const onClock: PeerConnectionCallbacks['onClock'] = ({ from }, reading) => {
+      if (from === peer && this.#links.has(peer)) this.#world.clock.hear(peer, reading)
+    }
     return new PeerLink(peer, address, this.#world, {
-      connect: (to, callbacks) => this.#connect(to, callbacks),
+      connect: (to, callbacks) => this.#connect(to, { ...callbacks, onClock }),
       onClosed: () => this.#callbacks.onPeerClosed(peer),
     })
   }
 
   #connect(
     address: Address,
-    callbacks: { readonly onHello: (hello: Hello) => void; readonly onClosed: (wasUp: boolean) => void },
+    callbacks: Pick<PeerConnectionCallbacks, 'onHello' | 'onClock' | 'onClosed'>,
   ): PeerConnection {
     const connection = this.#network.connect(address, { timeoutMs: CONNECT_TIMEOUT_MS })
-    return new PeerConnection(connection, 'outgoing', () => this.#hello(), {
+    return new PeerConnection(connection, 'outgoing', this.#speaker, {
       ...callbacks,
       admit: (hello) => this.#admit(hello),
       onFrame: (type) => {
@@ -216,7 +223,7 @@ export class Transport {
       if (peer.hello === null) peer.close()
     })
     let toldMs = Number.NEGATIVE_INFINITY
-    const peer: PeerConnection = new PeerConnection(connection, 'incoming', () => this.#hello(), {
+    const peer: PeerConnection = new PeerConnection(connection, 'incoming', this.#speaker, {
       admit: (hello) => this.#admit(hello),
       onHello: (hello) => {
         patience.cancel()
