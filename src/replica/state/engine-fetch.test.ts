@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { settled } from '../../../test/gated-engine.ts'
 import { createMemoryEngineStore } from '../../storage/memory-engine.ts'
 import { fetchOnce } from './engine-fetch.ts'
 import { makeEngineKeys } from './engine-records.ts'
@@ -46,4 +47,24 @@ test('a range is read as far as it is asked for, whatever was written since', as
 test('behind many deletions it takes few pages', async () => {
   assert.deepEqual(await readBehind(700, 10), { reads: [26, 26, 52, 104, 208, 416], isWhole: false })
   assert.deepEqual((await readBehind(RECORDS, 10)).isWhole, true)
+})
+
+test('when two reads of one fetch fail, neither is an unhandled rejection', async () => {
+  const fail = () => Promise.reject(new Error('unreadable'))
+  const state = {
+    keys: makeEngineKeys({ data: 1, meta: 1 }),
+    isChanged: () => false,
+    beginOf: () => 'k',
+    deletionsIn: () => 0,
+  }
+  const fetched = fetchOnce(
+    { getMany: fail, range: fail },
+    state,
+    0,
+    ['a'],
+    [{ from: 'k', to: 'l', limit: 1 }],
+  )
+  await assert.rejects(fetched, /unreadable/)
+  // One that nobody handled by the end of this turn fails the test, as it would end a node.
+  await settled()
 })

@@ -33,6 +33,7 @@ const EARLY: Catalog = {
 function startingNode() {
   const scheduler = createScheduler()
   const seen = { founded: [] as GroupId[], expulsions: 0, peers: new Map<ReplicaId, Address>() }
+  const groups = new Map<GroupId, unknown>()
   const options = {
     self: SELF,
     clock: createSimClock(scheduler),
@@ -45,13 +46,13 @@ function startingNode() {
       },
     },
     host: {
-      groups: new Map(),
+      groups,
       shareMemory: () => {},
       found: async (group: GroupId) => seen.founded.push(group),
     },
     onExpelled: () => seen.expulsions++,
   } as unknown as ControlServiceOptions
-  return { scheduler, seen, options, control: new ControlService(options) }
+  return { scheduler, seen, groups, options, control: new ControlService(options) }
 }
 
 test('a catalog from before a node joined does not expel it; a later one without it does', () => {
@@ -84,4 +85,15 @@ test('a peer that connected before any catalog could be read is answered: it wil
   cluster.learnAddress(peer, address)
   cluster.begin(control)
   assert.deepEqual([...seen.peers], [[peer, address]])
+})
+
+test('a leader that the catalog does not name yet is answered, if a group here counts it as a member', () => {
+  const { control, groups, seen } = startingNode()
+  const [leader, stranger] = [makeReplicaId(4), makeReplicaId(5)]
+  const membership = { voters: [SELF, leader], votersOutgoing: [], learners: [] }
+  control.start(EARLY, null)
+  groups.set(GROUP, { raft: { membershipAt: () => membership } })
+  control.learnAddress(leader, { host: 'n4', port: 7400 })
+  control.learnAddress(stranger, { host: 'n5', port: 7400 })
+  assert.deepEqual([...seen.peers], [[leader, { host: 'n4', port: 7400 }]])
 })

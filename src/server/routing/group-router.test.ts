@@ -333,6 +333,19 @@ test('a frozen leader is given up after the attempt timeout', () => {
   assert.equal(at.sent[1]?.operation.command, 'w#1')
 })
 
+test('a write without an answer is repeated later each time', () => {
+  const at = new Hands()
+  at.lead(A)
+  at.submit('w', true)
+  const repeatSeconds: number[] = []
+  while (at.nowMs < TIMEOUT_MS) {
+    const before = at.sent.length
+    at.pass(100)
+    if (at.sent.length > before) repeatSeconds.push(Math.round(at.nowMs / 1_000))
+  }
+  assert.deepEqual(repeatSeconds, [1, 3, 7])
+})
+
 test('a read of the local replica that stalls is sent to the leader', () => {
   const at = new Hands()
   at.lead(A)

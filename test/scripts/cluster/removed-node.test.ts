@@ -1,4 +1,4 @@
-/** A node that was taken out of the cluster while it was away learns of it when it comes back, whatever it has lost. */
+/** A node that was taken out of the cluster while it was away or cut off learns of it when it comes back, whatever it has lost. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { RedisClient } from '../../../sim/cluster/redis-client.ts'
@@ -35,6 +35,13 @@ async function order(cluster: SimCluster, words: readonly string[]): Promise<str
   })
 }
 
+async function remove(cluster: SimCluster, victim: SimNode): Promise<void> {
+  await order(cluster, ['REMOVENODE', victim.host])
+  const others = cluster.nodes.filter((node) => node !== victim)
+  const knows = (): boolean => others.every(({ running }) => running?.status().nodes.length === others.length)
+  await cluster.runUntil('the node is removed', knows, PATIENCE_MS)
+}
+
 for (const losesEngines of [false, true]) {
   test(`a removed node that was away ${losesEngines ? 'and lost its engines ' : ''}says that it was removed`, async () => {
     const groupOptions = { logBytesMax: 2_000, logKeepBytes: 500 }
@@ -43,10 +50,7 @@ for (const losesEngines of [false, true]) {
     const victim = cluster.nodes[3] as SimNode
     await cutControlLog(cluster, victim)
     victim.crash('reset', true)
-    await order(cluster, ['REMOVENODE', victim.host])
-    const knows = (): boolean =>
-      cluster.nodes.slice(0, 3).every(({ running }) => running?.status().nodes.length === 3)
-    await cluster.runUntil('the node is removed', knows, PATIENCE_MS)
+    await remove(cluster, victim)
     if (losesEngines) victim.loseEngines()
     victim.start()
     const failure = (): unknown => victim.startFailure ?? victim.failure
@@ -54,3 +58,23 @@ for (const losesEngines of [false, true]) {
     assert.equal(toStorageError(failure()).name, 'joinRefused')
   })
 }
+
+test('a node that was removed while it was cut off learns of it without a restart', async () => {
+  const cluster = createSimCluster({ seed: 'cut off', nodes: 4 })
+  await formCluster(cluster)
+  const victim = cluster.nodes[3] as SimNode
+  // Until it has announced itself: the answer to that would tell it too.
+  await cluster.run(1_000)
+  for (const { host } of cluster.nodes.slice(0, 3)) {
+    cluster.network.block(host, victim.host)
+    cluster.network.block(victim.host, host)
+  }
+  // Until the connections are given up: in them the news would wait, and arrive after all.
+  await cluster.run(10_000)
+  await remove(cluster, victim)
+  await cluster.run(1_000)
+  assert.equal(victim.failure, null)
+  cluster.network.heal()
+  await cluster.runUntil('it learns of it', () => victim.failure !== null, PATIENCE_MS)
+  assert.equal(toStorageError(victim.failure).name, 'joinRefused')
+})
