@@ -15,7 +15,7 @@ const BUGS: readonly Mutant[] = [
       'Lamport clocks and hybrid logical clocks without a largest offset: all follow the one that is ahead',
     edits: [
       edit(CLOCK, 'lows[middle - 1] ??', 'lows.at(-1) ??'),
-      edit(CLOCK, 'highs[middle] ??', 'highs.at(-1) ??'),
+      edit(CLOCK, 'highs[middle] as', 'highs.at(-1) as'),
     ],
   },
 ]

@@ -7,8 +7,8 @@ const BUGS: readonly Mutant[] = [
     source: 'ours: a program that was set back answers from what its successor wrote',
     edits: [
       edit(
-        'src/replica/group-factory.ts',
-        '      this.#callbacks.callbacksOf(id).requireVersion(state.applied.machineVersion)\n',
+        'src/replica/group-host.ts',
+        '    if (applied !== null) this.#requireVersion(found.group, applied.machineVersion)\n',
         '',
       ),
     ],

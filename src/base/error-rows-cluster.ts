@@ -112,7 +112,7 @@ export const CLUSTER_ERRORS = {
     redis: 'CLUSTERDOWN',
     httpStatus: 503,
     what: 'The clock of this node differs from those of most of its peers, so it goes by theirs.',
-    hint: 'Let NTP or chrony set the clocks; holdfast doctor compares them. Of only two, the earlier one counts.',
+    hint: 'Let NTP or chrony set the clocks; holdfast doctor compares them.',
   },
   nodeDraining: {
     code: 8013,

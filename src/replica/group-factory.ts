@@ -72,7 +72,6 @@ export class GroupFactory {
     const engine = await this.#world.engines.open(groupEngineName(id))
     try {
       const state = await load(engine)
-      this.#callbacks.callbacksOf(id).requireVersion(state.applied.machineVersion)
       if (state.logRepair.length > 0) await this.#append(state)
       return this.#make(id, engine, state)
     } catch (error) {

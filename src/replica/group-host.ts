@@ -27,6 +27,7 @@ import {
   hasNoPeers,
   NO_MEMBERSHIP,
   type OpenedState,
+  readApplied,
   recoverGroupState,
 } from './open-group.ts'
 import type { Refill } from './renewal/refill.ts'
@@ -179,11 +180,18 @@ export class GroupHost {
           },
         )
       }
-      await this.#open(found.group, (engine) =>
-        recoverGroupState(engine, found, this.#self, this.#world.logger),
-      ).catch((error: unknown) => this.#openDamaged(found, error))
+      await this.#open(found.group, (engine) => this.#recoverState(engine, found)).catch((error: unknown) =>
+        this.#openDamaged(found, error),
+      )
     }
     return recovered
+  }
+
+  /** The version first: recovery tidies up in the engine. */
+  async #recoverState(engine: Engine, found: RecoveredGroup): Promise<OpenedState> {
+    const applied = await readApplied(engine)
+    if (applied !== null) this.#requireVersion(found.group, applied.machineVersion)
+    return recoverGroupState(engine, found, this.#self, this.#world.logger)
   }
 
   /**

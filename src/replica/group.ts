@@ -478,8 +478,9 @@ export class Group<Command, Reply> {
 
   #pump(): void {
     if (this.#runner.isInstalling || !this.isRunning) return
-    // Who does not lead any more tells those who wait; they must not wait for a cut.
-    if (!this.isLeader || !this.#cutter.isFull) this.#proposer.proposePending()
+    // Who does not lead any more tells those who wait; they must not wait for a cut, nor for the time.
+    const isHeld = this.isLeader && (this.#cutter.isFull || this.#world.transport.isTimeInDoubt)
+    if (!isHeld) this.#proposer.proposePending()
     this.#reader.askRound()
     this.#runner.run()
     this.#logRepair.afterRun()

@@ -96,6 +96,12 @@ export async function createDoubtfulState(
   }
 }
 
+/** Null: nothing was ever applied in it. */
+export async function readApplied(engine: Engine): Promise<AppliedRecord | null> {
+  const [encoded] = await engine.getMany([APPLIED_KEY])
+  return encoded === null || encoded === undefined ? null : decodeApplied(encoded)
+}
+
 export async function recoverGroupState(
   engine: Engine,
   found: RecoveredGroup,

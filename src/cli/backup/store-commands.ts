@@ -5,6 +5,7 @@ import { storageError } from '../../base/errors.ts'
 import { makeGroupId } from '../../base/ids.ts'
 import { createNodeClock } from '../../env-node/node-clock.ts'
 import { createNodeRandom } from '../../env-node/node-random.ts'
+import { refuseNewerBackup } from '../../server/backup/saved-state.ts'
 import { makeMachines } from '../../server/machines.ts'
 import { isBackupName } from '../../storage/backup/backup-name.ts'
 import {
@@ -88,6 +89,7 @@ async function verifyOne(source: RunSource, name: string): Promise<string> {
     return `all ${showBytes(storedBytes)} are there as they were written; without its key no more can be said`
   }
   const manifest = await openBackup(source, name)
+  refuseNewerBackup(manifest)
   for (const group of groups) {
     const { machine } = makeMachines(1).of(makeGroupId(group.group))
     await verifyState(source, manifest, group, (key: ByteString) => machine.partitionOf(key))

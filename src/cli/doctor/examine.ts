@@ -174,7 +174,7 @@ function disagreements(nodes: readonly Examined[]): readonly Finding[] {
       severity: 'warning',
       about: 'cluster',
       what: `the clock of ${fastest.id} is ${Math.round((fastest.ms - slowest.ms) / 1_000)} s ahead of that of ${slowest.id}`,
-      action: 'Keys expire by the clock of whoever leads: let NTP or chrony set all clocks.',
+      action: 'Keys expire by the clocks of the majority: let NTP or chrony set all clocks.',
     })
   return found
 }

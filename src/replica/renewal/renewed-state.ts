@@ -11,8 +11,7 @@ import { decodeMembership } from '../../raft/membership-codec.ts'
 import type { RecoveredGroup } from '../../storage/log/shared-log.ts'
 import { createMemoryEngineStore } from '../../storage/memory-engine.ts'
 import { lostLog } from '../lost-groups.ts'
-import { emptyApplied, type OpenedState, recoverGroupState } from '../open-group.ts'
-import { APPLIED_KEY, decodeApplied } from '../state/engine-records.ts'
+import { emptyApplied, type OpenedState, readApplied, recoverGroupState } from '../open-group.ts'
 import { StoredHash } from '../state/stored-hash.ts'
 
 /** Fails with a corruption fault when the engine lost what only it had, and with `logDamaged` when the log did. */
@@ -22,8 +21,7 @@ export async function renewedState(
   self: ReplicaId,
   logger: Logger,
 ): Promise<OpenedState> {
-  const [encoded] = await engine.getMany([APPLIED_KEY])
-  const applied = encoded === null || encoded === undefined ? 0 : decodeApplied(encoded).position.index
+  const applied = (await readApplied(engine))?.position.index ?? 0
   if (applied < found.base.index) {
     const message = `its state ends at entry ${applied}, and the log begins behind ${found.base.index}`
     throw new EngineFault('corruption', `group-${found.group}`, message)

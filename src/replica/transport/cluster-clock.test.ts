@@ -42,13 +42,17 @@ function makeNode(offsetMs: number) {
 
 const offset = fc.oneof(fc.integer({ min: -2_000, max: 2_000 }), fc.integer({ min: -YEAR_MS, max: YEAR_MS }))
 
-test('a node goes by its own clock, but never further than half a second from the lower median', () => {
+test('a node goes by its own clock, but never further than half a second from the median', () => {
   fc.assert(
     fc.property(offset, fc.array(offset, { maxLength: 6 }), (own, peers) => {
       const node = makeNode(own)
       for (const [at, peer] of peers.entries()) node.hear(at + 1, peer)
-      const median = [own, ...peers].sort((left, right) => left - right)[peers.length >> 1] as number
-      assert.equal(node.offsetMs(), Math.min(Math.max(own, median - 500), median + 500))
+      const all = [own, ...peers].sort((left, right) => left - right)
+      // The same one, unless their number is even.
+      const [earliest, latest] = [peers.length >> 1, all.length >> 1].map((at) =>
+        Math.min(Math.max(own, (all[at] as number) - 500), (all[at] as number) + 500),
+      ) as [number, number]
+      assert(node.offsetMs() >= earliest && node.offsetMs() <= latest)
     }),
   )
 })
@@ -90,12 +94,45 @@ test('a peer counts until he has left, also when nobody is heard any more', () =
   assert.equal(node.offsetMs(), 0)
 })
 
-test('peers that have long been silent outvote nobody, but decide between two that differ', () => {
+test('peers that have long been silent outvote nobody', () => {
   const node = makeNode(0)
   for (const peer of [1, 2, 3, 4]) node.hear(peer, 0)
   node.pass(3_600_000)
-  node.hear(1, -YEAR_MS)
-  assert.equal(node.offsetMs(), 0)
-  node.own.jump(-YEAR_MS)
-  assert.equal(node.offsetMs(), -YEAR_MS)
+  node.own.jump(YEAR_MS)
+  node.hear(1, YEAR_MS)
+  assert.equal(node.offsetMs(), YEAR_MS)
+})
+
+test('of two clocks that part, the one that jumped is wrong, for as long as it takes', () => {
+  for (const byMs of [YEAR_MS, -YEAR_MS]) {
+    const [steady, jumping] = [makeNode(0), makeNode(0)]
+    for (const node of [steady, jumping]) node.hear(1, 0)
+    jumping.own.jump(byMs)
+    for (let pong = 0; pong < 100; pong++) {
+      steady.hear(1, byMs, 250, 250)
+      jumping.hear(1, 0, 250, 250)
+    }
+    assert.equal(steady.offsetMs(), 0)
+    assert.equal(jumping.offsetMs(), Math.sign(byMs) * 750)
+  }
+})
+
+test('a jump ahead is in doubt until a peer has said whether his clock jumped too, or for five seconds', () => {
+  const ends: readonly [(node: ReturnType<typeof makeNode>) => void, number][] = [
+    [(node) => node.hear(1, YEAR_MS), YEAR_MS],
+    [(node) => node.hear(1, 0), 500],
+    [(node) => node.pass(4_000), 500],
+  ]
+  for (const [end, offsetMs] of ends) {
+    const node = makeNode(0)
+    for (const peer of [1, 2]) node.hear(peer, 0)
+    assert(!node.clock.isInDoubt())
+    node.own.jump(YEAR_MS)
+    assert(node.clock.isInDoubt())
+    node.pass(1_000)
+    assert(node.clock.isInDoubt())
+    end(node)
+    assert(!node.clock.isInDoubt())
+    assert.equal(node.offsetMs(), offsetMs)
+  }
 })

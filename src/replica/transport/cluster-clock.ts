@@ -9,24 +9,30 @@ import type { Logger } from '../../env/logger.ts'
 
 /** So far a node's own clock may be from the majority's, beside what the way of the answers leaves open. */
 const TOLERANCE_MS = 500
-/** A correction is logged from here on, and its end when there is none: a clock at the very edge is not told of again and again. */
-const LOGGED_CORRECTION_MS = 500
-/** A peer that has not been heard for so much longer than another has no say, but for a tie. */
+/** Smaller corrections are neither logged nor doubted: a clock at the very edge would be, again and again. */
+const LARGE_CORRECTION_MS = 500
+/** A peer that has not been heard for so much longer than another has no say. */
 const SILENT_MS = 60_000
+/** Where no peer settles a doubt. Less than a gateway waits for a write. */
+const DOUBT_MS_MAX = 5_000
+const NEVER = Number.NEGATIVE_INFINITY
 
 /** A peer's clock showed `wallMs` at some moment between `askedMs`, by this node's monotonic clock, and now. */
 export type ClockReading = { readonly wallMs: number; readonly askedMs: number }
 
-/** What a peer's clock shows is the monotonic time plus something between these. */
-type Bounds = { readonly lowMs: number; readonly highMs: number; readonly heardMs: number }
+/** A clock shows the monotonic time plus something between these. */
+type Bounds = { readonly lowMs: number; readonly highMs: number }
 
 export class ClusterClock implements Clock {
   readonly #own: Clock
   readonly #logger: Logger
-  readonly #peers = new Map<ReplicaId, Bounds>()
-  /** As `Bounds`, of what `wallMs` may answer. */
-  #lowMs = Number.NEGATIVE_INFINITY
-  #highMs = Number.POSITIVE_INFINITY
+  readonly #peers = new Map<ReplicaId, Bounds & { readonly heardMs: number }>()
+  /** The own clock is the median as long as it lies between these. Null: no peer was heard. */
+  #middle: Bounds | null = null
+  /** What the median was when a peer was heard last. */
+  #median: Bounds | null = null
+  /** Since when the own clock is known to be far ahead; `NEVER` once a peer has confirmed that. Null: it is not. */
+  #aheadSinceMs: number | null = null
   #isSkewed = false
 
   constructor(own: Clock, logger: Logger) {
@@ -55,10 +61,24 @@ export class ClusterClock implements Clock {
     this.#own.endOfTurn(run)
   }
 
-  hear(peer: ReplicaId, { wallMs, askedMs }: ClockReading): void {
+  /**
+   * The own clock has just jumped ahead, and perhaps all have: the machine slept, say. Until the peers have said which, `wallMs`
+   * may be long past, and a time to live that began by it would be over at once.
+   */
+  isInDoubt(): boolean {
+    if (this.#middle === null) return false
     const nowMs = this.#own.monotonicMs()
-    this.#peers.set(peer, { lowMs: wallMs - nowMs, highMs: wallMs - askedMs, heardMs: nowMs })
+    this.#aheadSinceMs = this.#aheadMs() < LARGE_CORRECTION_MS ? null : (this.#aheadSinceMs ?? nowMs)
+    return this.#aheadSinceMs !== null && nowMs - this.#aheadSinceMs < DOUBT_MS_MAX
+  }
+
+  hear(peer: ReplicaId, { wallMs, askedMs }: ClockReading): void {
+    const heardMs = this.#own.monotonicMs()
+    const bounds = { lowMs: wallMs - heardMs, highMs: wallMs - askedMs, heardMs }
+    this.#peers.set(peer, bounds)
     this.#weigh()
+    const isNews = this.isInDoubt() && askedMs >= (this.#aheadSinceMs as number)
+    if (isNews && this.#own.wallMs() > heardMs + bounds.highMs + TOLERANCE_MS) this.#aheadSinceMs = NEVER
   }
 
   /** It is no member any more. */
@@ -67,40 +87,54 @@ export class ClusterClock implements Clock {
   }
 
   #corrected(ownMs: number): number {
-    if (this.#peers.size === 0) return ownMs
+    if (this.#middle === null) return ownMs
     const nowMs = this.#own.monotonicMs()
-    return Math.floor(Math.min(Math.max(ownMs, nowMs + this.#lowMs), nowMs + this.#highMs))
+    const { lowMs, highMs } = this.#middle
+    return Math.floor(clamp(ownMs, nowMs + lowMs - TOLERANCE_MS, nowMs + highMs + TOLERANCE_MS))
   }
 
-  /** The own clock is the median as long as it lies between the two of the peers' that stand around the middle. */
+  #aheadMs(): number {
+    const ownMs = this.#own.wallMs()
+    return ownMs - this.#corrected(ownMs)
+  }
+
   #weigh(): void {
-    const bounds = this.#counting()
-    const middle = bounds.length >> 1
-    const lows = bounds.map(({ lowMs }) => lowMs).sort((left, right) => left - right)
-    const highs = bounds.map(({ highMs }) => highMs).sort((left, right) => left - right)
-    this.#lowMs = (lows[middle - 1] ?? Number.NEGATIVE_INFINITY) - TOLERANCE_MS
-    this.#highMs = (highs[middle] ?? Number.POSITIVE_INFINITY) + TOLERANCE_MS
+    const peers = [...this.#peers.values()]
+    const sinceMs = Math.max(...peers.map(({ heardMs }) => heardMs)) - SILENT_MS
+    const votes: Bounds[] = peers.filter(({ heardMs }) => heardMs >= sinceMs)
+    // As many against as for: those are right whose clocks have gone on as the time of the cluster did.
+    if (votes.length % 2 === 1 && this.#median !== null) votes.push(this.#median)
+    this.#middle = votes.length === 0 ? null : middleOf(votes)
+    this.#median = this.#middle && this.#ownWithin(this.#middle)
     this.#tell()
   }
 
-  #counting(): readonly Bounds[] {
-    const newestFirst = [...this.#peers.values()].sort((left, right) => right.heardMs - left.heardMs)
-    const sinceMs = (newestFirst[0]?.heardMs ?? 0) - SILENT_MS
-    const recent = newestFirst.filter(({ heardMs }) => heardMs >= sinceMs).length
-    // With the own one an odd number, if there are so many.
-    return newestFirst.slice(0, recent + (recent % 2))
+  #ownWithin({ lowMs, highMs }: Bounds): Bounds {
+    const offsetMs = clamp(this.#own.wallMs() - this.#own.monotonicMs(), lowMs, highMs)
+    return { lowMs: offsetMs, highMs: offsetMs }
   }
 
   #tell(): void {
-    const ownMs = this.#own.wallMs()
-    const aheadMs = ownMs - this.#corrected(ownMs)
+    const aheadMs = this.#aheadMs()
     if (this.#isSkewed && aheadMs === 0) {
       this.#isSkewed = false
       this.#logger.info('the clock of this node agrees with those of its peers again')
-    } else if (!this.#isSkewed && Math.abs(aheadMs) >= LOGGED_CORRECTION_MS) {
+    } else if (!this.#isSkewed && Math.abs(aheadMs) >= LARGE_CORRECTION_MS) {
       this.#isSkewed = true
       const error = storageError('clockSkewed', { context: { aheadMs, peers: this.#peers.size } })
       this.#logger.warning('the clock of this node is not believed', { error })
     }
   }
+}
+
+/** Between which one more clock would be the median of all; the earlier of the two, where their number is even. */
+function middleOf(clocks: readonly Bounds[]): Bounds {
+  const middle = clocks.length >> 1
+  const lows = clocks.map(({ lowMs }) => lowMs).sort((left, right) => left - right)
+  const highs = clocks.map(({ highMs }) => highMs).sort((left, right) => left - right)
+  return { lowMs: lows[middle - 1] ?? Number.NEGATIVE_INFINITY, highMs: highs[middle] as number }
+}
+
+function clamp(value: number, low: number, high: number): number {
+  return Math.min(Math.max(value, low), high)
 }

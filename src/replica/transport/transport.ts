@@ -114,6 +114,11 @@ export class Transport {
     }
   }
 
+  /** See `ClusterClock.isInDoubt`: what the peers say next will end it. */
+  get isTimeInDoubt(): boolean {
+    return this.#world.clock.isInDoubt()
+  }
+
   isConnected(peer: ReplicaId): boolean {
     return this.#links.get(peer)?.isUp ?? false
   }

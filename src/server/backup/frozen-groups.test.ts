@@ -66,3 +66,16 @@ test('slots that went to a group after it was frozen, and before the others were
   )
   assert.deepEqual(frozen, [2, 1, 0, 2, 1, 0])
 })
+
+test('a state of a newer version, from another node, goes into no backup', async () => {
+  const encoded = encodeApplied({ ...emptyApplied(new Uint8Array(0)), machineVersion: 2 })
+  const request = {
+    catalog: () => FOUNDED,
+    isStopped: () => false,
+    clock: createSimClock(createScheduler()),
+    machines: makeMachines(1),
+    freeze: async (group: GroupId) =>
+      group === CONTROL_GROUP ? stateWith(FOUNDED) : { ...stateWith(null), encoded },
+  }
+  await assert.rejects(freezeGroups(request), { name: 'newerFormat' })
+})

@@ -73,6 +73,11 @@ async function freezeOnce({ catalog, freeze, machines }: FreezeRequest): Promise
 
 function sourceOf(group: GroupId, state: FrozenState, machines: Machines): StateSource {
   const { machine } = machines.of(group)
+  // The state may be another node's.
+  if (decodeApplied(state.encoded).machineVersion > machine.version) {
+    const message = `group ${group} runs a version of its machine that this node does not know: it can make no backup`
+    throw storageError('newerFormat', { message })
+  }
   return {
     group,
     applied: state.encoded,

@@ -21,11 +21,16 @@ import type { Random } from '../../env/random.ts'
 import { isVoter } from '../../raft/membership.ts'
 import { decodeMembership, encodeMembership } from '../../raft/membership-codec.ts'
 import { encodePayload, payloadTimeMs, payloadVersion } from '../../replica/entry-payload.ts'
-import { covers, droppedEngineName, emptyApplied, groupEngineName } from '../../replica/open-group.ts'
+import {
+  covers,
+  droppedEngineName,
+  emptyApplied,
+  groupEngineName,
+  readApplied,
+} from '../../replica/open-group.ts'
 import {
   APPLIED_KEY,
   type AppliedRecord,
-  decodeApplied,
   encodeApplied,
   makeEngineKeys,
 } from '../../replica/state/engine-records.ts'
@@ -187,11 +192,6 @@ async function carryOut(
 
 function alone(self: ReplicaId): Uint8Array {
   return encodeMembership({ voters: [self], votersOutgoing: [], learners: [], learnersNext: [] })
-}
-
-async function readApplied(engine: Engine): Promise<AppliedRecord | null> {
-  const [encoded] = await engine.getMany([APPLIED_KEY])
-  return encoded === null || encoded === undefined ? null : decodeApplied(encoded)
 }
 
 /** The membership in it is that of the log's beginning, once the log is cut there. */

@@ -45,7 +45,7 @@ test('there is room for a bounded number of open writes', () => {
 })
 
 test('a wall clock that was set by hours makes a new session, in either direction', () => {
-  for (const jumpMs of [SEVEN_HOURS_MS, -SEVEN_HOURS_MS]) {
+  for (const jumpMs of [SEVEN_HOURS_MS, -SEVEN_HOURS_MS, -3_600_000]) {
     const { clock, random } = new Hands()
     let wallMs = 1e12
     const session = new GatewaySession({ ...clock, wallMs: () => wallMs }, random)

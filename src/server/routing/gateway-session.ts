@@ -11,6 +11,8 @@ import type { SessionTag } from '../../kv/command.ts'
 
 const SESSION_ID_BYTES = 16
 const RENEW_MS = 6 * 3_600_000
+/** Begun by a clock that was ahead: a group would open it up to an hour (kv/session.ts). */
+const AHEAD_MS_MAX = 10 * 60_000
 /** Well below what a session remembers (kv/session.ts): writes beyond it wait their turn. */
 export const OPEN_SEQUENCES_MAX = 2_048
 
@@ -50,7 +52,8 @@ export class GatewaySession {
 
   /** By either clock: the monotonic one may stand still while a machine sleeps, the other may jump. */
   #isOld(): boolean {
-    const isAdjusted = Math.abs(this.#clock.wallMs() - this.#startedMs) >= RENEW_MS
+    const ageMs = this.#clock.wallMs() - this.#startedMs
+    const isAdjusted = ageMs >= RENEW_MS || ageMs <= -AHEAD_MS_MAX
     return isAdjusted || this.#clock.monotonicMs() >= this.#renewAtMs
   }
 

@@ -1,4 +1,4 @@
-/** One clock of five is wrong by a year. Nothing expires for that, all nodes serve, and nothing is left of it afterwards. */
+/** One clock of five is wrong by hours or years. Nothing expires for that, all nodes serve, and nothing is left of it afterwards. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { ClientReply } from '../../../sim/cluster/redis-client.ts'
@@ -6,7 +6,8 @@ import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 import { beginStory, type Story } from '../../../sim/cluster/story.ts'
 import { CONTROL_GROUP } from '../../../src/base/ids.ts'
 
-const YEAR_MS = 365 * 86_400_000
+const HOUR_MS = 3_600_000
+const YEAR_MS = 365 * 24 * HOUR_MS
 const OK = { kind: 'status', text: 'OK' }
 
 function leadsKeys({ replicas }: SimNode): boolean {
@@ -66,4 +67,21 @@ test('a node starts with a clock that is a year ahead, and leads', async () => {
   const allServe = (): boolean => cluster.nodes.every(({ running }) => running !== null)
   await cluster.runUntil('it leads', () => leadsKeys(leader) && allServe(), 10_000)
   await assertTimeIsRight(story)
+})
+
+test('all clocks jump ahead, as after a sleep: what is written in that moment lives as long as it should', async () => {
+  const { story, leader } = await begin()
+  for (const { clock } of story.cluster.nodes) clock?.jump(8 * HOUR_MS)
+  assert.deepEqual(await ask(story, leader, 'SET', 'lasting', 'there', 'EX', '3600'), OK)
+  await assertTimeIsRight(story)
+})
+
+test('a node that starts two hours ahead writes by a session that is not refused', async () => {
+  const { story } = await begin()
+  const gateway = story.cluster.nodes.find(({ replicas }) => replicas.length === 1) ?? assert.fail()
+  gateway.crash('reset', false)
+  gateway.start()
+  gateway.clock?.jump(2 * HOUR_MS)
+  await story.cluster.run(2_000)
+  assert.deepEqual(await ask(story, gateway, 'SET', 'first', 'there'), OK)
 })
