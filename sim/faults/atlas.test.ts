@@ -52,6 +52,20 @@ test('a shorter harm does not end a longer one that still goes on', async () => 
   assert(atlas.permits(other), 'it is whole again')
 })
 
+test('a machine that was let go of stays the damaged one while a group counts on a vote of it', async () => {
+  const cluster = createSimCluster({ seed: 'ghost', nodes: 3 })
+  const atlas = new Atlas(cluster)
+  await formCluster(cluster)
+  await cluster.run(500)
+  atlas.open()
+  const [victim, other] = cluster.nodes as readonly [SimNode, SimNode, SimNode]
+  assert(atlas.permits(victim))
+  victim.crash('close', false)
+  atlas.replaced(victim)
+  atlas.removed(victim)
+  assert(!atlas.permits(other))
+})
+
 function opened(nodes: number): { readonly nodes: SimCluster['nodes']; readonly atlas: Atlas } {
   const cluster = createSimCluster({ seed: 'atlas', nodes })
   const atlas = new Atlas(cluster)

@@ -100,10 +100,12 @@ export class Atlas {
     if (!this.#isUnrecoverable) this.hurt(node, false)
   }
 
-  /** The cluster let go of it: nobody counts on what it had. */
+  /** The cluster let go of it: nobody counts on what it had. Its vote may still be missing, if an earlier disk of it had one. */
   removed(node: SimNode): void {
     this.#damaged.delete(node)
-    if (this.#victim === node) this.#victim = null
+    this.observe()
+    const voters = [...this.#newest.values()].flatMap(({ sets }) => sets.flat())
+    if (this.#victim === node && voters.every((id) => this.#hosts.get(id) !== node.host)) this.#victim = null
   }
 
   /**

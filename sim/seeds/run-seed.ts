@@ -404,8 +404,15 @@ class SeedRun {
     const losesFrames = this.#plan.faults.weights.has('looseFrames')
     const limitMs = losesFrames ? SETTLE_MS_OF_LOST_FRAMES : SETTLE_MS
     await this.#runUntil('every change of nodes, groups and slots ends', () => !this.#isChanging, MOVES_MS)
-    await this.#runUntil('the replicas settle', () => this.#isSettled(), limitMs)
+    await this.#runUntil('the replicas settle', () => this.#isSettled(), limitMs + this.#backlogMs())
     await this.#runUntil('all engines are well', () => this.#hasGoodEngines(), SETTLE_MS)
+  }
+
+  /** A replica that has just started applies its log again, each entry with a trip or two to an engine without a cache. */
+  #backlogMs(): number {
+    const states = this.#cluster.nodes.flatMap(({ replicas }) => replicas.map(({ raft }) => raft.status()))
+    const entries = Math.max(0, ...states.map(({ commit, applied }) => commit - applied))
+    return 2 * entries * this.#plan.engineLatencyMsMax
   }
 
   /** For what takes long to find out: not after each event. */
