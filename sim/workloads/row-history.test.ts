@@ -1,5 +1,6 @@
 /** Histories of collections' clients broken by hand: what a store that lies would have answered. */
 import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
 import { describe, test } from 'node:test'
 import type { Call } from '../checkers/linearizability.ts'
 import { createSimRandom } from '../world/random.ts'
@@ -115,4 +116,12 @@ describe('answers about rows are explained only by a store that keeps its word',
     assert.equal(verdictOf(wrote(...rows), found(first, second)), 'linearizable')
     assert.equal(verdictOf(wrote(...rows), found(first, third)), 'violated')
   })
+})
+
+test('changes that waited while dozens of others were answered are explained (the history of seed 600623)', () => {
+  const lines = readFileSync(new URL('late-changes.jsonl', import.meta.url), 'utf8')
+    .trim()
+    .split('\n')
+  const calls = lines.map((line) => JSON.parse(line) as Call<RowOperation, RowAnswer>)
+  assert.equal(checkRowCalls(calls, 5), 'linearizable')
 })

@@ -29,6 +29,8 @@ export type RowInvocation = {
 /** Most histories need a few thousand. */
 const STEPS_FIRST = 50_000
 const STEPS_LAST = 1_000_000
+/** How long before its answer a change is first taken to have happened. */
+const LATE_EVENTS = 20
 
 export class RowHistory {
   readonly #keyCount: number
@@ -101,13 +103,21 @@ export function checkRowCalls(calls: readonly Call<RowOperation, RowAnswer>[], k
   const seen = new Set(calls.flatMap(({ answer }) => rowsOf(answer?.output)).map(([, serial]) => serial))
   const model = makeRowModel(keyCount)
   // Rows that nobody ever saw explain nothing, and an explanation without them is found much sooner.
+  const wasSeen = (input: RowOperation): boolean =>
+    input.kind === 'write' && input.rows.some(([, serial]) => seen.has(serial))
   const likely = calls.filter(
-    ({ input, answer }) =>
-      answer !== null || input.kind !== 'write' || input.rows.some(([, serial]) => seen.has(serial)),
+    ({ input, answer }) => answer !== null || input.kind !== 'write' || wasSeen(input),
+  )
+  // A change that waited long has mostly waited for a leader. An order within a shorter span is one within the whole.
+  const late = likely.map((call) =>
+    call.answer?.output.kind !== 'done' || wasSeen(call.input)
+      ? call
+      : { ...call, invokedAt: Math.max(call.invokedAt, call.answer.at - LATE_EVENTS) },
   )
   let verdict: Verdict = 'undecided'
   for (const [candidates, stepsMax] of [
     [likely, STEPS_FIRST],
+    [late, STEPS_FIRST],
     [likely, STEPS_LAST],
     [calls, STEPS_LAST],
   ] as const) {
