@@ -1,8 +1,9 @@
 /** What the atlas permits: never more than the store promises to survive. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createSimCluster, formCluster, type SimCluster } from '../cluster/sim-cluster.ts'
+import { createSimCluster, type SimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
+import { beginStory } from '../cluster/story.ts'
 import { Atlas } from './atlas.ts'
 
 test('one machine of three may be damaged, and another only when it is whole again', () => {
@@ -29,12 +30,7 @@ test('machines of a cluster of one or two, and of a ruined one, are neither dama
 })
 
 test('a shorter harm does not end a longer one that still goes on', async () => {
-  const cluster = createSimCluster({ seed: 'overlapping harm', nodes: 3 })
-  const atlas = new Atlas(cluster)
-  await formCluster(cluster)
-  // The last change of members reaches the followers.
-  await cluster.run(500)
-  atlas.open()
+  const { cluster, atlas } = await formed('overlapping harm')
   const [victim, other] = cluster.nodes as readonly [SimNode, SimNode, SimNode]
   const restart = async (forMs: number): Promise<void> => {
     victim.crash('close', false)
@@ -53,11 +49,7 @@ test('a shorter harm does not end a longer one that still goes on', async () => 
 })
 
 test('a machine that was let go of stays the damaged one while a group counts on a vote of it', async () => {
-  const cluster = createSimCluster({ seed: 'ghost', nodes: 3 })
-  const atlas = new Atlas(cluster)
-  await formCluster(cluster)
-  await cluster.run(500)
-  atlas.open()
+  const { cluster, atlas } = await formed('ghost')
   const [victim, other] = cluster.nodes as readonly [SimNode, SimNode, SimNode]
   assert(atlas.permits(victim))
   victim.crash('close', false)
@@ -65,6 +57,13 @@ test('a machine that was let go of stays the damaged one while a group counts on
   atlas.removed(victim)
   assert(!atlas.permits(other))
 })
+
+async function formed(seed: string): Promise<{ readonly cluster: SimCluster; readonly atlas: Atlas }> {
+  const { cluster } = await beginStory({ seed, nodes: 3 })
+  const atlas = new Atlas(cluster)
+  atlas.open()
+  return { cluster, atlas }
+}
 
 function opened(nodes: number): { readonly nodes: SimCluster['nodes']; readonly atlas: Atlas } {
   const cluster = createSimCluster({ seed: 'atlas', nodes })

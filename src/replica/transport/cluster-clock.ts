@@ -29,8 +29,8 @@ export class ClusterClock implements Clock {
   readonly #peers = new Map<ReplicaId, Bounds & { readonly heardMs: number }>()
   /** The own clock is the median as long as it lies between these. Null: no peer was heard. */
   #middle: Bounds | null = null
-  /** What the median was when a peer was heard last. */
-  #median: Bounds | null = null
+  /** How far the median was ahead of the monotonic time when a peer was heard last. */
+  #medianMs: number | null = null
   /** Since when the own clock is known to be far ahead; `NEVER` once a peer has confirmed that. Null: it is not. */
   #aheadSinceMs: number | null = null
   #isSkewed = false
@@ -103,15 +103,13 @@ export class ClusterClock implements Clock {
     const sinceMs = Math.max(...peers.map(({ heardMs }) => heardMs)) - SILENT_MS
     const votes: Bounds[] = peers.filter(({ heardMs }) => heardMs >= sinceMs)
     // As many against as for: those are right whose clocks have gone on as the time of the cluster did.
-    if (votes.length % 2 === 1 && this.#median !== null) votes.push(this.#median)
-    this.#middle = votes.length === 0 ? null : middleOf(votes)
-    this.#median = this.#middle && this.#ownWithin(this.#middle)
+    if (votes.length % 2 === 1 && this.#medianMs !== null)
+      votes.push({ lowMs: this.#medianMs, highMs: this.#medianMs })
+    const middle = votes.length === 0 ? null : middleOf(votes)
+    const ownMs = this.#own.wallMs() - this.#own.monotonicMs()
+    this.#middle = middle
+    this.#medianMs = middle === null ? null : clamp(ownMs, middle.lowMs, middle.highMs)
     this.#tell()
-  }
-
-  #ownWithin({ lowMs, highMs }: Bounds): Bounds {
-    const offsetMs = clamp(this.#own.wallMs() - this.#own.monotonicMs(), lowMs, highMs)
-    return { lowMs: offsetMs, highMs: offsetMs }
   }
 
   #tell(): void {
