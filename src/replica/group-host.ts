@@ -84,6 +84,7 @@ export class GroupHost {
   #tickTimer: Timer | null = null
   #lastTickMs = 0
   #lastCheckMs = 0
+  #isSettling = false
   #isStopped = false
 
   constructor(self: ReplicaId, world: GroupHostWorld, options: GroupOptions, callbacks: GroupHostCallbacks) {
@@ -226,6 +227,27 @@ export class GroupHost {
 
   renewalOf(group: GroupId): Renewal | null {
     return this.#renewer.renewalOf(group)
+  }
+
+  /** The log may have lost all of some group: each replica that a peer asks for begins in doubt. */
+  get hasLosses(): boolean {
+    return this.#world.log.losses.length > 0
+  }
+
+  /** Ends that, if all of `groups` are here: no other can have been. To be called until it has ended. */
+  settleLosses(groups: readonly GroupId[]): void {
+    if (this.#isSettling) return
+    this.#isSettling = true
+    const { log, logger } = this.#world
+    log
+      .settleLosses(groups)
+      .then(
+        (isSettled) => isSettled && logger.info('what the log has lost hides no group of this node any more'),
+        (error: unknown) => logger.warning('what the log has lost could not be settled yet', { error }),
+      )
+      .finally(() => {
+        this.#isSettling = false
+      })
   }
 
   /** A founding voter of a new group. */

@@ -176,9 +176,24 @@ export class ControlService {
     for (const group of this.#options.host.groups.values())
       if (group.health.kind === 'healthy') keepMembership(group, catalog)
     this.#groups.keep(catalog, this.#isCatalogCurrent, this.#options.clock.monotonicMs())
+    if (this.#options.host.hasLosses) this.#settleLosses(catalog)
     const withKeys = [...this.#options.host.groups.values()].filter(({ id }) => id !== CONTROL_GROUP)
     const staying = new Set(stayingNodes(catalog).map(({ replicaId }) => replicaId))
     this.#balance.keep(withKeys, staying, this.#options.clock.monotonicMs())
+  }
+
+  /**
+   * A replica is made only where the catalog wants it, so the catalog names each that the log may have lost, once it is as
+   * new as any that this node has ever seen: its replica of the control group lacks nothing, and has applied all.
+   */
+  #settleLosses(catalog: Catalog): void {
+    const { host, self } = this.#options
+    const control = host.groups.get(CONTROL_GROUP)
+    if (control?.health.kind !== 'healthy' || !this.#isCatalogCurrent) return
+    const { repair, applied, lastIndex } = control.raft.status()
+    if (repair !== null || applied < lastIndex) return
+    const own = catalog.groups.filter(({ replicas }) => replicas.includes(self))
+    host.settleLosses([CONTROL_GROUP, ...own.map(({ group }) => group)])
   }
 
   /** True once in each `FORSAKEN_MS`. */

@@ -9,6 +9,7 @@ import { Buffer } from 'node:buffer'
 import { crc32OfRange } from '../../base/checksum.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { Entry, HardState, LogPosition } from '../../base/log-entry.ts'
+import type { Cause } from './group-replay.ts'
 import type { SegmentIdentity } from './log-format.ts'
 import {
   displacedStart,
@@ -32,6 +33,8 @@ const KEPT_BYTES_MAX = 4 * 1024 * 1024
 const VARINT_BYTES_MAX = 8
 /** Upper bound of the numbers of any record, its byte strings apart. */
 const RECORD_NUMBERS_BYTES_MAX = 1 + 6 * VARINT_BYTES_MAX
+/** So that a `loss` fits into the sector of its `start`. */
+const LOSS_DETAIL_LENGTH_MAX = 100
 
 export type SegmentStart = {
   readonly predecessor: number
@@ -94,6 +97,13 @@ export class FrameWriter {
   floor(floor: number): void {
     this.#begin(RecordTag.floor)
     this.#varint(floor)
+  }
+
+  loss({ offset, path, detail }: Cause): void {
+    this.#begin(RecordTag.loss)
+    this.#varint(offset)
+    this.#bytes(Buffer.from(path))
+    this.#bytes(Buffer.from(detail.slice(0, LOSS_DETAIL_LENGTH_MAX)))
   }
 
   /** `previousTerm` is the term of the entry before `entries[0]`; terms never fall. */

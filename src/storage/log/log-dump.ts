@@ -89,6 +89,8 @@ function describe(record: FileRecord | GroupRecord): string {
       return `seal: segment ${record.next} follows`
     case 'floor':
       return `floor: segments below ${record.floor} are garbage`
+    case 'loss':
+      return `loss, not settled: ${record.loss.path} at ${record.loss.offset}: ${record.loss.detail}`
     case 'entries': {
       const first = record.entries[0] as Entry
       const last = record.entries.at(-1) as Entry

@@ -35,6 +35,7 @@ export const RecordTag = {
   dropGroup: 7,
   damage: 8,
   repaired: 9,
+  loss: 10,
 } as const
 
 export type SegmentIdentity = { readonly number: number; readonly low: number; readonly high: number }

@@ -21,7 +21,8 @@ import { isGroupRecord, readRecords } from './record-reader.ts'
 import type { FramePiece, ReadErrors, RottenPiece, SegmentOpening, SegmentPiece } from './segment-scan.ts'
 import { isUnusedForSure, readOpening, SegmentBytes, scanSegment } from './segment-scan.ts'
 
-/** Where a segment ended: what its successor's `start` says about it. */
+/** Where a segment ended: what its successor's `start` says about it. */ import type { LogDamage } from './shared-log.ts'
+
 export type SegmentLink = Omit<SegmentStart, 'floor'>
 
 export const NO_PREDECESSOR: SegmentLink = { predecessor: 0, low: 0, high: 0, end: 0, crc: 0 }
@@ -55,8 +56,8 @@ export type LogContents = {
   readonly reusable: number | null
   readonly nextNumber: number
   readonly floor: number
-  /** Losses whose groups can't be told. */
-  readonly losses: readonly Cause[]
+  /** Losses whose groups can't be told: those that were found, or else an earlier one that is not settled. */
+  readonly losses: readonly LogDamage[]
   /** What may be cut off once the next segment's start is durable. */
   readonly unusedRest: UnusedRest | null
 }
@@ -118,6 +119,7 @@ export async function readLog(
   if (head !== undefined) await replay.run(inspected, head)
   else replay.noticeLostBeginning(inspected[0])
   if (lost > 0) replay.noticeLostEnd(`${directory}/${segmentName(lost)}`, lost)
+  const losses = replay.losses.length > 0 ? replay.losses : replay.unsettled
   const kept = new Set(replay.segments.map((segment) => segment.number))
   const reusable = isReusable ? highest.number : null
   const others = inspected.filter((segment) => !kept.has(segment.number) && segment.number !== reusable)
@@ -130,7 +132,7 @@ export async function readLog(
     reusable,
     nextNumber,
     floor: replay.floor,
-    losses: replay.losses,
+    losses: losses.map((loss) => ({ ...loss, lastSyncedIndex: null, isVoteLost: true })),
     unusedRest: replay.unusedRest,
   }
 }
@@ -187,6 +189,8 @@ class LogReplay {
   readonly groups = new Map<number, GroupReplay>()
   readonly segments: SegmentInfo[] = []
   readonly losses: Cause[] = []
+  /** An earlier open found it, and has marked the groups that it knew: it damages none now. */
+  readonly unsettled: Cause[] = []
   carried: CarriedRecord[] = []
   link: SegmentLink = NO_PREDECESSOR
   unusedRest: UnusedRest | null = null
@@ -200,7 +204,7 @@ class LogReplay {
 
   async run(inspected: readonly Inspected[], head: Inspected): Promise<void> {
     const byNumber = new Map(inspected.map((segment) => [segment.number, segment]))
-    await this.#readFloor(head)
+    await this.#readHead(head)
     const chain = this.#chain(byNumber, head)
     for (const { segment, limit, loss } of chain) {
       if (loss !== null) this.#lose(null, loss)
@@ -232,13 +236,14 @@ class LogReplay {
     this.#lose(null, { path, offset: 0, detail: 'the segment in use is missing' })
   }
 
-  /** The latest floor is known to the head alone. */
-  async #readFloor(head: Inspected): Promise<void> {
+  /** The latest floor, and whether a loss is still unsettled, are known to the head alone. */
+  async #readHead(head: Inspected): Promise<void> {
     this.floor = Math.max(this.floor, head.start?.floor ?? 1)
     await this.#scan(head, this.#tail?.end ?? null, (piece) => {
       if (piece.kind !== 'frame') return
       for (const { record } of decode(piece) ?? []) {
         if (record.kind === 'floor') this.floor = Math.max(this.floor, record.floor)
+        else if (record.kind === 'loss') this.unsettled.push(record.loss)
       }
     })
   }

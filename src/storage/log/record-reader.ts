@@ -8,6 +8,7 @@ import { ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { Entry, EntryKind, HardState, LogIndex, LogPosition, Term } from '../../base/log-entry.ts'
 import type { SegmentStart } from './frame-writer.ts'
+import type { Cause } from './group-replay.ts'
 import { RecordTag } from './log-format.ts'
 import type { LogDamage } from './shared-log.ts'
 
@@ -16,6 +17,7 @@ export type FileRecord =
   | { readonly kind: 'start'; readonly start: SegmentStart }
   | { readonly kind: 'seal'; readonly next: number }
   | { readonly kind: 'floor'; readonly floor: number }
+  | { readonly kind: 'loss'; readonly loss: Cause }
 
 export type GroupRecord =
   | {
@@ -72,6 +74,8 @@ function readRecord(reader: ByteReader): FileRecord | GroupRecord {
       return { kind: 'seal', next: reader.varint() }
     case RecordTag.floor:
       return { kind: 'floor', floor: reader.varint() }
+    case RecordTag.loss:
+      return { kind: 'loss', loss: readCause(reader) }
     default:
       return readGroupRecord(tag, reader)
   }
@@ -151,8 +155,11 @@ function readDamage(group: GroupId, reader: ByteReader): GroupRecord {
   const synced = reader.varint()
   const lastSyncedIndex = synced === 0 ? null : ((synced - 1) as LogIndex)
   const isVoteLost = reader.varint() !== 0
+  return { kind: 'damage', group, lastKept, damage: { ...readCause(reader), lastSyncedIndex, isVoteLost } }
+}
+
+function readCause(reader: ByteReader): Cause {
   const offset = reader.varint()
   const path = reader.bytes().toString()
-  const detail = reader.bytes().toString()
-  return { kind: 'damage', group, lastKept, damage: { path, offset, lastSyncedIndex, isVoteLost, detail } }
+  return { path, offset, detail: reader.bytes().toString() }
 }

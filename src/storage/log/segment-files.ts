@@ -19,7 +19,10 @@ import {
   SECTOR_BYTES,
   segmentName,
 } from './log-format.ts'
+import type { UnusedRest } from './log-recovery.ts'
 
+/** A rest is cut off when it is at least this part of a segment. */
+const CUT_GAIN_SHARE = 8
 const ZERO_CHUNK_BYTES = 1024 * 1024
 /** Zeros are synced in steps, so that the log's own syncs never wait behind all of them. */
 const ZERO_SYNC_BYTES = 4 * ZERO_CHUNK_BYTES
@@ -128,9 +131,14 @@ export class SegmentFiles {
     }
   }
 
-  /** Cuts off what nothing counts of. False when that failed: the file is as good as before, only longer. */
-  async cutIfPossible(number: number, usedBytes: number, logger: Logger): Promise<boolean> {
-    const path = this.path(number)
+  /**
+   * Each start begins a segment: without this, a process that dies soon each time would fill the disk. Where it fails the
+   * file is as good as before, only longer.
+   */
+  async cutOff({ segment, usedBytes }: UnusedRest, logger: Logger): Promise<void> {
+    assert(usedBytes >= segment.end, 'nothing that counts is cut off')
+    if (segment.isDamaged || segment.sizeBytes - usedBytes < this.#segmentBytes / CUT_GAIN_SHARE) return
+    const path = this.path(segment.number)
     try {
       const file = await this.#disk.open(path, 'write')
       try {
@@ -139,10 +147,9 @@ export class SegmentFiles {
       } finally {
         await file.close()
       }
-      return true
+      segment.sizeBytes = usedBytes
     } catch (error) {
       logger.warning('the unused rest of a log segment could not be cut off', { path, error })
-      return false
     }
   }
 

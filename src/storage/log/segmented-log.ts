@@ -21,7 +21,7 @@ import { FrameWriter } from './frame-writer.ts'
 import { boundOf, GroupBook, RECORD_OVERHEAD_BYTES } from './group-book.ts'
 import { SECTOR_BYTES } from './log-format.ts'
 import { collectSegments } from './log-garbage.ts'
-import type { LogContents, SegmentInfo, SyncedTail, UnusedRest } from './log-recovery.ts'
+import type { LogContents, SegmentInfo, SyncedTail } from './log-recovery.ts'
 import { readLog } from './log-recovery.ts'
 import { type VerifyContext, verifySegment, verifyUnwritten } from './log-verify.ts'
 import { NextSegment } from './next-segment.ts'
@@ -38,6 +38,7 @@ import type {
   RottenPlace,
   SharedLog,
 } from './shared-log.ts'
+import { openingFrame, startFrame } from './start-frame.ts'
 
 export type SegmentedLogOptions = {
   readonly disk: Disk
@@ -50,8 +51,6 @@ export type SegmentedLogOptions = {
 }
 
 const SPARE_WRITERS_MAX = 2
-/** A rest is cut off when it is at least this part of a segment. */
-const CUT_GAIN_SHARE = 8
 
 type OnDurable = (error?: Error) => void
 
@@ -143,6 +142,18 @@ export class SegmentedLog implements SharedLog {
     frame.callbacks.push(onDurable)
     this.#counts.appendedRecords += records.length
     this.#scheduleFlush()
+  }
+
+  async settleLosses(groups: readonly GroupId[]): Promise<boolean> {
+    const losses = this.#losses
+    const isOpen = (): boolean => this.#status.kind === 'running' && !this.#isClosing
+    if (!isOpen() || !groups.every((group) => this.#book.groups.has(group))) return false
+    // What they have appended is durable before any segment begins without the loss.
+    await this.#appended(() => {}, 0)
+    if (!isOpen() || this.#losses !== losses) return false
+    this.#losses = []
+    await this.#leave((this.#active as FreshSegment).identity.number, [])
+    return true
   }
 
   async reopen(): Promise<void> {
@@ -464,9 +475,8 @@ export class SegmentedLog implements SharedLog {
       seal.seal(next.identity.number)
       await this.#write(seal)
       const { number, low, high } = old.identity
-      const start = new FrameWriter()
-      start.start({ predecessor: number, low, high, end: this.#offset, crc: this.#crc, floor: this.#floor })
-      await this.#switchTo(next, start)
+      const start = { predecessor: number, low, high, end: this.#offset, crc: this.#crc, floor: this.#floor }
+      await this.#switchTo(next, startFrame(start, this.#losses))
     } catch (error) {
       await this.#closeFile(next)
       throw error
@@ -494,14 +504,8 @@ export class SegmentedLog implements SharedLog {
     const { logger } = this.#options
     const finished = [...contents.groups.values()].map((replay) => replay.finish())
     const recovered = finished.map((one) => one.recovered)
-    const start = new FrameWriter()
-    start.start({ ...contents.link, floor: contents.floor })
-    for (const record of contents.carried) start.copy(record.group, record.bytes)
-    for (const { group, base, entries, damage } of recovered) {
-      if (damage === null) continue
-      logger.error('log records of a group are damaged', { group, ...damage })
-      start.damage(group, base.index + entries.length, damage)
-    }
+    for (const { group, damage } of recovered)
+      if (damage !== null) logger.error('log records of a group are damaged', { group, ...damage })
     const fresh =
       contents.reusable === null
         ? await this.#files.create(contents.nextNumber)
@@ -509,36 +513,25 @@ export class SegmentedLog implements SharedLog {
     this.#segments = contents.segments
     this.#floor = contents.floor
     try {
-      await this.#switchTo(fresh, start)
+      await this.#switchTo(fresh, openingFrame(contents, recovered))
     } catch (error) {
       await this.#closeFile(fresh)
       // Nothing in it was ever acknowledged, and attempts must not fill the disk. But one that was
       // there before may be named by a seal: its absence would look like a loss.
-      if (contents.reusable === null) {
-        await this.#files.removeIfPossible(fresh.identity.number, this.#options.logger)
-      }
+      if (contents.reusable === null) await this.#files.removeIfPossible(fresh.identity.number, logger)
       throw error
     }
     for (const number of contents.obsolete) await this.#files.remove(number)
-    if (contents.unusedRest !== null) await this.#cutOff(contents.unusedRest)
+    if (contents.unusedRest !== null) await this.#files.cutOff(contents.unusedRest, logger)
     this.#book = new GroupBook(
       new Map(finished.map(({ recovered: { group }, index }) => [group, index])),
       new Map(recovered.flatMap(({ group, damage }) => (damage === null ? [] : [[group, damage]]))),
     )
-    this.#losses = contents.losses.map((loss) => ({ ...loss, lastSyncedIndex: null, isVoteLost: true }))
+    this.#losses = contents.losses
     this.#recovered = recovered
     this.#openings++
     this.#status = { kind: 'running' }
     this.#next.prepare(fresh.identity.number + 1)
-  }
-
-  /** Each start begins a segment: without this, a process that dies soon each time would fill the disk. */
-  async #cutOff({ segment, usedBytes }: UnusedRest): Promise<void> {
-    assert(usedBytes >= segment.end, 'nothing that counts is cut off')
-    if (segment.isDamaged || segment.sizeBytes - usedBytes < this.#options.segmentBytes / CUT_GAIN_SHARE)
-      return
-    const isCut = await this.#files.cutIfPossible(segment.number, usedBytes, this.#options.logger)
-    if (isCut) segment.sizeBytes = usedBytes
   }
 
   async #closeFiles(): Promise<void> {

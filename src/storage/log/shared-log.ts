@@ -105,11 +105,18 @@ export interface SharedLog {
    */
   takeRecovered(): readonly RecoveredGroup[]
   /**
-   * Losses whose groups can't be told, found by `open`. A recovered group without damage is whole
-   * all the same: later records prove it. But a group that the host knows of and `takeRecovered`
-   * does not show has lost everything.
+   * Losses whose groups can't be told, found by `open` or `reopen`; one stays, through any number of
+   * restarts, until `settleLosses`. A recovered group without damage is whole all the same: later
+   * records prove it. But a group that the host knows of and `takeRecovered` does not show has lost
+   * everything.
    */
   readonly losses: readonly LogDamage[]
+  /**
+   * The caller knows that no group but `groups` can have been here and be wanted again. If the log holds
+   * records of each of them, `losses` hide none any more, and are forgotten. False: not yet.
+   * Rejects when the log fails meanwhile.
+   */
+  settleLosses(groups: readonly GroupId[]): Promise<boolean>
   /**
    * `onDurable` is called once: without error when all `records` are durable, with the error when
    * they may not be. Calls come in the order of the appends, never inside `append`. The records
