@@ -147,6 +147,7 @@ test('records are read back as they were written', () => {
           writer.repaired(GROUP, index, term)
           writer.dropGroup(GROUP)
           writer.floor(5)
+          writer.loss(damage)
           writer.seal(8)
         })
         const read = recordsOf(frame).map((one) => one.record)
@@ -165,6 +166,7 @@ test('records are read back as they were written', () => {
             { kind: 'repaired', group: 3, position },
             { kind: 'dropGroup', group: 3 },
             { kind: 'floor', floor: 5 },
+            { kind: 'loss', loss: { path: damage.path, offset: damage.offset, detail: damage.detail } },
             { kind: 'seal', next: 8 },
           ]),
         )

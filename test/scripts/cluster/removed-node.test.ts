@@ -1,13 +1,11 @@
 /** A node that was taken out of the cluster while it was away or cut off learns of it when it comes back, whatever it has lost. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { RedisClient } from '../../../sim/cluster/redis-client.ts'
 import { createSimCluster, formCluster, type SimCluster } from '../../../sim/cluster/sim-cluster.ts'
-import { REDIS_PORT, type SimNode } from '../../../sim/cluster/sim-node.ts'
-import { createSimClock } from '../../../sim/world/clock.ts'
-import { driveUntilSettled } from '../../../sim/world/drive.ts'
+import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 import { toStorageError } from '../../../src/base/errors.ts'
 import { CONTROL_GROUP } from '../../../src/base/ids.ts'
+import { order } from './operator.ts'
 
 const PATIENCE_MS = 30_000
 const CALLS = 40
@@ -21,18 +19,6 @@ async function cutControlLog(cluster: SimCluster, victim: SimNode): Promise<void
     await cluster.run(1_000)
   }
   assert(isCut())
-}
-
-async function order(cluster: SimCluster, words: readonly string[]): Promise<string> {
-  const client = new RedisClient(
-    cluster.network.attach(`operator-${cluster.scheduler.nowMs}`, createSimClock(cluster.scheduler)),
-  )
-  return driveUntilSettled(cluster.scheduler, async () => {
-    await client.connect('n1', REDIS_PORT)
-    const reply = await client.call('HOLDFAST.PLACEMENT', ...words)
-    client.close()
-    return JSON.stringify(reply)
-  })
 }
 
 async function remove(cluster: SimCluster, victim: SimNode): Promise<void> {

@@ -1,0 +1,96 @@
+/** A loss whose groups can't be told may hide a whole group: it is told at every open, until it is settled. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createSimDisk, type SimDisk } from '../../../sim/disk/disk.ts'
+import { lastUsedSegment, openLogOn, segmentsOf } from '../../../sim/log/log-damage.ts'
+import { createSimRandom } from '../../../sim/world/random.ts'
+import { type GroupId, makeGroupId } from '../../base/ids.ts'
+import { INDEX_ZERO, type Term } from '../../base/log-entry.ts'
+import type { LogRecord, SharedLog } from './shared-log.ts'
+
+const KEPT = makeGroupId(1)
+const LOST = makeGroupId(2)
+
+function begin(log: SharedLog, group: GroupId): Promise<void> {
+  const position = { index: INDEX_ZERO, term: 0 as Term }
+  const records: LogRecord[] = [
+    { kind: 'base', group, position, membership: Buffer.from('m'), discardsTail: true },
+    { kind: 'hardState', group, hardState: { term: 1 as Term, vote: null, commit: INDEX_ZERO } },
+  ]
+  return append(log, records)
+}
+
+function append(log: SharedLog, records: readonly LogRecord[]): Promise<void> {
+  return new Promise((resolve, reject) => log.append(records, (error) => (error ? reject(error) : resolve())))
+}
+
+/** Opened for the first time after the segment with all of `LOST` vanished. Only a gap in the numbers shows it. */
+async function afterLoss(seed: number = 0): Promise<{ sim: SimDisk; log: SharedLog }> {
+  const sim = createSimDisk({ random: createSimRandom(`losses ${seed}`) })
+  for (const group of [KEPT, LOST]) {
+    await begin(await openLogOn(sim), group)
+    for (let turn = 0; turn < 3; turn++) await new Promise(setImmediate)
+    sim.kill()
+  }
+  sim.loseFile(lastUsedSegment(sim))
+  const log = await openLogOn(sim)
+  assert.match(log.losses[0]?.detail ?? '', /is missing/)
+  await append(log, [{ kind: 'repaired', group: KEPT }])
+  return { sim, log }
+}
+
+test('a lost segment is told at every open, and damages no group a second time (seed 602846)', async () => {
+  const { sim } = await afterLoss()
+  for (let open = 2; open <= 4; open++) {
+    sim.crash()
+    const log = await openLogOn(sim)
+    assert.match(log.losses[0]?.detail ?? '', /is missing/, `open ${open}`)
+    const found = log.takeRecovered().map(({ group, damage }) => [group, damage])
+    assert.deepEqual(found, [[KEPT, null]])
+  }
+})
+
+test('and after a failure, and when every segment of that time has been collected', async () => {
+  const { sim, log } = await afterLoss()
+  const then = segmentsOf(sim)
+  sim.setFaults(({ operation }) => (operation === 'datasync' ? { kind: 'error', errno: 'EIO' } : null))
+  await assert.rejects(begin(log, KEPT))
+  sim.setFaults(null)
+  await log.reopen()
+  assert.equal(log.losses.length, 1)
+  for (let round = 0; round < 40; round++) await begin(log, KEPT)
+  await log.collectGarbage()
+  assert(!segmentsOf(sim).some((path) => then.includes(path)))
+  sim.crash()
+  assert.equal((await openLogOn(sim)).losses.length, 1)
+})
+
+test('it is settled only when the log holds each group that can have been here, and then for good', async () => {
+  const { sim, log } = await afterLoss()
+  assert.equal(await log.settleLosses([KEPT, LOST]), false)
+  assert.equal(log.losses.length, 1)
+  await begin(log, LOST)
+  assert.equal(await log.settleLosses([KEPT, LOST]), true)
+  assert.deepEqual(log.losses, [])
+  sim.crash()
+  assert.deepEqual((await openLogOn(sim)).losses, [])
+})
+
+test('a failure while it is settled leaves the loss, or the group that it hid', async () => {
+  const outcomes = new Set<string>()
+  for (let calls = 0; calls < 60; calls++) {
+    const { sim, log } = await afterLoss(calls)
+    // Until the first record of the group is the one that begins a segment, in some of the rounds.
+    for (let round = 0; round < calls % 6; round++) await begin(log, KEPT)
+    let left = Math.floor(calls / 6)
+    sim.setFaults(() => (left-- > 0 ? null : { kind: 'error', errno: 'EIO' }))
+    await Promise.allSettled([begin(log, LOST), log.settleLosses([KEPT, LOST])])
+    sim.crash()
+    sim.setFaults(null)
+    const again = await openLogOn(sim)
+    const isHere = again.takeRecovered().some(({ group }) => group === LOST)
+    assert(isHere || again.losses.length > 0, `round ${calls}`)
+    outcomes.add(`${isHere} ${again.losses.length}`)
+  }
+  assert.deepEqual([...outcomes].sort(), ['false 1', 'true 0', 'true 1'])
+})

@@ -1,0 +1,49 @@
+/** A lost file of the log held all that a node knew of a group, and nothing else on the node tells of that group. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createSimCluster, formCluster, type SimCluster } from '../../../sim/cluster/sim-cluster.ts'
+import type { SimNode } from '../../../sim/cluster/sim-node.ts'
+import { lastUsedSegment } from '../../../sim/log/log-damage.ts'
+import { order } from './operator.ts'
+
+const PATIENCE_MS = 30_000
+
+/** Whether the replica asks its peers before it votes, at the moment that it is made. */
+async function beginsInDoubt(cluster: SimCluster, node: SimNode, group: number): Promise<boolean> {
+  const replica = () => node.replicas.find((one) => one.group === group)
+  await cluster.runUntil(`a replica of group ${group}`, () => replica() !== undefined, PATIENCE_MS)
+  const isInDoubt = replica()?.raft.isRepairing === true
+  await cluster.run(2_000)
+  assert.equal(replica()?.raft.isRepairing, false)
+  return isInDoubt
+}
+
+test('a group that the log has lost begins in doubt also after restarts; later groups do not (seed 602846)', async () => {
+  const cluster = createSimCluster({ seed: 'lost group', nodes: 3 })
+  await formCluster(cluster)
+  const victim = cluster.nodes[2] as SimNode
+  // Each start begins a segment.
+  victim.crash('reset', false)
+  victim.start()
+  await cluster.run(2_000)
+  await order(cluster, ['ADDGROUP'])
+  assert.equal(await beginsInDoubt(cluster, victim, 2), false)
+
+  victim.crash('reset', false)
+  victim.disk.loseFile(lastUsedSegment(victim.disk))
+  victim.start()
+  await cluster.runUntil('a refusal', () => victim.startFailure !== null, PATIENCE_MS)
+  assert.match(String(victim.startFailure), /lost everything of group 2/)
+  victim.crash('reset', false)
+  // Against the advice of that error.
+  victim.loseEngines()
+  victim.start()
+  assert.equal(await beginsInDoubt(cluster, victim, 2), true)
+
+  // A doubt that stayed would wait for every voter: this node could never take the place of a dead one.
+  victim.crash('reset', true)
+  victim.start()
+  await cluster.run(2_000)
+  await order(cluster, ['ADDGROUP'])
+  assert.equal(await beginsInDoubt(cluster, victim, 3), false)
+})
