@@ -45,13 +45,13 @@ test('a group that the log does not show any more has lost everything, if anythi
   const foundOf = await reopened([loss])
   assert.deepEqual(foundOf(whole), { damage: null, lastIndex: 6 }, 'later records prove it')
   assert.deepEqual(foundOf(torn), { damage, lastIndex: 1 })
-  assert.deepEqual(foundOf(gone), { damage: loss, lastIndex: 0 })
+  assert.deepEqual(foundOf(gone), { damage: loss, lastIndex: null })
 })
 
 test('and had written nothing, if nothing was lost', async () => {
   const foundOf = await reopened([])
   assert.deepEqual(foundOf(torn), { damage, lastIndex: 1 })
-  assert.deepEqual(foundOf(gone), { damage: null, lastIndex: 0 })
+  assert.deepEqual(foundOf(gone), { damage: null, lastIndex: null })
 })
 
 test('two operators who ask at once make one attempt', async () => {

@@ -12,7 +12,8 @@ const REOPEN_MS_MIN = 100
 
 export type LogReopenerWorld = { readonly clock: Clock; readonly logger: Logger; readonly log: SharedLog }
 
-export type FoundAgain = { readonly damage: LogDamage | null; readonly lastIndex: number }
+/** `lastIndex` is null where the log has no record of the group. */
+export type FoundAgain = { readonly damage: LogDamage | null; readonly lastIndex: number | null }
 export type FoundOf = (group: GroupId) => FoundAgain | null
 
 export type LogReopenerCallbacks = {
@@ -91,7 +92,7 @@ export class LogReopener {
     for (const { group, damage, base, entries } of log.takeRecovered())
       shown.set(group, { damage, lastIndex: base.index + entries.length })
     const [loss = null] = log.losses
-    return (group) => shown.get(group) ?? { damage: loss, lastIndex: 0 }
+    return (group) => shown.get(group) ?? { damage: loss, lastIndex: null }
   }
 
   /** The log is closed next: it must not begin a new segment after that. */

@@ -8,6 +8,7 @@ import type { GroupId } from '../base/ids.ts'
 import type { Clock } from '../env/clock.ts'
 import type { Logger } from '../env/logger.ts'
 import type { Raft } from '../raft/raft.ts'
+import type { LogDamage } from '../storage/log/shared-log.ts'
 import type { FoundAgain } from './log-reopener.ts'
 import { lostLog } from './lost-groups.ts'
 import type { Persister } from './persister.ts'
@@ -23,7 +24,7 @@ export class LogRepair {
   /** The log says that it lost something of this group, and will until `repaired` is durable. */
   #isDamageKnown: boolean
   /** What is still to be written again: that waits while a snapshot is on its way into the engine. */
-  #loss: StorageError | null = null
+  #loss: LogDamage | null = null
 
   constructor(
     group: GroupId,
@@ -45,15 +46,21 @@ export class LogRepair {
   }
 
   /** What the log does not have any more, although this replica wrote it; null: all is there. */
-  lossIn({ damage, lastIndex }: FoundAgain): StorageError | null {
+  lossIn(found: FoundAgain): StorageError | null {
+    const damage = this.#newDamageIn(found)
+    return damage === null ? null : lostLog(damage.detail)
+  }
+
+  #newDamageIn({ damage, lastIndex }: FoundAgain): LogDamage | null {
     // Of damage that was known before, what was written since is still there, or this is more of it.
-    const isKnown = this.#isDamageKnown && lastIndex >= this.#raft.status().persistedIndex
-    return damage === null || isKnown ? null : lostLog(damage.detail)
+    const isKnown =
+      this.#isDamageKnown && lastIndex !== null && lastIndex >= this.#raft.status().persistedIndex
+    return isKnown ? null : damage
   }
 
   /** The log was reopened; `found`: what it showed of this group, if it had to read itself again. */
   resume(found: FoundAgain | null): void {
-    if (found !== null) this.#loss ??= this.lossIn(found)
+    if (found !== null) this.#loss ??= this.#newDamageIn(found)
     if (this.#loss !== null) this.#restoreOrWait(this.#loss)
     else if (this.#persister.hasFailed) this.#persister.resume()
   }
@@ -65,15 +72,15 @@ export class LogRepair {
     if (this.#loss === null) this.#endIfFilled()
   }
 
-  #restoreOrWait(loss: StorageError): void {
+  #restoreOrWait(loss: LogDamage): void {
     const written = this.#raft.written()
     // The snapshot's record must not come first: in a log that has nothing else of the group, it would look whole, without the vote.
-    if (written === null) return this.#persister.hold(loss)
+    if (written === null) return this.#persister.hold(lostLog(loss.detail))
     this.#loss = null
-    this.#persister.restore(written, this.#isRepairing)
+    this.#persister.restore(written, this.#isRepairing ? loss : null)
     this.#logger.warning('what the log lost is written again from memory', {
       group: this.#group,
-      detail: loss.message,
+      detail: loss.detail,
     })
   }
 

@@ -10,7 +10,7 @@ import type { GroupId } from '../base/ids.ts'
 import type { LogPosition } from '../base/log-entry.ts'
 import { encodeMembership } from '../raft/membership-codec.ts'
 import type { Ready, WrittenState } from '../raft/raft.ts'
-import type { LogRecord, SharedLog } from '../storage/log/shared-log.ts'
+import type { LogDamage, LogRecord, SharedLog } from '../storage/log/shared-log.ts'
 
 type Step = {
   readonly number: number
@@ -81,15 +81,18 @@ export class Persister {
 
   /**
    * As `resume`, for a log that lost what had been durable: what this replica holds in memory is all that it ever
-   * acknowledged, and stands for everything handed over so far.
+   * acknowledged, and stands for everything handed over so far. `damage`: its peers have yet to fill an earlier gap,
+   * and the record that told of it may be lost too.
    */
-  restore(written: WrittenState, isRepairing: boolean): void {
+  restore(written: WrittenState, damage: LogDamage | null): void {
     this.#failure = null
     this.#generation += 1
     const steps = this.#steps
     this.#steps = []
-    const whole = wholeOf(this.#group, written)
-    this.#add(isRepairing ? [whole] : [whole, { kind: 'repaired', group: this.#group }], () => {})
+    const group = this.#group
+    const verdict: LogRecord =
+      damage === null ? { kind: 'repaired', group } : { kind: 'damaged', group, damage }
+    this.#add([wholeOf(group, written), verdict], () => {})
     for (const step of steps) this.#add([], step.onDurable)
   }
 

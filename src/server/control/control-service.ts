@@ -126,6 +126,14 @@ export class ControlService {
     return control.termAt(control.appliedIndex) === control.term
   }
 
+  /** And all that this node has ever known: its replica of the control group lacks nothing, and has applied all. */
+  get #isCatalogNewestSeen(): boolean {
+    const control = this.#options.host.groups.get(CONTROL_GROUP)
+    if (control?.health.kind !== 'healthy' || !this.#isCatalogCurrent) return false
+    const { repair, applied, lastIndex } = control.raft.status()
+    return repair === null && applied >= lastIndex
+  }
+
   start(seed: Catalog | null, foreseen: Catalog | null): void {
     this.#foreseen = foreseen
     if (seed !== null) this.#watcher.seed(seed)
@@ -175,23 +183,23 @@ export class ControlService {
     if (catalog === null) return
     for (const group of this.#options.host.groups.values())
       if (group.health.kind === 'healthy') keepMembership(group, catalog)
-    this.#groups.keep(catalog, this.#isCatalogCurrent, this.#options.clock.monotonicMs())
-    if (this.#options.host.hasLosses) this.#settleLosses(catalog)
+    // After a loss, an older catalog may ask for a group that was made here and has gone on without this node.
+    const { hasLosses } = this.#options.host
+    const isCurrent = hasLosses ? this.#isCatalogNewestSeen : this.#isCatalogCurrent
+    this.#groups.keep(catalog, isCurrent, this.#options.clock.monotonicMs())
+    if (hasLosses && isCurrent) this.#settleLosses(catalog)
     const withKeys = [...this.#options.host.groups.values()].filter(({ id }) => id !== CONTROL_GROUP)
     const staying = new Set(stayingNodes(catalog).map(({ replicaId }) => replicaId))
     this.#balance.keep(withKeys, staying, this.#options.clock.monotonicMs())
   }
 
   /**
-   * A replica is made only where the catalog wants it, so the catalog names each that the log may have lost, once it is as
-   * new as any that this node has ever seen: its replica of the control group lacks nothing, and has applied all.
+   * A replica is made only where the catalog wants it, so the catalog names each that the log may have lost. But not of a node
+   * that is being removed: that one is in groups that do not name it any more.
    */
   #settleLosses(catalog: Catalog): void {
     const { host, self } = this.#options
-    const control = host.groups.get(CONTROL_GROUP)
-    if (control?.health.kind !== 'healthy' || !this.#isCatalogCurrent) return
-    const { repair, applied, lastIndex } = control.raft.status()
-    if (repair !== null || applied < lastIndex) return
+    if (!stayingNodes(catalog).some(({ replicaId }) => replicaId === self)) return
     const own = catalog.groups.filter(({ replicas }) => replicas.includes(self))
     host.settleLosses([CONTROL_GROUP, ...own.map(({ group }) => group)])
   }

@@ -115,8 +115,8 @@ async function readWhole({ engines }: SurvivorWorld, log: SharedLog): Promise<re
   const groups: Whole[] = []
   const names = await engines.list()
   const recovered = log.takeRecovered()
-  if (log.losses.length > 0 || !recovered.some(({ group }) => group === CONTROL_GROUP))
-    throw refusal('its log has lost something')
+  // Other groups that its losses may hide are missed by the catalog.
+  if (!recovered.some(({ group }) => group === CONTROL_GROUP)) throw refusal('its log has lost something')
   for (const found of recovered) {
     const { group } = found
     if (found.damage !== null) throw refusal(`its log of group ${group} is damaged: ${found.damage.detail}`)

@@ -20,9 +20,9 @@ import type { GroupRecord, StoredRecord } from './record-reader.ts'
 import { isGroupRecord, readRecords } from './record-reader.ts'
 import type { FramePiece, ReadErrors, RottenPiece, SegmentOpening, SegmentPiece } from './segment-scan.ts'
 import { isUnusedForSure, readOpening, SegmentBytes, scanSegment } from './segment-scan.ts'
+import type { LogDamage } from './shared-log.ts'
 
-/** Where a segment ended: what its successor's `start` says about it. */ import type { LogDamage } from './shared-log.ts'
-
+/** Where a segment ended: what its successor's `start` says about it. */
 export type SegmentLink = Omit<SegmentStart, 'floor'>
 
 export const NO_PREDECESSOR: SegmentLink = { predecessor: 0, low: 0, high: 0, end: 0, crc: 0 }
@@ -130,7 +130,8 @@ export async function readLog(
     link: replay.link,
     carried: replay.carried,
     reusable,
-    nextNumber,
+    // An empty file of that number, left by a crash, would look as if nothing were missing.
+    nextNumber: nextNumber === replay.announced ? nextNumber + 1 : nextNumber,
     floor: replay.floor,
     losses: losses.map((loss) => ({ ...loss, lastSyncedIndex: null, isVoteLost: true })),
     unusedRest: replay.unusedRest,
@@ -195,6 +196,8 @@ class LogReplay {
   link: SegmentLink = NO_PREDECESSOR
   unusedRest: UnusedRest | null = null
   floor = 1
+  /** The segment that a seal announces, if it is missing. Nothing is carried then: a seal is alone in its frame. */
+  announced: number | null = null
 
   constructor(disk: Disk, nextNumber: number, tail: SyncedTail | null) {
     this.#disk = disk
@@ -364,6 +367,7 @@ class LogReplay {
   #checkSeal(head: Inspected, held: FramePiece, byNumber: ReadonlyMap<number, Inspected>): void {
     const last = decode(held)?.at(-1)?.record
     if (last?.kind !== 'seal' || byNumber.has(last.next)) return
+    this.announced = last.next
     const detail = `segment ${last.next}, which this one announces, is missing`
     this.#lose(null, { path: head.path, offset: held.offset, detail })
   }
