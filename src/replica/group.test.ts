@@ -146,7 +146,7 @@ const ROTTEN = { path: 'log/1', offset: 0, lastSyncedIndex: null, isVoteLost: fa
 test('damage that was known before makes a replica write its reopened log again, when it has grown', async () => {
   const cases = [
     { isRepairing: true, damage: ROTTEN, lastIndex: 7, records: [] },
-    { isRepairing: true, damage: ROTTEN, lastIndex: 6, records: ['whole'] },
+    { isRepairing: true, damage: ROTTEN, lastIndex: 6, records: ['whole', 'damaged'] },
     { isRepairing: false, damage: ROTTEN, lastIndex: 7, records: ['whole', 'repaired'] },
     { isRepairing: false, damage: null, lastIndex: 7, records: [] },
   ]
@@ -155,6 +155,13 @@ test('damage that was known before makes a replica write its reopened log again,
     group.resumeLog(found)
     assert.deepEqual(logged, records, JSON.stringify(found))
   }
+})
+
+test('a replica in doubt of which the reopened log has no record writes its doubt again, though it has no entry yet', async () => {
+  const { group, core, logged } = await makeGroup(true)
+  core.lastIndex = makeLogIndex(0)
+  group.resumeLog({ damage: ROTTEN, lastIndex: null })
+  assert.deepEqual(logged, ['whole', 'damaged'])
 })
 
 test('a log that waits for a snapshot to be written again is not called repaired meanwhile', async () => {
@@ -167,7 +174,7 @@ test('a log that waits for a snapshot to be written again is not called repaired
   core.isInstalling = false
   group.schedule()
   clock.endTurn()
-  assert.deepEqual(logged, ['whole', 'repaired'])
+  assert.deepEqual(logged, ['whole', 'damaged', 'repaired'])
 })
 
 test('proposals that were refused for the time of a transfer are proposed by the tick that ends it', async () => {

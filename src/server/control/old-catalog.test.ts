@@ -6,8 +6,8 @@ import { createSimClock } from '../../../sim/world/clock.ts'
 import { createSimLog } from '../../../sim/world/logger.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import { createScheduler } from '../../../sim/world/scheduler.ts'
-import { type GroupId, makeGroupId, makeReplicaId, type ReplicaId } from '../../base/ids.ts'
-import { type Catalog, STAYING_GROUP } from '../../cluster/catalog.ts'
+import { CONTROL_GROUP, type GroupId, makeGroupId, makeReplicaId, type ReplicaId } from '../../base/ids.ts'
+import { type Catalog, type NodeRecord, STAYING_GROUP } from '../../cluster/catalog.ts'
 import type { Address } from '../../env/network.ts'
 import { ControlService, type ControlServiceOptions } from './control-service.ts'
 import { GroupKeeper } from './group-keeper.ts'
@@ -30,9 +30,14 @@ const EARLY: Catalog = {
 }
 
 /** A node that has no replica yet, and so has heard of no leader. */
-function startingNode() {
+function startingNode(hasLosses: boolean = false) {
   const scheduler = createScheduler()
-  const seen = { founded: [] as GroupId[], expulsions: 0, peers: new Map<ReplicaId, Address>() }
+  const seen = {
+    founded: [] as GroupId[],
+    settled: [] as GroupId[],
+    expulsions: 0,
+    peers: new Map<ReplicaId, Address>(),
+  }
   const groups = new Map<GroupId, unknown>()
   const options = {
     self: SELF,
@@ -47,9 +52,14 @@ function startingNode() {
     },
     host: {
       groups,
+      hasLosses,
+      settleLosses: (own: GroupId[]) => {
+        seen.settled = own
+      },
       shareMemory: () => {},
       found: async (group: GroupId) => seen.founded.push(group),
     },
+    router: { submit: () => {} },
     onExpelled: () => seen.expulsions++,
   } as unknown as ControlServiceOptions
   return { scheduler, seen, groups, options, control: new ControlService(options) }
@@ -76,6 +86,29 @@ test('a group is made only by a catalog that is current: it may have been made, 
   assert.deepEqual(seen.founded, [])
   new GroupKeeper({ ...options, tell: async () => {} }).keep(catalog, true, 0)
   assert.deepEqual(seen.founded, [GROUP])
+})
+
+test('after a loss in the log no group is founded, and nothing settled, by a catalog that may be older than one seen before', async () => {
+  const both = [CONTROL_GROUP, GROUP]
+  const cases = [
+    { repair: {}, applied: 7, leaving: null, founded: [], settled: [] },
+    { repair: null, applied: 6, leaving: null, founded: [], settled: [] },
+    { repair: null, applied: 7, leaving: null, founded: [GROUP], settled: both },
+    { repair: null, applied: 7, leaving: both, founded: [GROUP], settled: [] },
+  ]
+  for (const { repair, applied, leaving, ...wanted } of cases) {
+    const { scheduler, control, groups, seen } = startingNode(true)
+    const founding = { by: SELF, isMade: false }
+    const nodes = [{ replicaId: SELF, leaving, peer: { host: 'n3', port: 7400 } } as unknown as NodeRecord]
+    const record = { ...STAYING_GROUP, group: GROUP, slots: [], replicas: [SELF], founding }
+    control.start({ ...EARLY, nodes, groups: [record] }, null)
+    const membership = { voters: [], votersOutgoing: [], learners: [] }
+    const status = () => ({ repair, applied, lastIndex: 7, membership })
+    const raft = { leader: 1, term: 1, termAt: () => 1, membershipAt: () => membership, status }
+    groups.set(CONTROL_GROUP, { id: CONTROL_GROUP, health: { kind: 'healthy' }, raft })
+    await scheduler.run({ untilMs: 150 })
+    assert.deepEqual({ founded: seen.founded, settled: seen.settled }, wanted)
+  }
 })
 
 test('a peer that connected before any catalog could be read is answered: it will not say again where it is', () => {

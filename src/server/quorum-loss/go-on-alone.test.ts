@@ -3,7 +3,9 @@ import { test } from 'node:test'
 import type { ClientReply } from '../../../sim/cluster/redis-client.ts'
 import { PEER_PORT, type SimNode, type SimProgram } from '../../../sim/cluster/sim-node.ts'
 import { beginStory } from '../../../sim/cluster/story.ts'
+import { lastUsedSegment } from '../../../sim/log/log-damage.ts'
 import { drawClusterId, readIdentity, writeIdentity } from '../../storage/identity.ts'
+import { openSharedLog } from '../../storage/log/open-shared-log.ts'
 import { startNode } from '../node.ts'
 import type { NodeStatus } from '../node-status.ts'
 import { goOnAlone, type Survivor } from './go-on-alone.ts'
@@ -103,6 +105,28 @@ test('a directory of nobody, and one whose log has lost something, are left as t
   })
   await story.cluster.runUntil('it refuses', () => node.startFailure !== null, 10_000)
   assert.match(String(node.startFailure), /belongs to no member of a cluster/)
+})
+
+test('a loss that was repaired, and that no majority is left to settle, does not keep a node from going on', async () => {
+  const { cluster } = await beginStory({ seed: 44, nodes: 3, node: { logSegmentBytes: SEGMENT_BYTES } })
+  const [node] = cluster.nodes as [SimNode]
+  for (const one of cluster.nodes) one.crash('nothing', false)
+  node.start(async (world, options) => {
+    const open = () => openSharedLog({ ...world, segmentBytes: SEGMENT_BYTES })
+    await (await open()).close()
+    const last = lastUsedSegment(node.disk)
+    await (await open()).close()
+    node.disk.loseFile(last)
+    const log = await open()
+    const repaired = log.takeRecovered().map(({ group }) => ({ kind: 'repaired', group }) as const)
+    log.append(repaired, assert.ifError)
+    assert.equal(log.losses.length, 1)
+    await log.close()
+    await goOnAlone(world, () => true, SEGMENT_BYTES)
+    return startUnwatched(world, options)
+  })
+  await cluster.runUntil('it is decided', () => node.running !== null || node.startFailure !== null, 10_000)
+  assert.equal(node.startFailure, null)
 })
 
 test('a node without the keys does not go on alone, nor one that a crash left between two clusters', async () => {

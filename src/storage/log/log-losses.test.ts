@@ -65,6 +65,24 @@ test('and after a failure, and when every segment of that time has been collecte
   assert.equal((await openLogOn(sim)).losses.length, 1)
 })
 
+test('and after a crash amid the open that found it, where only a seal told of it', async () => {
+  for (let calls = 0, isOpened = false; !isOpened; calls++) {
+    const sim = createSimDisk({ random: createSimRandom(`seal ${calls}`) })
+    const log = await openLogOn(sim)
+    const first = lastUsedSegment(sim)
+    while (lastUsedSegment(sim) === first) await begin(log, KEPT)
+    await begin(log, LOST)
+    sim.kill()
+    for (const path of segmentsOf(sim).slice(1)) sim.loseFile(path)
+    let left = calls
+    sim.setFaults(() => (left-- > 0 ? null : { kind: 'error', errno: 'EIO' }))
+    isOpened = (await Promise.allSettled([openLogOn(sim)]))[0].status === 'fulfilled'
+    sim.crash()
+    sim.setFaults(null)
+    assert.notDeepEqual((await openLogOn(sim)).losses, [], `after ${calls} calls`)
+  }
+})
+
 test('it is settled only when the log holds each group that can have been here, and then for good', async () => {
   const { sim, log } = await afterLoss()
   assert.equal(await log.settleLosses([KEPT, LOST]), false)
