@@ -167,7 +167,8 @@ export class GroupHost {
     // Every member is in the control group.
     if (losses.length > 0 && !known.has(CONTROL_GROUP)) throw lostGroup(CONTROL_GROUP, losses)
     for (const group of await endDroppedGroups(this.#world)) this.#dropped.add(group)
-    await tidyEngines(this.#world.engines, known, losses)
+    const isAlone = recovered.some((found) => found.group === CONTROL_GROUP && hasNoPeers(found, this.#self))
+    await tidyEngines(this.#world.engines, known, losses, isAlone)
     for (const found of recovered) {
       if (this.#dropped.has(found.group)) continue
       if (found.damage !== null) {

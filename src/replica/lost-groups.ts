@@ -26,14 +26,15 @@ export async function replaceEngine(
  * Before anything is opened. Copies of damaged engines that were whole when the process died take their places: nobody else may
  * have what they hold.
  *
- * Engines of which the log knows nothing are left from a creation that a crash cut short, if the log is whole: nothing was
- * ever promised in their name. If it is not, a vote or an acknowledgement may be forgotten, and to go on could elect
- * two leaders.
+ * Engines of which the log knows nothing, and in which nothing was applied, are left from a creation that a crash cut short, if
+ * the log is whole: nothing was ever promised in their name. If it is not, a vote or an acknowledgement may be forgotten: peers
+ * make the replica again, and it begins in doubt. On a node that `isAlone` nobody would.
  */
 export async function tidyEngines(
   engines: EngineStore,
   known: ReadonlySet<GroupId>,
   losses: readonly LogDamage[],
+  isAlone: boolean,
 ): Promise<void> {
   for (const name of await engines.list()) {
     if (isRefill(name)) await engines.destroy(name)
@@ -43,7 +44,7 @@ export async function tidyEngines(
     else if (place !== null) await engines.destroy(name)
     const group = groupOfEngine(name)
     if (group === null || known.has(group)) continue
-    const isBlank = losses.length === 0 && !(await hasAppliedRecord(engines, name))
+    const isBlank = (losses.length === 0 || !isAlone) && !(await hasAppliedRecord(engines, name))
     if (!isBlank) throw lostGroup(group, losses)
     await engines.destroy(name)
   }

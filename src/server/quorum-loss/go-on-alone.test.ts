@@ -107,7 +107,7 @@ test('a directory of nobody, and one whose log has lost something, are left as t
   assert.match(String(node.startFailure), /belongs to no member of a cluster/)
 })
 
-test('a loss that was repaired, and that no majority is left to settle, does not keep a node from going on', async () => {
+test('a loss that was repaired, and that no majority is left to settle, keeps a node back only if it may hide a group', async () => {
   const { cluster } = await beginStory({ seed: 44, nodes: 3, node: { logSegmentBytes: SEGMENT_BYTES } })
   const [node] = cluster.nodes as [SimNode]
   for (const one of cluster.nodes) one.crash('nothing', false)
@@ -122,6 +122,12 @@ test('a loss that was repaired, and that no majority is left to settle, does not
     log.append(repaired, assert.ifError)
     assert.equal(log.losses.length, 1)
     await log.close()
+    await (await world.engines.open('group-7')).close()
+    await assert.rejects(
+      goOnAlone(world, () => true, SEGMENT_BYTES),
+      /shows nothing of group 7/,
+    )
+    await world.engines.destroy('group-7')
     await goOnAlone(world, () => true, SEGMENT_BYTES)
     return startUnwatched(world, options)
   })

@@ -26,6 +26,7 @@ import {
   droppedEngineName,
   emptyApplied,
   groupEngineName,
+  groupOfEngine,
   readApplied,
 } from '../../replica/open-group.ts'
 import {
@@ -91,9 +92,10 @@ export async function goOnAlone(
   })
   try {
     const groups = await readWhole(world, log)
-    const { moves } = await readCatalog(world, groups, replicaId)
+    const catalog = await readCatalog(world, groups, replicaId)
+    if (log.losses.length > 0) await refuseHiddenGroups(world, groups, catalog, replicaId)
     const known = groups.map(({ found }) => describe(found))
-    if (!confirm({ nodeId, clusterId, groups: known, moves: moves.length })) return null
+    if (!confirm({ nodeId, clusterId, groups: known, moves: catalog.moves.length })) return null
     const next = { ...identity, clusterId: drawClusterId(world.random) }
     const records = rewrite(groups, next.clusterId, replicaId)
     await writeIdentity(world.disk, next)
@@ -115,7 +117,6 @@ async function readWhole({ engines }: SurvivorWorld, log: SharedLog): Promise<re
   const groups: Whole[] = []
   const names = await engines.list()
   const recovered = log.takeRecovered()
-  // Other groups that its losses may hide are missed by the catalog.
   if (!recovered.some(({ group }) => group === CONTROL_GROUP)) throw refusal('its log has lost something')
   for (const found of recovered) {
     const { group } = found
@@ -165,6 +166,20 @@ async function readCatalog(
   if (lacking.length > 0)
     throw refusal(`it has no replica of group ${lacking.map(({ group }) => group).join(', ')}`)
   return catalog
+}
+
+/** A loss that is not settled may have taken all of a group, also of one that the catalog does not know to have keys yet. */
+async function refuseHiddenGroups(
+  { engines }: SurvivorWorld,
+  groups: readonly Whole[],
+  catalog: Catalog,
+  self: ReplicaId,
+): Promise<void> {
+  const named = catalog.groups.filter(({ replicas }) => replicas.includes(self)).map(({ group }) => group)
+  for (const group of [...named, ...(await engines.list()).map(groupOfEngine)]) {
+    if (group !== null && !groups.some(({ found }) => found.group === group))
+      throw refusal(`its log has lost something, and shows nothing of group ${group}`)
+  }
 }
 
 /** By its log. One that was never filled has no members at all. */

@@ -31,12 +31,11 @@ test('a group that the log has lost begins in doubt also after restarts; later g
 
   victim.crash('reset', false)
   victim.disk.loseFile(lastUsedSegment(victim.disk))
-  victim.start()
-  await cluster.runUntil('a refusal', () => victim.startFailure !== null, PATIENCE_MS)
-  assert.match(String(victim.startFailure), /lost everything of group 2/)
-  victim.crash('reset', false)
-  // Against the advice of that error.
   victim.loseEngines()
+  victim.start()
+  await cluster.runUntil('its log is open', () => victim.replicas.length > 0, PATIENCE_MS)
+  assert(victim.replicas.every(({ group }) => group !== 2))
+  victim.crash('reset', false)
   victim.start()
   assert.equal(await beginsInDoubt(cluster, victim, 2), true)
 
