@@ -8,7 +8,7 @@ import {
   shareSlots,
   withGroups,
 } from './catalog.ts'
-import { fillGroups, stayingNodes } from './replicas.ts'
+import { fillGroups, groupsOf, stayingNodes } from './replicas.ts'
 
 const REPLICATION_FACTOR = 3
 /** A request to join is late by seconds, and disks are replaced rarely. */
@@ -109,8 +109,7 @@ export function removeNode(
       refusal: `without ${nodeId} the cluster has ${staying} nodes, and each group needs ${catalog.replicationFactor} replicas: add a node first, or say that fewer are enough (FORCE)`,
     }
   const rest = dropGroups(catalog, ({ founding }) => founding?.by === node.replicaId)
-  const counting = rest.groups.filter(({ replicas }) => replicas.includes(node.replicaId))
-  const leaving = [CONTROL_GROUP, ...counting.map(({ group }) => group)]
+  const leaving = [CONTROL_GROUP, ...groupsOf(rest, node.replicaId)]
   const nodes = rest.nodes.map((one) => (one === node ? { ...one, leaving } : one))
   return { catalog: fillGroups({ ...rest, nodes }, reachable) }
 }

@@ -5,7 +5,7 @@
  * go from group to group, and new groups, which begin where the fewest are. So no node ever gets a group back that it had
  * given up, and its number is enough to tell its votes apart (docs/design/0017-groups-on-some-of-the-nodes.md).
  */
-import type { ReplicaId } from '../base/ids.ts'
+import type { GroupId, ReplicaId } from '../base/ids.ts'
 import type { Catalog, NodeRecord } from './catalog.ts'
 
 /** Those that are not being removed, oldest first. */
@@ -18,6 +18,11 @@ export function controlVoters(catalog: Catalog): readonly ReplicaId[] {
   return stayingNodes(catalog)
     .slice(0, catalog.replicationFactor)
     .map(({ replicaId }) => replicaId)
+}
+
+/** The groups of keys in which the catalog gives a node a part; the control group is not among them. */
+export function groupsOf({ groups }: Catalog, replica: ReplicaId): readonly GroupId[] {
+  return groups.filter(({ replicas }) => replicas.includes(replica)).map(({ group }) => group)
 }
 
 /** Replicas for a new group: where the fewest groups are. `reachable`: others only if these are too few. */
@@ -46,8 +51,7 @@ export function fillGroups(catalog: Catalog, reachable: readonly ReplicaId[]): C
 
 /** Staying nodes, best first: reachable ones, those with the fewest groups, the oldest. */
 function ranked(catalog: Catalog, reachable: readonly ReplicaId[]): readonly NodeRecord[] {
-  const loadOf = ({ replicaId }: NodeRecord): number =>
-    catalog.groups.filter(({ replicas }) => replicas.includes(replicaId)).length
+  const loadOf = ({ replicaId }: NodeRecord): number => groupsOf(catalog, replicaId).length
   const isMissing = ({ replicaId }: NodeRecord): number => (reachable.includes(replicaId) ? 0 : 1)
   return stayingNodes(catalog).toSorted(
     (left, right) => isMissing(left) - isMissing(right) || loadOf(left) - loadOf(right),

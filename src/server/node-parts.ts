@@ -10,6 +10,7 @@ import { CONTROL_GROUP } from '../base/ids.ts'
 import { HOLDFAST_VERSION } from '../base/version.ts'
 import type { Catalog, NodeFacts } from '../cluster/catalog.ts'
 import { hasEnded } from '../cluster/groups.ts'
+import { groupsOf } from '../cluster/replicas.ts'
 import { sleep } from '../env/clock.ts'
 import type { Address } from '../env/network.ts'
 import { randomHex } from '../env/random.ts'
@@ -36,7 +37,6 @@ import { createLocalViews } from './collections/collection-views.ts'
 import { ControlService } from './control/control-service.ts'
 import { foreseeFrom } from './control/foresee-catalog.ts'
 import { foundCluster } from './control/found-cluster.ts'
-import { countOfGroups } from './control/group-keeper.ts'
 import { KnownCluster } from './control/known-cluster.ts'
 import { placementControl } from './control/placement-control.ts'
 import { type EraftServices, eraftServices } from './eraft/eraft-services.ts'
@@ -209,7 +209,7 @@ export class NodeParts implements RunningNode {
     this.transport.identify(this.#transportIdentity(this.endpoints.peer))
     const host = this.#makeHost(self)
     this.#host = host
-    const expected = seed === null ? (founding?.groups.length ?? 1) - 1 : countOfGroups(seed, self)
+    const expected = seed === null ? (founding?.groups.length ?? 1) - 1 : groupsOf(seed, self).length
     host.expectDataGroups(expected)
     const recovered = await host.recover()
     if (founding === null && !host.groups.has(CONTROL_GROUP)) throw lostLog(this.#identity)

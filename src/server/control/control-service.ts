@@ -8,7 +8,7 @@ import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import type { Catalog, NodeFacts } from '../../cluster/catalog.ts'
 import type { ClusterCommand } from '../../cluster/cluster-machine.ts'
 import { readJson, writeJson } from '../../cluster/cluster-machine.ts'
-import { stayingNodes } from '../../cluster/replicas.ts'
+import { groupsOf, stayingNodes } from '../../cluster/replicas.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
@@ -200,8 +200,7 @@ export class ControlService {
   #settleLosses(catalog: Catalog): void {
     const { host, self } = this.#options
     if (!stayingNodes(catalog).some(({ replicaId }) => replicaId === self)) return
-    const own = catalog.groups.filter(({ replicas }) => replicas.includes(self))
-    host.settleLosses([CONTROL_GROUP, ...own.map(({ group }) => group)])
+    host.settleLosses([CONTROL_GROUP, ...groupsOf(catalog, self)])
   }
 
   /** True once in each `FORSAKEN_MS`. */

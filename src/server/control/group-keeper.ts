@@ -7,6 +7,7 @@ import type { Catalog } from '../../cluster/catalog.ts'
 import type { ClusterCommand } from '../../cluster/cluster-machine.ts'
 import { hasEnded, isEmptied } from '../../cluster/groups.ts'
 import { pendingChanges } from '../../cluster/pending-changes.ts'
+import { groupsOf } from '../../cluster/replicas.ts'
 import type { Logger } from '../../env/logger.ts'
 import { allMembers, isVoter, type Membership } from '../../raft/membership.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
@@ -44,7 +45,7 @@ export class GroupKeeper {
   keep(catalog: Catalog, isCurrent: boolean, nowMs: number): void {
     const { host, self } = this.#options
     // A node that is being removed still has what it is to leave.
-    host.shareMemory(Math.max(countOfGroups(catalog, self), host.groups.size - 1))
+    host.shareMemory(Math.max(groupsOf(catalog, self).length, host.groups.size - 1))
     // Most of the time nothing comes or goes.
     const isKnown = this.#seen?.catalog === catalog && this.#seen.groups === host.groups.size
     if (isKnown && pendingChanges(catalog).length === 0) return
@@ -98,11 +99,6 @@ export class GroupKeeper {
         this.#isFounding = false
       })
   }
-}
-
-/** With keys, that the node has a part in. */
-export function countOfGroups({ groups }: Catalog, replica: ReplicaId): number {
-  return groups.filter(({ replicas }) => replicas.includes(replica)).length
 }
 
 /** A node that is being removed and has no part in the group any more, though the catalog counts it in. */

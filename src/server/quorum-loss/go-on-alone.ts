@@ -13,6 +13,7 @@ import { type Entry, EntryKind, type LogIndex, type LogPosition } from '../../ba
 import type { Catalog } from '../../cluster/catalog.ts'
 import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
 import type { Refounding } from '../../cluster/members.ts'
+import { groupsOf } from '../../cluster/replicas.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { Engine, EngineStore } from '../../env/engine.ts'
@@ -175,8 +176,7 @@ async function refuseHiddenGroups(
   catalog: Catalog,
   self: ReplicaId,
 ): Promise<void> {
-  const named = catalog.groups.filter(({ replicas }) => replicas.includes(self)).map(({ group }) => group)
-  for (const group of [...named, ...(await engines.list()).map(groupOfEngine)]) {
+  for (const group of [...groupsOf(catalog, self), ...(await engines.list()).map(groupOfEngine)]) {
     if (group !== null && !groups.some(({ found }) => found.group === group))
       throw refusal(`its log has lost something, and shows nothing of group ${group}`)
   }
