@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict'
 import { SECTOR_BYTES } from '../../src/storage/log/log-format.ts'
 import { openSharedLog } from '../../src/storage/log/open-shared-log.ts'
-import type { RecoveredGroup, SharedLog } from '../../src/storage/log/shared-log.ts'
+import type { LogRecord, RecoveredGroup, SharedLog } from '../../src/storage/log/shared-log.ts'
 import type { SimDisk } from '../disk/disk.ts'
 import { createSimDisk } from '../disk/disk.ts'
 import { createSimRandom } from '../world/random.ts'
@@ -67,6 +67,11 @@ export async function openLogOn(
     random: createSimRandom(`open ${sim.calls}`),
     segmentBytes,
   })
+}
+
+/** Resolves when the records are durable. */
+export function append(log: SharedLog, records: readonly LogRecord[]): Promise<void> {
+  return new Promise((resolve, reject) => log.append(records, (error) => (error ? reject(error) : resolve())))
 }
 
 /** Equal, but for a lost base record: then entries that could have been dropped are still there. */

@@ -137,8 +137,8 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         'src/storage/log/group-book.ts',
-        "    this.put(writer, segment, { kind: 'hardState', group, hardState })\n    // The record",
-        '    assert(hardState.term >= 0)\n    // The record',
+        '    this.#putHardState(writer, segment, group, hardState)',
+        '    assert(hardState.term >= 0)',
       ),
     ],
   },

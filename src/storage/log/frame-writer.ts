@@ -99,11 +99,9 @@ export class FrameWriter {
     this.#varint(floor)
   }
 
-  loss({ offset, path, detail }: Cause): void {
+  loss(cause: Cause): void {
     this.#begin(RecordTag.loss)
-    this.#varint(offset)
-    this.#bytes(Buffer.from(path))
-    this.#bytes(Buffer.from(detail.slice(0, LOSS_DETAIL_LENGTH_MAX)))
+    this.#cause({ ...cause, detail: cause.detail.slice(0, LOSS_DETAIL_LENGTH_MAX) })
   }
 
   /** `previousTerm` is the term of the entry before `entries[0]`; terms never fall. */
@@ -151,9 +149,7 @@ export class FrameWriter {
     this.#varint(lastKept)
     this.#varint(damage.lastSyncedIndex === null ? 0 : damage.lastSyncedIndex + 1)
     this.#varint(damage.isVoteLost ? 1 : 0)
-    this.#varint(damage.offset)
-    this.#bytes(Buffer.from(damage.path))
-    this.#bytes(Buffer.from(damage.detail))
+    this.#cause(damage)
   }
 
   repaired(group: GroupId, index: number, term: number): void {
@@ -221,6 +217,12 @@ export class FrameWriter {
     if (group === this.#lastGroup) return
     this.#groups.add(group)
     this.#lastGroup = group
+  }
+
+  #cause({ offset, path, detail }: Cause): void {
+    this.#varint(offset)
+    this.#bytes(Buffer.from(path))
+    this.#bytes(Buffer.from(detail))
   }
 
   #bytes(bytes: Uint8Array): void {

@@ -7,7 +7,7 @@
  */
 import assert from 'node:assert/strict'
 import type { GroupId } from '../../base/ids.ts'
-import type { Entry } from '../../base/log-entry.ts'
+import type { Entry, HardState } from '../../base/log-entry.ts'
 import { unreachable } from '../../base/unreachable.ts'
 import type { FrameWriter } from './frame-writer.ts'
 import { GroupIndex } from './group-index.ts'
@@ -17,8 +17,6 @@ import type { LogDamage, LogRecord } from './shared-log.ts'
 /** Upper bound of a record's bytes besides payloads, its share of tags and group list included. */
 export const RECORD_OVERHEAD_BYTES = 96
 const ENTRY_OVERHEAD_BYTES = 20
-/** Path and detail of a damage that is noted again. */
-const WHOLE_DAMAGE_BYTES = 4_096
 
 export class GroupBook {
   readonly groups: Map<number, GroupIndex>
@@ -30,23 +28,40 @@ export class GroupBook {
     this.damagedGroups = damagedGroups
   }
 
+  /** No fewer bytes than the records will take in a frame, if they are put next. */
+  boundOf(records: readonly LogRecord[]): number {
+    let bytes = 0
+    let newDamageBytes = 0
+    for (let at = 0; at < records.length; at++) {
+      const record = records[at] as LogRecord
+      bytes += RECORD_OVERHEAD_BYTES
+      if (record.kind === 'entries') bytes += boundOfEntries(record.entries)
+      else if (record.kind === 'base') bytes += record.membership.length
+      else if (record.kind === 'whole')
+        bytes += 2 * RECORD_OVERHEAD_BYTES + record.membership.length + boundOfEntries(record.entries)
+      else if (record.kind === 'damaged') {
+        bytes += boundOfDamage(record.damage)
+        newDamageBytes += boundOfDamage(record.damage)
+      }
+      if (record.kind === 'hardState' || record.kind === 'whole') {
+        const known = this.damagedGroups.get(record.group)
+        bytes += newDamageBytes + (known === undefined ? 0 : boundOfDamage(known))
+      }
+    }
+    // One tag per sector, and the tags of the list of what they displaced.
+    bytes += Math.ceil(bytes / 256)
+    assert(bytes <= FRAME_BYTES_MAX / 2, `an append of ${bytes} bytes`)
+    return bytes
+  }
+
   /** `segment`: the one that `writer`'s frame goes into. */
   put(writer: FrameWriter, segment: number, record: LogRecord): void {
     switch (record.kind) {
       case 'entries':
         if (record.entries.length > 0) this.#putEntries(writer, segment, record.group, record.entries)
         return
-      case 'hardState': {
-        const index = this.#indexOf(record.group)
-        const before = index.hardState
-        const { term, vote } = record.hardState
-        assert(before === null || term >= before.term, `group ${record.group}: term falls to ${term}`)
-        const votesAgain =
-          before !== null && term === before.term && before.vote !== null && vote !== before.vote
-        assert(!votesAgain, `group ${record.group}: vote changes in term ${term}`)
-        index.setHardState(record.hardState, segment)
-        return writer.hardState(record.group, record.hardState)
-      }
+      case 'hardState':
+        return this.#putHardState(writer, segment, record.group, record.hardState)
       case 'base': {
         const { group, position, membership, discardsTail } = record
         const index = this.#indexOf(group)
@@ -73,8 +88,7 @@ export class GroupBook {
         const index = this.#indexOf(record.group)
         this.damagedGroups.delete(record.group)
         writer.repaired(record.group, index.last, index.lastTerm)
-        if (index.hardState !== null)
-          this.put(writer, segment, { kind: 'hardState', group: record.group, hardState: index.hardState })
+        if (index.hardState !== null) this.#putHardState(writer, segment, record.group, index.hardState)
         return
       }
       default:
@@ -84,12 +98,24 @@ export class GroupBook {
 
   #putWhole(writer: FrameWriter, segment: number, record: Extract<LogRecord, { kind: 'whole' }>): void {
     const { group, base, membership, entries, hardState } = record
-    const damage = this.damagedGroups.get(group)
     this.put(writer, segment, { kind: 'base', group, position: base, membership, discardsTail: true })
     this.put(writer, segment, { kind: 'entries', group, entries })
-    this.put(writer, segment, { kind: 'hardState', group, hardState })
-    // The record that tells of it may be among what rotted.
-    if (damage !== undefined) this.put(writer, segment, { kind: 'damaged', group, damage })
+    this.#putHardState(writer, segment, group, hardState)
+  }
+
+  #putHardState(writer: FrameWriter, segment: number, group: GroupId, hardState: HardState): void {
+    const index = this.#indexOf(group)
+    const before = index.hardState
+    const { term, vote } = hardState
+    assert(before === null || term >= before.term, `group ${group}: term falls to ${term}`)
+    const votesAgain = before !== null && term === before.term && before.vote !== null && vote !== before.vote
+    assert(!votesAgain, `group ${group}: vote changes in term ${term}`)
+    index.setHardState(hardState, segment)
+    writer.hardState(group, hardState)
+    // Replay takes a hard state behind a loss for proof that the group is whole. One that a damaged replica wrote
+    // is none, so it never stands without the damage: the loss may have taken every earlier record of that.
+    const damage = this.damagedGroups.get(group)
+    if (damage !== undefined) writer.damage(group, index.last, damage)
   }
 
   #putEntries(writer: FrameWriter, segment: number, group: GroupId, entries: readonly Entry[]): void {
@@ -122,24 +148,14 @@ export class GroupBook {
   }
 }
 
-/** No fewer bytes than the records will take in a frame. */
-export function boundOf(records: readonly LogRecord[]): number {
+function boundOfEntries(entries: readonly Entry[]): number {
   let bytes = 0
-  for (let at = 0; at < records.length; at++) {
-    const record = records[at] as LogRecord
-    bytes += RECORD_OVERHEAD_BYTES
-    if (record.kind === 'whole')
-      bytes += 4 * RECORD_OVERHEAD_BYTES + WHOLE_DAMAGE_BYTES + record.membership.length
-    if (record.kind === 'entries' || record.kind === 'whole') {
-      const entries = record.entries
-      for (let place = 0; place < entries.length; place++) {
-        bytes += (entries[place] as Entry).payload.length + ENTRY_OVERHEAD_BYTES
-      }
-    } else if (record.kind === 'base') bytes += record.membership.length
-    else if (record.kind === 'damaged') bytes += 4 * (record.damage.path.length + record.damage.detail.length)
-  }
-  // One tag per sector, and the tags of the list of what they displaced.
-  bytes += Math.ceil(bytes / 256)
-  assert(bytes <= FRAME_BYTES_MAX / 2, `an append of ${bytes} bytes`)
+  for (let at = 0; at < entries.length; at++)
+    bytes += (entries[at] as Entry).payload.length + ENTRY_OVERHEAD_BYTES
   return bytes
+}
+
+/** No character takes more than four bytes. */
+function boundOfDamage({ path, detail }: LogDamage): number {
+  return RECORD_OVERHEAD_BYTES + 4 * (path.length + detail.length)
 }

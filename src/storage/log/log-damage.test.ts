@@ -7,6 +7,7 @@ import { describe, test } from 'node:test'
 import type { SimDisk } from '../../../sim/disk/disk.ts'
 import { createSimDisk } from '../../../sim/disk/disk.ts'
 import {
+  append,
   buildLog,
   DAMAGE_SEGMENT_BYTES,
   lastUsedSegment,
@@ -531,10 +532,6 @@ function entries(group: number, index: number, term: number, length: number): Lo
     payload: Buffer.alloc(length, index),
   }
   return [{ kind: 'entries', group: group as GroupId, entries: [entry] }]
-}
-
-function append(log: SharedLog, records: readonly LogRecord[]): Promise<void> {
-  return new Promise((resolve, reject) => log.append(records, (error) => (error ? reject(error) : resolve())))
 }
 
 async function simpleLog(segmentBytes: number = 16 * DAMAGE_SEGMENT_BYTES): Promise<{

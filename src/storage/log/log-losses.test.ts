@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimDisk, type SimDisk } from '../../../sim/disk/disk.ts'
-import { lastUsedSegment, openLogOn, segmentsOf } from '../../../sim/log/log-damage.ts'
+import { append, lastUsedSegment, openLogOn, segmentsOf } from '../../../sim/log/log-damage.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import { type GroupId, makeGroupId } from '../../base/ids.ts'
 import { INDEX_ZERO, type Term } from '../../base/log-entry.ts'
@@ -18,10 +18,6 @@ function begin(log: SharedLog, group: GroupId): Promise<void> {
     { kind: 'hardState', group, hardState: { term: 1 as Term, vote: null, commit: INDEX_ZERO } },
   ]
   return append(log, records)
-}
-
-function append(log: SharedLog, records: readonly LogRecord[]): Promise<void> {
-  return new Promise((resolve, reject) => log.append(records, (error) => (error ? reject(error) : resolve())))
 }
 
 /** Opened for the first time after the segment with all of `LOST` vanished. Only a gap in the numbers shows it. */

@@ -6,6 +6,7 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { createSimDisk, type SimDisk, type SimDiskCall, type SimDiskFault } from '../../../sim/disk/disk.ts'
 import {
+  append,
   buildLog,
   DAMAGE_SEGMENT_BYTES,
   judge,
@@ -18,7 +19,7 @@ import { StorageError } from '../../base/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { LogIndex, Term } from '../../base/log-entry.ts'
 import { SECTOR_BYTES } from './log-format.ts'
-import type { LogRecord, SharedLog } from './shared-log.ts'
+import type { LogRecord } from './shared-log.ts'
 
 const SECTORS = DAMAGE_SEGMENT_BYTES / SECTOR_BYTES
 /** Within the segment and beyond its end, where zeros are. */
@@ -48,7 +49,7 @@ describe('a read from elsewhere', () => {
   test('once, where a segment is read in several pieces, changes nothing', async () => {
     const sim = createSimDisk({ random: createSimRandom('large') })
     const written = await openLogOn(sim, LARGE_SEGMENT_BYTES)
-    for (let index = 1; index <= LARGE_ENTRIES; index++) await append(written, largeEntry(index))
+    for (let index = 1; index <= LARGE_ENTRIES; index++) await append(written, [largeEntry(index)])
     sim.kill()
     const reads = await countReads(sim)
     for (let number = 1; number <= reads; number++) {
@@ -121,12 +122,6 @@ function largeEntry(index: number): LogRecord {
     group: 1 as GroupId,
     entries: [{ index: index as LogIndex, term: 1 as Term, kind: 1, payload }],
   }
-}
-
-function append(log: SharedLog, record: LogRecord): Promise<void> {
-  return new Promise((resolve, reject) =>
-    log.append([record], (error) => (error ? reject(error) : resolve())),
-  )
 }
 
 function isRead(call: SimDiskCall): boolean {

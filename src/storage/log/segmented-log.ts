@@ -18,7 +18,7 @@ import type { Logger } from '../../env/logger.ts'
 import type { Random } from '../../env/random.ts'
 import { FailedReads } from './failed-reads.ts'
 import { FrameWriter } from './frame-writer.ts'
-import { boundOf, GroupBook, RECORD_OVERHEAD_BYTES } from './group-book.ts'
+import { GroupBook, RECORD_OVERHEAD_BYTES } from './group-book.ts'
 import { SECTOR_BYTES } from './log-format.ts'
 import { collectSegments } from './log-garbage.ts'
 import type { LogContents, SegmentInfo, SyncedTail } from './log-recovery.ts'
@@ -136,7 +136,7 @@ export class SegmentedLog implements SharedLog {
 
   append(records: readonly LogRecord[], onDurable: OnDurable): void {
     if (this.#status.kind !== 'running' || this.#isClosing) return this.#refuse(onDurable)
-    const frame = this.#frameFor(boundOf(records))
+    const frame = this.#frameFor(this.#book.boundOf(records))
     for (let at = 0; at < records.length; at++)
       this.#book.put(frame.writer, frame.segment, records[at] as LogRecord)
     frame.callbacks.push(onDurable)
@@ -566,7 +566,7 @@ export class SegmentedLog implements SharedLog {
       append: (records) =>
         this.#appended((frame) => {
           for (const record of records) this.#book.put(frame.writer, frame.segment, record)
-        }, boundOf(records)),
+        }, this.#book.boundOf(records)),
       raiseFloor: async (floor) => {
         await this.#appended((frame) => frame.writer.floor(floor), RECORD_OVERHEAD_BYTES)
         this.#floor = Math.max(this.#floor, floor)

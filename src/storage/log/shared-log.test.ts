@@ -3,6 +3,7 @@ import { Buffer } from 'node:buffer'
 import { describe, test } from 'node:test'
 import type { SimDisk, SimDiskCall, SimDiskFault } from '../../../sim/disk/disk.ts'
 import { createSimDisk } from '../../../sim/disk/disk.ts'
+import { append as appendAll } from '../../../sim/log/log-damage.ts'
 import { SILENT_LOGGER, STILL_CLOCK } from '../../../sim/log/log-workload.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
@@ -64,9 +65,7 @@ function hardState(number: number, term: number, vote: number | null = null): Lo
   return { kind: 'hardState', group: group(number), hardState: value }
 }
 
-function append(log: SharedLog, ...records: LogRecord[]): Promise<void> {
-  return new Promise((resolve, reject) => log.append(records, (error) => (error ? reject(error) : resolve())))
-}
+const append = (log: SharedLog, ...records: LogRecord[]): Promise<void> => appendAll(log, records)
 
 const settle = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
 
