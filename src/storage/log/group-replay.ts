@@ -43,8 +43,8 @@ export class GroupReplay {
   #base: Base | null = null
   #hardState: { readonly value: HardState; readonly segment: number } | null = null
   #hadLoss = false
-  /** The base record may have been in what is lost; unlike entries and votes, no peer's help brings it back. */
-  #mayLackBase = false
+  /** This replay came past a loss. The base record may have been in it; unlike entries and votes, no peer's help brings that back. */
+  #metLoss = false
   #lacksHardState = false
   /** Reported as damaged at an earlier start and not repaired since. */
   #wasDamaged = false
@@ -61,7 +61,7 @@ export class GroupReplay {
   markLoss(cause: Cause): void {
     for (const island of this.#islands) island.isSuspect = true
     this.#hadLoss = true
-    this.#mayLackBase = true
+    this.#metLoss = true
     this.#lacksHardState = true
     this.#cause = this.#wasDamaged ? this.#cause : cause
   }
@@ -108,7 +108,7 @@ export class GroupReplay {
 
   #isWhole(): boolean {
     if (this.#wasDamaged || this.#lacksHardState) return false
-    if (this.#base === null && (this.#hadLoss || this.#mayLackBase)) return false
+    if (this.#base === null && (this.#hadLoss || this.#metLoss)) return false
     const main = this.#mainland()
     if (main === null) return this.#islands.length === 0 && this.#base === null
     return this.#islands.length === 1 && !main.isSuspect
@@ -202,8 +202,9 @@ export class GroupReplay {
   #applyRepaired(record: Record<'repaired'>): void {
     const { position } = record
     const last = this.#islands.at(-1)
-    // Nothing at hand: all before went with removed segments, and the base is written again later.
-    if (last === undefined) this.#islands.push(this.#newIsland(position))
+    // Nothing at hand, or too little although nothing was lost: it went with removed segments, and a later base shows that.
+    const isCollected = last === undefined || (!this.#metLoss && last.index.last < position.index)
+    if (isCollected) this.#islands.push(this.#newIsland(position))
     else if (last.index.last !== position.index || last.index.lastTerm !== position.term) return
     for (const island of this.#islands) island.isSuspect = false
     this.#wasDamaged = false

@@ -3,8 +3,9 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimDisk, type SimDisk } from '../../../sim/disk/disk.ts'
 import { append, openLogOn, segmentsOf, usedBytes } from '../../../sim/log/log-damage.ts'
+import { applyToModel, entryText, type LogModel, randomRecords } from '../../../sim/log/log-workload.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
-import { makeGroupId } from '../../base/ids.ts'
+import { type GroupId, makeGroupId } from '../../base/ids.ts'
 import { INDEX_ZERO, type LogIndex, type Term } from '../../base/log-entry.ts'
 import { SECTOR_BYTES } from './log-format.ts'
 import type { LogDamage, LogRecord } from './shared-log.ts'
@@ -71,5 +72,38 @@ test('there is room for it in each frame, however long its story is', async () =
     for (let term = 4; term <= TERMS; term++) await append(log, [hardState(term)])
     sim.crash()
     assert.deepEqual((await openLogOn(sim)).takeRecovered()[0]?.damage, damage)
+  }
+})
+
+test('without a further fault just those groups are damaged that were not repaired, whatever was collected', async () => {
+  for (let seed = 1; seed <= 80; seed++) {
+    const random = createSimRandom(`repairs ${seed}`)
+    const sim = createSimDisk({ random })
+    let log = await openLogOn(sim)
+    let model: LogModel = new Map()
+    const damaged = new Set<number>()
+    for (let step = 0; step < 60; step++) {
+      const records = randomRecords(random, model, 500)
+      if (records.some(({ kind }) => kind === 'dropGroup')) continue
+      model = applyToModel(model, records)
+      const group = records[0]?.group as GroupId
+      if (damaged.has(group) && random.chance(0.6)) {
+        damaged.delete(group)
+        records.push({ kind: 'repaired', group })
+      } else if (random.chance(0.1)) {
+        damaged.add(group)
+        records.push({ kind: 'damaged', group, damage: damageOf('a loss') })
+      }
+      await append(log, records)
+      await log.collectGarbage()
+      if (!random.chance(0.2)) continue
+      sim.crash()
+      log = await openLogOn(sim)
+      const found = log.takeRecovered()
+      const told = found.filter(({ damage }) => damage !== null).map((one) => one.group)
+      assert.deepEqual(new Set(told), damaged, `seed ${seed}, step ${step}`)
+      for (const one of found)
+        assert.deepEqual(one.entries.map(entryText), model.get(one.group)?.entries.map(entryText))
+    }
   }
 })
