@@ -193,6 +193,7 @@ export class Progress {
       inflightMessages: this.inflights.count,
       inflightBytes: this.inflights.bytes,
       recentlyActive: this.wasHeardLately,
+      isRepairing: this.isRepairing,
     }
   }
 }

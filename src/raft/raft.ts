@@ -155,6 +155,8 @@ export type PeerProgress = {
   readonly inflightMessages: number
   readonly inflightBytes: number
   readonly recentlyActive: boolean
+  /** It has said that its log is damaged: it counts for no quorum. */
+  readonly isRepairing: boolean
 }
 
 export interface Raft {

@@ -51,6 +51,7 @@ function statusOf(
       inflightMessages: 0,
       inflightBytes: 0,
       recentlyActive: true,
+      isRepairing: false,
     })
   }
   const membership = {
@@ -60,6 +61,7 @@ function statusOf(
     learnersNext: [],
   }
   return {
+    id: makeReplicaId(1),
     role: 'leader',
     membershipPending: false,
     commit: 5_000,
@@ -98,6 +100,32 @@ test('a replica that left is let go of in the change that brings its successor',
     wanted(1, 2, 4),
   )
   assert.deepEqual(next, { voters: ids(1, 2, 4), learners: [] })
+})
+
+test('no majority is made to need a replica that waits for the term of a dead voter', () => {
+  const next = (voters: number[], dead: number[], repairing: number[], ...wish: number[]) => {
+    const learners = wish.filter((id) => !voters.includes(id))
+    const status = statusOf(
+      voters,
+      learners,
+      Object.fromEntries([...voters, ...learners].map((id) => [id, 5_000])),
+    )
+    const progress = new Map(status.progress)
+    for (const [id, peer] of progress)
+      progress.set(id, { ...peer, recentlyActive: !dead.includes(id), isRepairing: repairing.includes(id) })
+    return nextMembership({ ...status, progress }, wanted(...wish))
+  }
+  assert.deepEqual(next([1, 2, 3], [3], [4], 1, 2, 4), { voters: ids(1, 2, 4), learners: [] }, 'not needed')
+  assert.deepEqual(
+    next([1, 2, 3], [3], [4], 1, 4),
+    { voters: ids(1, 2), learners: ids(4) },
+    'the dead go first',
+  )
+  assert.deepEqual(next([1, 2, 3], [3], [4, 5], 1, 4, 5), { voters: ids(1, 2), learners: ids(4, 5) })
+  assert.equal(next([1, 2], [], [4], 1, 4), null, 'then it is about to be whole')
+  assert.deepEqual(next([1, 2], [], [], 1, 4), { voters: ids(1, 4), learners: [] })
+  assert.equal(next([1, 2, 3], [3], [4], 1, 3, 4), null, 'the dead one is to stay')
+  assert.equal(next([1, 2, 3], [2, 3], [4], 1, 3, 4), null, 'and would be needed')
 })
 
 test('nothing happens while a change is pending, on followers, or when all is as it should be', () => {

@@ -45,8 +45,33 @@ export function nextMembership(status: RaftStatus, wanted: Members): Members | n
   }
   const isReady = wanted.voters.every((replica) => voters.includes(replica) || isCaughtUp(status, replica))
   if (!isReady) return null
+  const hasDoubtfulNewcomer = wanted.voters.some((one) => !voters.includes(one) && isRepairing(status, one))
+  if (hasDoubtfulNewcomer && !canCommit(status, wanted.voters)) return withoutDeadVoters(status, wanted)
   const isThere = isSame(voters, wanted.voters) && isSame(learners, wanted.learners)
   return isThere ? null : { voters: sorted(wanted.voters), learners: sorted(wanted.learners) }
+}
+
+/**
+ * A replica whose vote may be lost counts only when every voter has told its term, or is none any more (raft/repair.ts). A change
+ * that needs it to let go of a dead voter would never be committed, nor anything behind it: the dead go first.
+ */
+function withoutDeadVoters(status: RaftStatus, wanted: Members): Members | null {
+  const { voters, learners } = status.membership
+  const staying = voters.filter((replica) => wanted.voters.includes(replica) || isAlive(status, replica))
+  return staying.length < voters.length && canCommit(status, staying) ? { voters: staying, learners } : null
+}
+
+function canCommit(status: RaftStatus, voters: readonly ReplicaId[]): boolean {
+  const counting = voters.filter((one) => isAlive(status, one) && !isRepairing(status, one))
+  return counting.length > voters.length / 2
+}
+
+function isRepairing({ progress }: RaftStatus, replica: ReplicaId): boolean {
+  return progress?.get(replica)?.isRepairing === true
+}
+
+function isAlive({ id, progress }: RaftStatus, replica: ReplicaId): boolean {
+  return replica === id || progress?.get(replica)?.recentlyActive === true
 }
 
 /** By group: what was compared last, and was as it should be. Most of the time neither changes. */
