@@ -28,9 +28,14 @@ export class CatalogWatcher {
     return this.#catalog
   }
 
-  /** Nothing newer is being read. */
+  /** Nothing newer is being read, or could not be. */
   get isCurrent(): boolean {
     return this.#watcher.isCurrent
+  }
+
+  /** A read failed: it takes a `refresh` to become current. */
+  get isStuck(): boolean {
+    return this.#watcher.isStuck
   }
 
   /** What the cluster told a joining node, until its own replica knows better. */

@@ -176,6 +176,8 @@ export class ControlService {
   }
 
   #keep(): void {
+    const isHealthy = this.#options.host.groups.get(CONTROL_GROUP)?.health.kind === 'healthy'
+    if (isHealthy && this.#watcher.isStuck) this.onApplied(CONTROL_GROUP)
     const { catalog } = this
     this.#connectPeers()
     if (this.#isForsaken()) this.#isAnnounced = false

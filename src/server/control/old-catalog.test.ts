@@ -111,6 +111,24 @@ test('after a loss in the log no group is founded, and nothing settled, by a cat
   }
 })
 
+test('a catalog is not current while the newer one could not be read, and that is tried again', async () => {
+  const { scheduler, control, groups } = startingNode()
+  const record = { ...STAYING_GROUP, group: GROUP, slots: [], replicas: [SELF] }
+  control.start({ ...EARLY, groups: [record] }, null)
+  let isBroken = true
+  const fetch = async () => (isBroken ? Promise.reject(new Error('EIO')) : { values: new Map() })
+  const membership = { voters: [], votersOutgoing: [], learners: [] }
+  const raft = { leader: 1, term: 1, termAt: () => 1, membershipAt: () => membership }
+  const store = { get: () => undefined, fetch }
+  groups.set(CONTROL_GROUP, { id: CONTROL_GROUP, health: { kind: 'healthy' }, raft, store })
+  control.onApplied(CONTROL_GROUP)
+  await scheduler.run({ untilMs: 550 })
+  assert.equal(control.mayBelongTo(GROUP), false)
+  isBroken = false
+  await scheduler.run({ untilMs: 750 })
+  assert.equal(control.mayBelongTo(GROUP), true)
+})
+
 test('a peer that connected before any catalog could be read is answered: it will not say again where it is', () => {
   const { control, seen } = startingNode()
   const [peer, address] = [makeReplicaId(1), { host: 'n1', port: 7400 }]

@@ -12,17 +12,23 @@ export class RecordWatcher {
   #last: ByteString | null = null
   #isReading = false
   #isStale = false
+  #hasFailed = false
 
-  /** `onRecord`: of each that differs from the last one. */
+  /** `onRecord`: of each that differs from the last one. `onFailure`: of the first of several in a row. */
   constructor(key: ByteString, onRecord: (record: ByteString) => void, onFailure: (error: unknown) => void) {
     this.#key = key
     this.#onRecord = onRecord
     this.#onFailure = onFailure
   }
 
-  /** Nothing newer is being read. */
+  /** Nothing newer is being read, or could not be. */
   get isCurrent(): boolean {
     return !this.#isReading && !this.#isStale
+  }
+
+  /** The last read failed and no other is under way: it takes a `refresh` to become current. */
+  get isStuck(): boolean {
+    return this.#isStale && !this.#isReading
   }
 
   /** The control group applied something: look. */
@@ -30,6 +36,7 @@ export class RecordWatcher {
     const known = store.get(this.#key)
     if (known !== undefined) {
       this.#isStale = false
+      this.#hasFailed = false
       this.#take(known)
       return
     }
@@ -43,6 +50,7 @@ export class RecordWatcher {
     store.fetch([this.#key], []).then(
       ({ values }) => {
         this.#isReading = false
+        this.#hasFailed = false
         // The cache keeps only what it has room for.
         const known = store.get(this.#key)
         const found = known !== undefined ? known : values.get(this.#key)
@@ -52,7 +60,9 @@ export class RecordWatcher {
       },
       (error: unknown) => {
         this.#isReading = false
-        this.#onFailure(error)
+        this.#isStale = true
+        if (!this.#hasFailed) this.#onFailure(error)
+        this.#hasFailed = true
       },
     )
   }
