@@ -260,6 +260,13 @@ test('a sole voter without its engine has nobody to ask: nothing is thrown away'
   assert.deepEqual((await recordsOf(engine)).includes('current'), true)
 })
 
+test('nor has one whose log still tells of those that have left; one that has got a learner since may have had more', async () => {
+  const endingWith = (membership: Membership): RecoveredGroup =>
+    found(at(10), [{ ...at(11), kind: EntryKind.membership, payload: encodeMembership(membership) }])
+  await assert.rejects(recover(await engineWith(appliedAt(5)), endingWith(ALONE)), /only one/)
+  await recover(await engineWith(appliedAt(5)), endingWith({ ...ALONE, learners: [makeReplicaId(2)] }))
+})
+
 test('a damaged log: the replica counts for nobody, and keeps what it has', async () => {
   const damage = { lastSyncedIndex: makeLogIndex(25) }
   const covered = await recover(await engineWith(appliedAt(12)), found(at(10), entriesOf(11, 20), { damage }))

@@ -251,11 +251,13 @@ async function startEmpty(
 
 /** As far as the log knows: then nobody has what is missing, and what is left must not be thrown away. */
 export function hasNoPeers({ membership, entries }: RecoveredGroup, self: ReplicaId): boolean {
-  if (membership.length === 0) return false
-  const voters = allVoters(decodeMembership(membership))
-  return (
-    voters.length === 1 && voters[0] === self && entries.every((entry) => entry.kind !== EntryKind.membership)
-  )
+  const change = entries.findLast(({ kind }) => kind === EntryKind.membership)?.payload
+  if (change === undefined && membership.length === 0) return false
+  const last = decodeMembership(change ?? membership)
+  // The entry that made voters of them may be what the log has lost.
+  if (change !== undefined && last.learners.length > 0) return false
+  const voters = allVoters(last)
+  return voters.length === 1 && voters[0] === self
 }
 
 function irreplaceable({ group, base }: RecoveredGroup): Error {
