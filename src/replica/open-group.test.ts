@@ -267,6 +267,15 @@ test('nor has one whose log still tells of those that have left; one that has go
   await recover(await engineWith(appliedAt(5)), endingWith({ ...ALONE, learners: [makeReplicaId(2)] }))
 })
 
+test('an entry of which the state has a part is given up only where the state, too, knows of no peer', async () => {
+  const aheadWith = async (membership: Membership): Promise<number> => {
+    const applied = { ...appliedAt(30), commandsAhead: 2, membership: encodeMembership(membership) }
+    const early = found(at(10), entriesOf(11, 20), { damage: {}, membership: encodeMembership(ALONE) })
+    return (await recover(await engineWith(applied), early)).applied.commandsAhead
+  }
+  assert.deepEqual([await aheadWith(ALONE), await aheadWith(THREE)], [0, 2])
+})
+
 test('a damaged log: the replica counts for nobody, and keeps what it has', async () => {
   const damage = { lastSyncedIndex: makeLogIndex(25) }
   const covered = await recover(await engineWith(appliedAt(12)), found(at(10), entriesOf(11, 20), { damage }))

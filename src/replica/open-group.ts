@@ -122,7 +122,7 @@ export async function recoverGroupState(
   if (isCovered && wasInstalled)
     await engine.write([{ kind: 'put', key: APPLIED_KEY, value: encodeApplied(applied) }])
   const damage = found.damage ?? (isCovered || wasInstalled ? null : lostTail(found, applied.position))
-  if (applied.commandsAhead > 0 && isNextLost(found, applied.position, isCovered, self)) {
+  if (applied.commandsAhead > 0 && isNextLost(found, applied, isCovered, self)) {
     applied = { ...applied, commandsAhead: 0 }
     await engine.write([{ kind: 'put', key: APPLIED_KEY, value: encodeApplied(applied) }])
     await engine.persist()
@@ -136,12 +136,13 @@ export async function recoverGroupState(
 /** The entry of which the state has a part is gone, and nobody sends it again: the next one will be another. */
 function isNextLost(
   found: RecoveredGroup,
-  applied: LogPosition,
+  applied: AppliedRecord,
   isCovered: boolean,
   self: ReplicaId,
 ): boolean {
-  const hasNext = isCovered && found.base.index + found.entries.length > applied.index
-  return !hasNext && hasNoPeers(found, self)
+  // The state is ahead of the log, and knows better who the members are.
+  if (!isCovered) return hasNoPeers({ ...found, membership: applied.membership, entries: [] }, self)
+  return found.base.index + found.entries.length === applied.position.index && hasNoPeers(found, self)
 }
 
 /** The log holds what the state has applied. */
