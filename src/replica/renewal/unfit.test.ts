@@ -165,30 +165,34 @@ test('a replica that applies nothing any more is not read where others apply mor
   })
 })
 
-test('the only replica, whose engine can not be opened when the process starts, does not take an empty one for it', () => {
-  const cluster = new ReplicaCluster(48, SMALL)
-  return cluster.run(async () => {
-    await cluster.found(2)
-    await append(cluster, 60)
-    const leader = await cluster.leader()
-    // The log was cut, and still tells of the other one.
-    await setMembers(cluster, { voters: [leader.id], learners: [] })
-    cluster.crash(leader)
-    let isReplaced = false
-    leader.engineFaults = (call, name) => {
-      isReplaced ||= call === 'quarantine'
-      return call === 'open' && name === 'group-0' ? rotten() : null
-    }
-    await cluster.start(leader)
-    await cluster.wait(5_000)
-    assert.equal(isReplaced, false)
-    cluster.crash(leader)
-    leader.engineFaults = null
-    await cluster.start(leader)
-    await cluster.leader([leader])
-    assert.match(await query(leader, { kind: 'get', key: 'k3' }), /^53 /)
+for (const hasLearner of [false, true]) {
+  test(`the only voter, whose engine can not be opened when the process starts, does not take an empty one for it${hasLearner ? ', beside a learner' : ''}`, () => {
+    const cluster = new ReplicaCluster(48, SMALL)
+    return cluster.run(async () => {
+      await cluster.found(2)
+      await append(cluster, 60)
+      const leader = await cluster.leader()
+      // The log was cut, and still tells of the other one.
+      const others = cluster.nodes.filter((node) => node !== leader).map(({ id }) => id)
+      await setMembers(cluster, { voters: [leader.id], learners: hasLearner ? others : [] })
+      cluster.crash(leader)
+      let isReplaced = false
+      leader.engineFaults = (call, name) => {
+        isReplaced ||= call === 'quarantine'
+        return call === 'open' && name === 'group-0' ? rotten() : null
+      }
+      if (hasLearner) await cluster.start(leader)
+      else await assert.rejects(cluster.start(leader), { name: 'engineDamaged' })
+      await cluster.wait(5_000)
+      assert.equal(isReplaced, false)
+      if (leader.isUp) cluster.crash(leader)
+      leader.engineFaults = null
+      await cluster.start(leader)
+      await cluster.leader([leader])
+      assert.match(await query(leader, { kind: 'get', key: 'k3' }), /^53 /)
+    })
   })
-})
+}
 
 test('a long read of a replica that stopped in the middle of an entry is refused, and waits for nothing', () => {
   const cluster = new ReplicaCluster(45, SMALL)
@@ -211,13 +215,14 @@ test('a long read of a replica that stopped in the middle of an entry is refused
   })
 })
 
-test('the only replica, whose engine is damaged when the process starts, does not answer from an empty state', () => {
+test('the only voter beside a learner, whose engine is damaged when the process starts, does not answer from an empty state', () => {
   const cluster = new ReplicaCluster(44, { ...SMALL, logBytesMax: 1_000_000 })
   return cluster.run(async () => {
     await cluster.found(2)
     await append(cluster, 20)
     const leader = await cluster.leader()
-    await setMembers(cluster, { voters: [leader.id], learners: [] })
+    const learners = cluster.nodes.filter((node) => node !== leader).map(({ id }) => id)
+    await setMembers(cluster, { voters: [leader.id], learners })
     await append(cluster, 20, [leader])
     cluster.crash(leader)
     leader.engineFaults = (call) => (call === 'open' ? rotten() : null)
