@@ -5,8 +5,8 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { takeFreePorts } from '../src/cli/demo/free-ports.ts'
 import { endProcess } from '../test/end-process.ts'
-import { takeFreePorts } from '../test/nemesis/free-ports.ts'
 
 type Address = { readonly host: string; readonly port: number }
 export type RunningEtcd = {

@@ -69,12 +69,14 @@ test('the flags of every node are valid, and only the others join', async (t) =>
     [known, 7400],
   ] as const) {
     const { resolved, problems } = resolveOptions({
-      flags: parse(startFlags(node, join)),
+      flags: parse(await startFlags(node, join)),
       environment: {},
       file: null,
     })
     assert.deepEqual(problems, [])
-    assert.equal(resolved.values['redis-port'], node.ports?.redis ?? 0)
+    const port = resolved.values['redis-port']
+    if (node.ports !== null) assert.equal(port, node.ports.redis)
+    else assert.ok(port > 0 && port < 32_768, 'no port that the system gives to outgoing connections')
     assert.deepEqual(resolved.values.join, join === null ? null : [{ host: '127.0.0.1', port: 7400 }])
     assert.equal(resolved.values['stop-with-stdin'], true)
   }

@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { storageError } from '../../base/errors.ts'
 import type { Endpoints } from '../endpoints-file.ts'
 import { makeFolder } from '../make-folder.ts'
+import { takeFreePorts } from './free-ports.ts'
 
 export const DEMO_FILE = 'demo.json'
 export const DEMO_NODES_MAX = 32
@@ -40,8 +41,8 @@ export async function findLeftOut(directory: string, count: number): Promise<rea
 }
 
 /** The flags of `holdfast start`. `join` is the first node's peer port, for all others. */
-export function startFlags(node: DemoNode, joinPort: number | null): readonly string[] {
-  const { redis, http, peer } = node.ports ?? { redis: 0, http: 0, peer: 0 }
+export async function startFlags(node: DemoNode, joinPort: number | null): Promise<readonly string[]> {
+  const { redis, http, peer } = node.ports ?? (await drawPorts())
   const named = {
     'node-id': node.id,
     'data-dir': node.directory,
@@ -57,6 +58,11 @@ export function startFlags(node: DemoNode, joinPort: number | null): readonly st
     ...Object.entries(named).flatMap(([name, value]) => [`--${name}`, String(value)]),
     '--stop-with-stdin',
   ]
+}
+
+async function drawPorts(): Promise<DemoPorts> {
+  const [redis, http, peer] = (await takeFreePorts(3)) as [number, number, number]
+  return { redis, http, peer }
 }
 
 export async function rememberPorts(node: DemoNode, { redis, http, peer }: Endpoints): Promise<DemoNode> {

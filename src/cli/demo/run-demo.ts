@@ -7,6 +7,7 @@
  * without it is the point.
  */
 import assert from 'node:assert/strict'
+import { storageError } from '../../base/errors.ts'
 import { renderColumns } from '../columns.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_INTERRUPTED, EXIT_OK } from '../command-context.ts'
 import type { Endpoints } from '../endpoints-file.ts'
@@ -86,17 +87,19 @@ class Demo {
   }
 
   async #start(node: DemoNode, joinPort: number | null): Promise<Endpoints> {
-    const child = this.#launch(node, joinPort)
+    const flags = await startFlags(node, joinPort)
+    // Nobody would stop a node that is started after all were told to.
+    if (this.#isStopping) throw storageError('cancelled', { message: 'the demo is stopping' })
+    const child = this.#launch(node, flags)
     const endpoints = await child.serving
     const remembered = await rememberPorts(node, endpoints)
     void child.exited.then((exit) => this.#onExit(remembered, joinPort, describeExit(exit)))
     return endpoints
   }
 
-  #launch(node: DemoNode, joinPort: number | null): ChildNode {
-    const { id, directory } = node
+  #launch({ id, directory }: DemoNode, flags: readonly string[]): ChildNode {
     const onLine = (line: string): void => this.#context.writeError(`${id} | ${line}\n`)
-    const child = startChild({ id, directory, flags: startFlags(node, joinPort), onLine })
+    const child = startChild({ id, directory, flags, onLine })
     this.#children.set(id, child)
     return child
   }
