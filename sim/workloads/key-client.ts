@@ -119,7 +119,9 @@ export class KeyClient {
     const watched = this.#random.below(KEYS_PER_GROUP)
     if (!(await this.#prepare(['WATCH', name(watched)]))) return
     const seen = await this.#ask(group, { kind: 'get', keys: [watched] })
-    if (seen === null || !(await this.#prepare(['MULTI']))) return
+    // Or the key would still be watched in the next transaction, which may be of another group (seed 610159).
+    if (seen === null) return this.#redis.close()
+    if (!(await this.#prepare(['MULTI']))) return
     const steps = Array.from({ length: this.#random.between(1, 3) }, () => this.#drawStep())
     for (const step of steps) if (!(await this.#prepare(wordsOf(name, step)))) return
     await this.#ask(group, { kind: 'transaction', watched, seen, steps })
