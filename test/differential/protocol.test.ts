@@ -76,7 +76,8 @@ describe('the same bytes as redis-server', { skip: missing ?? false }, () => {
   let guarded: RunningServer
 
   before(async () => {
-    open = await startRedisServer()
+    // On a busy machine any command may be slow, and SLOWLOG LEN would count it.
+    open = await startRedisServer(['--slowlog-log-slower-than', '-1'])
     guarded = await startRedisServer(['--requirepass', PASSWORD])
   })
   after(async () => {
