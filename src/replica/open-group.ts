@@ -250,13 +250,18 @@ async function startEmpty(
   return { ...empty, raft, logRepair }
 }
 
+/** The newest that the log shows, committed or not, encoded. Empty: the replica was never filled, and has no members at all. */
+export function lastMembership({ membership, entries }: RecoveredGroup): Uint8Array {
+  return entries.findLast(({ kind }) => kind === EntryKind.membership)?.payload ?? membership
+}
+
 /** As far as the log knows: then nobody has what is missing, and what is left must not be thrown away. */
-export function hasNoPeers({ membership, entries }: RecoveredGroup, self: ReplicaId): boolean {
-  const change = entries.findLast(({ kind }) => kind === EntryKind.membership)?.payload
-  if (change === undefined && membership.length === 0) return false
-  const last = decodeMembership(change ?? membership)
+export function hasNoPeers(found: RecoveredGroup, self: ReplicaId): boolean {
+  const encoded = lastMembership(found)
+  if (encoded.length === 0) return false
+  const last = decodeMembership(encoded)
   // The entry that made voters of them may be what the log has lost.
-  if (change !== undefined && last.learners.length > 0) return false
+  if (encoded !== found.membership && last.learners.length > 0) return false
   const voters = allVoters(last)
   return voters.length === 1 && voters[0] === self
 }

@@ -28,6 +28,7 @@ import {
   emptyApplied,
   groupEngineName,
   groupOfEngine,
+  lastMembership,
   readApplied,
 } from '../../replica/open-group.ts'
 import {
@@ -182,9 +183,9 @@ async function refuseHiddenGroups(
   }
 }
 
-/** By its log. One that was never filled has no members at all. */
-function votes({ membership, entries }: RecoveredGroup, self: ReplicaId): boolean {
-  const last = entries.findLast(({ kind }) => kind === EntryKind.membership)?.payload ?? membership
+/** By its log. */
+function votes(found: RecoveredGroup, self: ReplicaId): boolean {
+  const last = lastMembership(found)
   return last.length > 0 && isVoter(decodeMembership(last), self)
 }
 

@@ -11,7 +11,7 @@ import { SECTOR_BYTES } from './log-format.ts'
 import type { LogDamage, LogRecord } from './shared-log.ts'
 
 const group = makeGroupId(1)
-/** Enough frames for three segments. */
+/** Enough frames for several rotations. */
 const TERMS = 16
 
 function damageOf(detail: string): LogDamage {
