@@ -18,14 +18,14 @@ import { MUTANTS } from './mutants/mutant-table.ts'
 import { type Attempt, type Budget, FIRST_SEED, judgesOf, type Trial, tryMutant } from './mutants/trial.ts'
 
 const KILLS_FILE = path.join(import.meta.dirname, 'mutants', 'kills.json')
-/** The hardest finds take 1,251 seeds of `raft` and 171 of `cluster`: a slow machine has the time for them too. */
+/** The hardest finds take 1,251 seeds of `raft` and 347 of `cluster`: a slow machine has the time for them too. */
 const BUDGETS: Readonly<Record<JudgeName, Budget>> = {
   raft: { seedsMax: 3_000, cpuSeconds: 180 },
   log: { seedsMax: 1_000, cpuSeconds: 30 },
   rot: { seedsMax: 1_000, cpuSeconds: 30 },
   scrub: { seedsMax: 400, cpuSeconds: 20 },
   moves: { seedsMax: 500, cpuSeconds: 60 },
-  cluster: { seedsMax: 600, cpuSeconds: 540 },
+  cluster: { seedsMax: 600, cpuSeconds: 1_200 },
 }
 /** Another seed tells another story after a change of what seeds draw: a few more are tried then. */
 const QUICK_CPU_SECONDS = 180

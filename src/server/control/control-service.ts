@@ -285,8 +285,9 @@ export class ControlService {
   }
 
   /**
-   * To everybody in the catalog, and to whoever the groups here count as a member: after a start the
-   * catalog may be an old one, and those it does not name yet are needed to get a newer one.
+   * To everybody in the catalog, to whoever the groups here count as a member, and to whoever connects with a number that
+   * the catalog has not given out yet. The catalog may be an old one, and those it does not name are needed to get a newer
+   * one: a node that joined meanwhile may be the only one that can lead, and need this one's vote.
    */
   #connectPeers(): void {
     const { catalog } = this
@@ -306,7 +307,8 @@ export class ControlService {
       ...this.#heardAddresses,
     ]
     for (const [peer, address] of hints) {
-      if (catalog === null || this.#isMember(peer)) peers.set(peer, address)
+      const isNeeded = catalog === null || this.#isMember(peer) || this.#hasJoinedSince(catalog, peer)
+      if (isNeeded) peers.set(peer, address)
     }
     for (const { replicaId, peer } of catalog?.nodes ?? []) {
       peers.set(replicaId, this.#heardAddresses.get(replicaId) ?? peer)
@@ -318,6 +320,11 @@ export class ControlService {
   /** Each an object of its own until it changes. */
   *#memberships(): Iterable<Membership> {
     for (const { raft } of this.#options.host.groups.values()) yield raft.membershipAt(raft.lastIndex)
+  }
+
+  /** Numbers are never given twice: a lower one that the catalog does not name was removed. */
+  #hasJoinedSince(catalog: Catalog, replica: ReplicaId): boolean {
+    return replica >= catalog.nextReplicaId && this.#heardAddresses.has(replica)
   }
 
   #isMember(replica: ReplicaId): boolean {

@@ -140,11 +140,18 @@ test('a peer that connected before any catalog could be read is answered: it wil
 
 test('a leader that the catalog does not name yet is answered, if a group here counts it as a member', () => {
   const { control, groups, seen } = startingNode()
-  const [leader, stranger] = [makeReplicaId(4), makeReplicaId(5)]
+  const [leader, removed] = [makeReplicaId(4), makeReplicaId(2)]
   const membership = { voters: [SELF, leader], votersOutgoing: [], learners: [] }
-  control.start(EARLY, null)
+  const nodes = [{ replicaId: leader, peer: { host: 'n4', port: 7400 } } as NodeRecord]
+  control.start(EARLY, { ...EARLY, nodes })
   groups.set(GROUP, { raft: { membershipAt: () => membership } })
-  control.learnAddress(leader, { host: 'n4', port: 7400 })
-  control.learnAddress(stranger, { host: 'n5', port: 7400 })
+  control.learnAddress(removed, { host: 'n2', port: 7400 })
   assert.deepEqual([...seen.peers], [[leader, { host: 'n4', port: 7400 }]])
+})
+
+test('a peer that has joined since the catalog is answered, one that was removed before it is not', () => {
+  const { control, seen } = startingNode()
+  control.start({ ...EARLY, nodes: [{ replicaId: SELF } as NodeRecord], nextReplicaId: 4 }, null)
+  for (const number of [2, 4]) control.learnAddress(makeReplicaId(number), { host: `n${number}`, port: 7400 })
+  assert.deepEqual([...seen.peers], [[4, { host: 'n4', port: 7400 }]])
 })

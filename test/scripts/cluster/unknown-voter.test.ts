@@ -1,0 +1,27 @@
+/** A node was away while another joined and became a voter. The two are a majority, and only one of them knows it. */
+import { test } from 'node:test'
+import { createSimCluster, formCluster } from '../../../sim/cluster/sim-cluster.ts'
+import type { SimNode } from '../../../sim/cluster/sim-node.ts'
+import { order } from './operator.ts'
+
+const PATIENCE_MS = 30_000
+
+test('a voter gives its vote to a node that joined while it was away (seed 617499)', async () => {
+  const cluster = createSimCluster({ seed: 'unknown voter', nodes: 4 })
+  const [founder, leaver, absent, newcomer] = cluster.nodes as [SimNode, SimNode, SimNode, SimNode]
+  await formCluster({ ...cluster, nodes: [founder, leaver, absent] })
+  absent.crash('reset', true)
+  newcomer.start()
+  await cluster.runUntil('the newcomer has joined', () => newcomer.running !== null, PATIENCE_MS)
+  await order(cluster, ['REMOVENODE', leaver.host])
+  const hasTakenOver = (): boolean =>
+    newcomer.running?.status().nodes.every(({ id }) => id !== leaver.host) === true
+  await cluster.runUntil('it has taken the place of another', hasTakenOver, PATIENCE_MS)
+  leaver.crash('reset', true)
+  founder.crash('reset', true)
+
+  absent.start()
+  const leadsAll = (): boolean =>
+    absent.replicas.length === 2 && absent.replicas.every(({ raft }) => raft.leader !== null)
+  await cluster.runUntil('both groups have a leader', leadsAll, 5_000)
+})
