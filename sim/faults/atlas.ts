@@ -74,7 +74,7 @@ export class Atlas {
     // A ruined cluster is left as it is: who replaces disks then may found another cluster.
     if (this.#isUnrecoverable) return false
     if (!this.#isOpen || this.#cluster.nodes.length < VOTERS_FOR_DAMAGE) return false
-    if (this.#isNeeded(node)) return false
+    if (this.isNeeded(node)) return false
     const victim = this.#victim
     if (victim === null || victim === node) return true
     if (!this.#isWholeAgain(victim)) return false
@@ -121,7 +121,7 @@ export class Atlas {
   }
 
   /** A new group has its founder alone at first; one on its way to other voters needs a majority of the old ones too. */
-  #isNeeded({ host }: SimNode): boolean {
+  isNeeded({ host }: SimNode): boolean {
     this.observe()
     const isMajority = (ids: readonly number[]): boolean =>
       ids.filter((id) => this.#hosts.get(id) !== host).length > ids.length / 2

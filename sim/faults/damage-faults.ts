@@ -113,7 +113,11 @@ function misdirected(
     harm.note(node, `disk ${what}`)
     const { disk } = node
     const random = harm.random.fork(`${what}-${harm.cluster.scheduler.nowMs}`)
-    disk.setFaults((call) => (call.path.endsWith('.segment') ? faultOf(random, call) : null))
+    disk.setFaults((call) => {
+      const fault = call.path.endsWith('.segment') ? faultOf(random, call) : null
+      // The permission is of the beginning: since then the machine may have founded a group, and be its only voter.
+      return fault === null || harm.atlas.isNeeded(node) ? null : fault
+    })
     harm.whileItLasts(forMs, () => {
       harm.note(node, 'disk is well again', { silentLosses: disk.silentLosses })
       disk.setFaults(null)
