@@ -98,6 +98,8 @@ export class GroupBook {
 
   #putWhole(writer: FrameWriter, segment: number, record: Extract<LogRecord, { kind: 'whole' }>): void {
     const { group, base, membership, entries, hardState } = record
+    // The loss may have taken the record by which the group began anew: then the base that the log shows is of its earlier life.
+    if (this.damagedGroups.has(group)) this.#indexOf(group).setBase(base, membership, segment, false)
     this.put(writer, segment, { kind: 'base', group, position: base, membership, discardsTail: true })
     this.put(writer, segment, { kind: 'entries', group, entries })
     this.#putHardState(writer, segment, group, hardState)

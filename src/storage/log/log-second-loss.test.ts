@@ -6,7 +6,7 @@ import { append, openLogOn, segmentsOf, usedBytes } from '../../../sim/log/log-d
 import { applyToModel, entryText, type LogModel, randomRecords } from '../../../sim/log/log-workload.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import { type GroupId, makeGroupId } from '../../base/ids.ts'
-import { INDEX_ZERO, type LogIndex, type Term } from '../../base/log-entry.ts'
+import { EntryKind, INDEX_ZERO, type LogIndex, type Term } from '../../base/log-entry.ts'
 import { SECTOR_BYTES } from './log-format.ts'
 import type { LogDamage, LogRecord } from './shared-log.ts'
 
@@ -106,4 +106,25 @@ test('without a further fault just those groups are damaged that were not repair
         assert.deepEqual(one.entries.map(entryText), model.get(one.group)?.entries.map(entryText))
     }
   }
+})
+
+test('a damaged group is written again from below the base that the log shows (seed 611663)', async () => {
+  const sim = await underRepair()
+  const log = await openLogOn(sim)
+  const term = TERMS as Term
+  const whole = {
+    base: { index: INDEX_ZERO, term: 0 as Term },
+    membership: Buffer.from('m'),
+    entries: [{ index: 1 as LogIndex, term, kind: EntryKind.command, payload: Buffer.from('first') }],
+    hardState: { term, vote: null, commit: INDEX_ZERO },
+  }
+  await append(log, [
+    { kind: 'whole', group, ...whole },
+    { kind: 'repaired', group },
+  ])
+  await log.close()
+  const [found] = (await openLogOn(sim)).takeRecovered()
+  assert.deepEqual(found?.base, whole.base)
+  assert.deepEqual(found.entries.map(entryText), whole.entries.map(entryText))
+  assert.equal(found.damage, null)
 })

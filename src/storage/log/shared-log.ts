@@ -39,7 +39,7 @@ export type LogRecord =
   | { readonly kind: 'damaged'; readonly group: GroupId; readonly damage: LogDamage }
   /**
    * All that counts of the group, once more and in one piece: nothing that the log held of it before is needed any
-   * more. What is known of its damage stays known.
+   * more. What is known of its damage stays known. The base of a damaged group may fall by it.
    */
   | ({ readonly kind: 'whole'; readonly group: GroupId } & WholeGroup)
   /**
