@@ -191,3 +191,8 @@ export function refoundCatalog(catalog: Catalog, clusterId: string, founder: Nod
       .map((group) => ({ ...group, replicas: [founder.replicaId] })),
   }
 }
+
+/** Whether the replica had joined by the time of this catalog. Numbers are never given twice: if it is not named, it was removed. */
+export function hasJoined({ nextReplicaId }: Catalog, replica: ReplicaId): boolean {
+  return replica < nextReplicaId
+}

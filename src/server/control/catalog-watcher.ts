@@ -1,6 +1,6 @@
 /** This node's copy of the catalog. */
 import type { ReplicaId } from '../../base/ids.ts'
-import { type Catalog, decodeCatalog } from '../../cluster/catalog.ts'
+import { type Catalog, decodeCatalog, hasJoined } from '../../cluster/catalog.ts'
 import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
 import type { StateStore } from '../../replica/state/state-store.ts'
 import { RecordWatcher } from './record-watcher.ts'
@@ -17,7 +17,7 @@ export class CatalogWatcher {
       (record) => {
         const catalog = decodeCatalog(record)
         // A new member's replica begins with the log of the time before it joined.
-        if (catalog.nextReplicaId > self) this.seed(catalog)
+        if (hasJoined(catalog, self)) this.seed(catalog)
       },
       onFailure,
     )

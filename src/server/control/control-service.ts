@@ -5,7 +5,7 @@
 
 import { type StorageError, storageError } from '../../base/errors.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
-import type { Catalog, NodeFacts } from '../../cluster/catalog.ts'
+import { type Catalog, hasJoined, type NodeFacts } from '../../cluster/catalog.ts'
 import type { ClusterCommand } from '../../cluster/cluster-machine.ts'
 import { readJson, writeJson } from '../../cluster/cluster-machine.ts'
 import { groupsOf, stayingNodes } from '../../cluster/replicas.ts'
@@ -277,8 +277,7 @@ export class ControlService {
     }
     const { self, onExpelled } = this.#options
     // An older catalog, read back at a start, may not know of this node yet.
-    const hasJoined = catalog.nextReplicaId > self
-    if (hasJoined && !catalog.nodes.some((node) => node.replicaId === self))
+    if (hasJoined(catalog, self) && !catalog.nodes.some((node) => node.replicaId === self))
       onExpelled(expulsion(`replica ${self} does not belong to the cluster any more`))
     else if (!this.#isStopped) this.#knownPeers.keep(catalog)
     this.#connectPeers()
@@ -322,9 +321,8 @@ export class ControlService {
     for (const { raft } of this.#options.host.groups.values()) yield raft.membershipAt(raft.lastIndex)
   }
 
-  /** Numbers are never given twice: a lower one that the catalog does not name was removed. */
   #hasJoinedSince(catalog: Catalog, replica: ReplicaId): boolean {
-    return replica >= catalog.nextReplicaId && this.#heardAddresses.has(replica)
+    return !hasJoined(catalog, replica) && this.#heardAddresses.has(replica)
   }
 
   #isMember(replica: ReplicaId): boolean {
