@@ -104,8 +104,8 @@ export class GroupHost {
     })
     this.#reopener = new LogReopener(world, options.renewal.pauseMsMax, {
       onLogHealth: callbacks.onLogHealth,
-      onReopened: (foundOf) => {
-        for (const [id, group] of this.#groups) group.resumeLog(foundOf(id))
+      onReopened: (damageOf) => {
+        for (const [id, group] of this.#groups) group.resumeLog(damageOf(id))
         // Replicas that begin anew could not read it back.
         void this.#renewer.tryNow()
       },

@@ -143,31 +143,30 @@ test('a tick that changed nothing asks for no turn', async () => {
 
 const ROTTEN = { path: 'log/1', offset: 0, lastSyncedIndex: null, isVoteLost: false, detail: 'rotten' }
 
-test('damage that was known before makes a replica write its reopened log again, when it has grown', async () => {
+test('any damage of a reopened log makes a replica write it again, also amid a repair', async () => {
   const cases = [
-    { isRepairing: true, damage: ROTTEN, lastIndex: 7, records: [] },
-    { isRepairing: true, damage: ROTTEN, lastIndex: 6, records: ['whole', 'damaged'] },
-    { isRepairing: false, damage: ROTTEN, lastIndex: 7, records: ['whole', 'repaired'] },
-    { isRepairing: false, damage: null, lastIndex: 7, records: [] },
+    { isRepairing: true, damage: ROTTEN, records: ['whole', 'damaged'] },
+    { isRepairing: false, damage: ROTTEN, records: ['whole', 'repaired'] },
+    { isRepairing: false, damage: null, records: [] },
   ]
-  for (const { isRepairing, records, ...found } of cases) {
+  for (const { isRepairing, damage, records } of cases) {
     const { group, logged } = await makeGroup(isRepairing)
-    group.resumeLog(found)
-    assert.deepEqual(logged, records, JSON.stringify(found))
+    group.resumeLog(damage)
+    assert.deepEqual(logged, records, JSON.stringify({ isRepairing, damage }))
   }
 })
 
 test('a replica in doubt of which the reopened log has no record writes its doubt again, though it has no entry yet', async () => {
   const { group, core, logged } = await makeGroup(true)
   core.lastIndex = makeLogIndex(0)
-  group.resumeLog({ damage: ROTTEN, lastIndex: null })
+  group.resumeLog(ROTTEN)
   assert.deepEqual(logged, ['whole', 'damaged'])
 })
 
 test('a log that waits for a snapshot to be written again is not called repaired meanwhile', async () => {
   const { group, core, clock, logged } = await makeGroup(true)
   core.isInstalling = true
-  group.resumeLog({ damage: ROTTEN, lastIndex: 6 })
+  group.resumeLog(ROTTEN)
   core.isRepairing = false
   clock.endTurn()
   assert.deepEqual([...logged], [])

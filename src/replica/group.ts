@@ -21,6 +21,7 @@ import { type Engine, EngineFault, type VerifyPace } from '../env/engine.ts'
 import { isVoter } from '../raft/membership.ts'
 import type { Message } from '../raft/message.ts'
 import type { Raft } from '../raft/raft.ts'
+import type { LogDamage, RecoveredGroup } from '../storage/log/shared-log.ts'
 import type { Admission } from './admission.ts'
 import type { Applier } from './applier.ts'
 import { Fitness } from './fitness.ts'
@@ -46,7 +47,6 @@ import {
   Succession,
 } from './leadership.ts'
 import type { LogCutter } from './log-cutter.ts'
-import type { FoundAgain } from './log-reopener.ts'
 import { LogRepair } from './log-repair.ts'
 import type { Responder } from './outcome.ts'
 import type { Persister } from './persister.ts'
@@ -370,14 +370,14 @@ export class Group<Command, Reply> {
   }
 
   /** What the log does not have any more, although this replica wrote it; null: all is there. */
-  lossIn(found: FoundAgain): StorageError | null {
+  lossIn(found: RecoveredGroup): StorageError | null {
     return this.#logRepair.lossIn(found)
   }
 
-  /** The log was reopened; `found`: what it showed of this group, if it had to read itself again. */
-  resumeLog(found: FoundAgain | null): void {
+  /** The log was reopened, and shows this damage of the group. */
+  resumeLog(damage: LogDamage | null): void {
     if (!this.isRunning) return
-    this.#logRepair.resume(found)
+    this.#logRepair.resume(damage)
     this.schedule()
   }
 

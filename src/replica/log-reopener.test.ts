@@ -1,22 +1,23 @@
 import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
 import { test } from 'node:test'
 import { createSimClock } from '../../sim/world/clock.ts'
 import { createScheduler } from '../../sim/world/scheduler.ts'
 import { recordingLogger } from '../../test/replica-parts.ts'
 import { type GroupId, makeGroupId } from '../base/ids.ts'
 import type { LogDamage, RecoveredGroup, SharedLog } from '../storage/log/shared-log.ts'
-import { type FoundOf, LogReopener } from './log-reopener.ts'
+import { type DamageOf, LogReopener } from './log-reopener.ts'
 
 const [whole, torn, gone] = [0, 1, 2].map(makeGroupId) as [GroupId, GroupId, GroupId]
 const damage: LogDamage = { path: 'p', offset: 0, lastSyncedIndex: null, isVoteLost: true, detail: 'rotten' }
 const loss: LogDamage = { ...damage, detail: 'no readable header' }
 
 /** What the groups are told after a log failed, and showed this of them when it read itself again. */
-async function reopened(losses: readonly LogDamage[]): Promise<FoundOf> {
+async function reopened(losses: readonly LogDamage[]): Promise<DamageOf> {
   const scheduler = createScheduler()
   const recovered = [
-    { group: whole, damage: null, base: { index: 4 }, entries: [1, 2] },
-    { group: torn, damage, base: { index: 0 }, entries: [1] },
+    { group: whole, damage: null },
+    { group: torn, damage },
   ] as unknown as readonly RecoveredGroup[]
   const log = {
     status: { kind: 'failed' },
@@ -24,14 +25,14 @@ async function reopened(losses: readonly LogDamage[]): Promise<FoundOf> {
     reopen: () => Promise.resolve(),
     takeRecovered: () => recovered,
   } as unknown as SharedLog
-  let told: FoundOf | null = null
+  let told: DamageOf | null = null
   const reopener = new LogReopener(
     { clock: createSimClock(scheduler), logger: recordingLogger([]), log },
     1_000,
     {
       onLogHealth: () => {},
-      onReopened: (foundOf) => {
-        told = foundOf
+      onReopened: (damageOf) => {
+        told = damageOf
       },
     },
   )
@@ -42,16 +43,16 @@ async function reopened(losses: readonly LogDamage[]): Promise<FoundOf> {
 }
 
 test('a group that the log does not show any more has lost everything, if anything was lost', async () => {
-  const foundOf = await reopened([loss])
-  assert.deepEqual(foundOf(whole), { damage: null, lastIndex: 6 }, 'later records prove it')
-  assert.deepEqual(foundOf(torn), { damage, lastIndex: 1 })
-  assert.deepEqual(foundOf(gone), { damage: loss, lastIndex: null })
+  const damageOf = await reopened([loss])
+  assert.deepEqual(damageOf(whole), null, 'later records prove it')
+  assert.deepEqual(damageOf(torn), damage)
+  assert.deepEqual(damageOf(gone), loss)
 })
 
 test('and had written nothing, if nothing was lost', async () => {
-  const foundOf = await reopened([])
-  assert.deepEqual(foundOf(torn), { damage, lastIndex: 1 })
-  assert.deepEqual(foundOf(gone), { damage: null, lastIndex: null })
+  const damageOf = await reopened([])
+  assert.deepEqual(damageOf(torn), damage)
+  assert.deepEqual(damageOf(gone), null)
 })
 
 test('two operators who ask at once make one attempt', async () => {
@@ -80,4 +81,18 @@ test('two operators who ask at once make one attempt', async () => {
   await Promise.all([reopener.tryNow(), reopener.tryNow()])
   await scheduler.run({ untilMs: 10_000 })
   assert.deepEqual([attempts, told], [1, ['failed', 'well']])
+})
+
+test('what a group throws when it is told ends the process, also when an operator waits for the attempt', () => {
+  const script = `
+    import { LogReopener } from '${import.meta.resolve('./log-reopener.ts')}'
+    const clock = { setTimer: () => ({ cancel() {} }) }
+    const world = { clock, logger: { warning() {}, error() {} }, log: { status: { kind: 'running' } } }
+    const onReopened = () => { throw new Error('entry 4 does not follow') }
+    const reopener = new LogReopener(world, 1000, { onLogHealth() {}, onReopened })
+    reopener.onFailure(new Error('EIO'))
+    await reopener.tryNow().catch(() => {})`
+  const { status, stderr } = spawnSync(process.execPath, ['--input-type=module', '--eval', script])
+  assert.equal(status, 1)
+  assert.match(String(stderr), /^Error: entry 4 does not follow/m)
 })

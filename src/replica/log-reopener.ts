@@ -12,15 +12,13 @@ const REOPEN_MS_MIN = 100
 
 export type LogReopenerWorld = { readonly clock: Clock; readonly logger: Logger; readonly log: SharedLog }
 
-/** `lastIndex` is null where the log has no record of the group. */
-export type FoundAgain = { readonly damage: LogDamage | null; readonly lastIndex: number | null }
-export type FoundOf = (group: GroupId) => FoundAgain | null
+export type DamageOf = (group: GroupId) => LogDamage | null
 
 export type LogReopenerCallbacks = {
   /** Null: it writes again. */
   readonly onLogHealth: (error: Error | null) => void
-  /** `foundOf`: what the log showed of a group when it read itself again; null: it did not have to. */
-  readonly onReopened: (foundOf: FoundOf) => void
+  /** `damageOf`: what the log found when it read itself again; nothing if it did not have to. */
+  readonly onReopened: (damageOf: DamageOf) => void
 }
 
 export class LogReopener {
@@ -29,7 +27,7 @@ export class LogReopener {
   readonly #pauseMsMax: number
   #timer: Timer | null = null
   #isReopening = false
-  #reopening: Promise<void> = Promise.resolve()
+  #reopening: Promise<unknown> = Promise.resolve()
   #isStopped = false
 
   constructor(world: LogReopenerWorld, pauseMsMax: number, callbacks: LogReopenerCallbacks) {
@@ -64,35 +62,40 @@ export class LogReopener {
   }
 
   #attempt(pauseMs: number): void {
-    this.#reopening = this.#reopen().catch((error: unknown) => {
-      if (this.#isStopped) return
-      const againInMs = Math.min(pauseMs * 2, this.#pauseMsMax)
-      this.#world.logger.error('the log could not be opened again', { error, againInMs })
-      this.#retryLater(againInMs)
-    })
+    const attempt = this.#reopen()
+    // Nobody catches what a group throws when it is told, so the process ends: the groups behind it were told nothing,
+    // and a second attempt would find no damage to tell of.
+    void attempt.then(
+      (damageOf) => this.#onReopened(damageOf),
+      (error: unknown) => this.#onAttemptFailed(error, pauseMs),
+    )
+    this.#reopening = Promise.allSettled([attempt])
   }
 
-  async #reopen(): Promise<void> {
-    const { log, logger } = this.#world
-    if (this.#isStopped) return
-    // A failure may be heard of twice, the second time after the log writes again.
-    const foundOf = log.status.kind === 'failed' ? await this.#readAgain() : () => null
+  #onReopened(damageOf: DamageOf): void {
     if (this.#isStopped) return
     this.#isReopening = false
-    logger.warning('the log writes again, in a new segment')
+    this.#world.logger.warning('the log writes again, in a new segment')
     this.#callbacks.onLogHealth(null)
-    this.#callbacks.onReopened(foundOf)
+    this.#callbacks.onReopened(damageOf)
+  }
+
+  #onAttemptFailed(error: unknown, pauseMs: number): void {
+    if (this.#isStopped) return
+    const againInMs = Math.min(pauseMs * 2, this.#pauseMsMax)
+    this.#world.logger.error('the log could not be opened again', { error, againInMs })
+    this.#retryLater(againInMs)
   }
 
   /** A group that is not shown has lost everything, if there are losses whose groups can't be told; else it had nothing. */
-  async #readAgain(): Promise<FoundOf> {
+  async #reopen(): Promise<DamageOf> {
     const { log } = this.#world
+    // A failure may be heard of twice, the second time after the log writes again.
+    if (log.status.kind !== 'failed') return () => null
     await log.reopen()
-    const shown = new Map<GroupId, FoundAgain>()
-    for (const { group, damage, base, entries } of log.takeRecovered())
-      shown.set(group, { damage, lastIndex: base.index + entries.length })
+    const shown = new Map(log.takeRecovered().map(({ group, damage }) => [group, damage]))
     const [loss = null] = log.losses
-    return (group) => shown.get(group) ?? { damage: loss, lastIndex: null }
+    return (group) => (shown.has(group) ? (shown.get(group) ?? null) : loss)
   }
 
   /** The log is closed next: it must not begin a new segment after that. */

@@ -8,8 +8,7 @@ import type { GroupId } from '../base/ids.ts'
 import type { Clock } from '../env/clock.ts'
 import type { Logger } from '../env/logger.ts'
 import type { Raft } from '../raft/raft.ts'
-import type { LogDamage } from '../storage/log/shared-log.ts'
-import type { FoundAgain } from './log-reopener.ts'
+import type { LogDamage, RecoveredGroup } from '../storage/log/shared-log.ts'
 import { lostLog } from './lost-groups.ts'
 import type { Persister } from './persister.ts'
 import { RepairReporter } from './repair-report.ts'
@@ -46,21 +45,28 @@ export class LogRepair {
   }
 
   /** What the log does not have any more, although this replica wrote it; null: all is there. */
-  lossIn(found: FoundAgain): StorageError | null {
-    const damage = this.#newDamageIn(found)
-    return damage === null ? null : lostLog(damage.detail)
-  }
-
-  #newDamageIn({ damage, lastIndex }: FoundAgain): LogDamage | null {
+  lossIn(found: RecoveredGroup): StorageError | null {
+    if (found.damage === null) return null
     // Of damage that was known before, what was written since is still there, or this is more of it.
-    const isKnown =
-      this.#isDamageKnown && lastIndex !== null && lastIndex >= this.#raft.status().persistedIndex
-    return isKnown ? null : damage
+    return this.#isDamageKnown && this.#holdsLastPersisted(found) ? null : lostLog(found.damage.detail)
   }
 
-  /** The log was reopened; `found`: what it showed of this group, if it had to read itself again. */
-  resume(found: FoundAgain | null): void {
-    if (found !== null) this.#loss ??= this.#newDamageIn(found)
+  /** By index and term, since a loss may uncover entries that were replaced; equal there is equal before (Raft §5.3). */
+  #holdsLastPersisted({ base, entries }: RecoveredGroup): boolean {
+    const { persistedIndex } = this.#raft.status()
+    if (persistedIndex < base.index) return true
+    const shown = persistedIndex === base.index ? base : entries[persistedIndex - base.index - 1]
+    // Memory knows no term below a snapshot that it has accepted.
+    const term = this.#raft.termAt(persistedIndex)
+    return shown !== undefined && (term === null || term === shown.term)
+  }
+
+  /**
+   * The log was reopened, and shows this damage of the group. All is written again even if damage was known before:
+   * a further loss may have uncovered an older base, term or entry, and what waits to be appended would not follow it.
+   */
+  resume(damage: LogDamage | null): void {
+    this.#loss ??= damage
     if (this.#loss !== null) this.#restoreOrWait(this.#loss)
     else if (this.#persister.hasFailed) this.#persister.resume()
   }

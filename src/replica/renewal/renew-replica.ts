@@ -60,7 +60,7 @@ export async function renewReplica(context: RenewalContext, replica: AnyGroup): 
   await replica.retire()
   try {
     const found = await readWhole(context, replica)
-    const loss = replica.lossIn({ damage: found.damage, lastIndex: found.base.index + found.entries.length })
+    const loss = replica.lossIn(found)
     if (loss !== null) throw loss
     const successor = made ?? (wasSoleVoter ? await findSuccessor(context, replica.id) : null)
     if (successor !== null) {
