@@ -81,6 +81,10 @@ class WatchedRaft implements Raft {
     return this.#raft.isRepairing
   }
 
+  get isTransferring(): boolean {
+    return this.#raft.isTransferring
+  }
+
   // ---- What changes nothing: nothing is to be checked after it.
 
   status(): RaftStatus {

@@ -39,7 +39,7 @@ export class IdealGroup {
 export class IdealReplica implements MoveSource {
   readonly store: StateStore
   readonly health = { kind: 'healthy' } as const
-  readonly raft: { term: Term } = { term: makeTerm(0) }
+  readonly raft: { term: Term; isTransferring: false } = { term: makeTerm(0), isTransferring: false }
   isLeader = false
   readonly #group: IdealGroup
   readonly #engine: Engine
@@ -110,5 +110,9 @@ export class IdealReplica implements MoveSource {
   /** Never asked for: no call is left open for so long. */
   handOver(): boolean {
     return false
+  }
+
+  resign(): void {
+    throw new Error('leadership was not offered')
   }
 }

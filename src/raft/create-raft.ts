@@ -85,6 +85,10 @@ class Replica implements Raft {
     return isRepairing(this.#core)
   }
 
+  get isTransferring(): boolean {
+    return this.#core.transferTo !== null
+  }
+
   lagOf(member: ReplicaId): number | null {
     const peer = this.#core.peerById.get(member)
     if (peer === undefined || peer.state !== 'replicate' || peer.isRepairing) return null

@@ -173,6 +173,8 @@ export interface Raft {
   readonly logBytes: number
   /** The log was damaged and no leader has brought it back yet. */
   readonly isRepairing: boolean
+  /** Leadership is on offer: neither taken, nor given up yet. */
+  readonly isTransferring: boolean
   /**
    * On the leader: how many committed entries this member has not acknowledged; null where it is no member, or is
    * not sent entries one after the other (agreement is sought, or it needs a snapshot), or its log is damaged.

@@ -363,6 +363,12 @@ export class Group<Command, Reply> {
     return isOffered
   }
 
+  /** Stops leading at once, whether or not another voter has all entries. */
+  resign(): void {
+    this.raft.resign()
+    this.schedule()
+  }
+
   /** The group's part of the node's memory has changed. */
   limit(options: GroupOptions): void {
     this.store.limit(options.store)
@@ -501,8 +507,7 @@ export class Group<Command, Reply> {
     const { logger } = this.#world
     if (!this.#isFit && quorumNeedsSnapshot(this.raft)) {
       // It can't send one, and its heartbeats keep the follower from voting for a replica that can.
-      this.raft.resign()
-      this.schedule()
+      this.resign()
       logger.warning(`${what} for a while: leadership is given up`, { group: this.id })
     } else if (this.handOver()) {
       logger.warning(`${what} for a while: leadership is offered`, { group: this.id })

@@ -31,18 +31,21 @@ const TAKEN = `${'\0'.repeat(24)}\x01`
 function lead(moves: readonly SlotMove[], state: SlotState | 'gone') {
   const scheduler = createScheduler()
   const handOvers: number[] = []
+  const resignations: number[] = []
   const told: unknown[] = []
   const moving = state === 'gone' ? [] : [[5, 6, state, MOVE.number, 2]]
+  const raft = { term: 3, isTransferring: true }
   const source = {
     isLeader: true,
     health: { kind: 'healthy' },
-    raft: { term: 3 },
+    raft,
     store: {
       scope: JSON.stringify([...moving, [10, 60, 'serving', 0, 0]]),
       fetch: async () => ({ values: new Map() }),
       get: (key: string) => (state === 'gone' && key === moveProgressKey(MOVE.number) ? TAKEN : null),
     },
     handOver: () => handOvers.push(Math.round(scheduler.nowMs)) > 0,
+    resign: () => resignations.push(Math.round(scheduler.nowMs)),
   } as unknown as MoveSource
   const fails: (() => void)[] = []
   const service = new MoveService({
@@ -53,7 +56,7 @@ function lead(moves: readonly SlotMove[], state: SlotState | 'gone') {
     keys: { submit: (_request, responder) => fails.push(() => responder.fail({ kind: 'noLeader' })) },
     cluster: { submit: ({ command }) => told.push(command) },
   })
-  return { scheduler, service, handOvers, fails, told }
+  return { scheduler, service, raft, handOvers, resignations, fails, told }
 }
 
 test('moves wait their turn, but not one whose slots are frozen', async () => {
@@ -76,6 +79,26 @@ test('when the control group does not answer a leader of slots that are gone let
   const { scheduler, handOvers } = lead([MOVE], 'gone')
   await scheduler.run({ untilMs: 3_000 })
   assert.deepEqual(handOvers, [2_100])
+})
+
+test('a leader of frozen slots gives up leadership as soon as its offer has lapsed (seed 616564)', async () => {
+  const { scheduler, raft, handOvers, resignations } = lead([MOVE], 'frozen')
+  await scheduler.run({ untilMs: 2_450 })
+  raft.isTransferring = false
+  await scheduler.run({ untilMs: 9_000 })
+  assert.deepEqual([handOvers, resignations], [[2_100], [2_500]])
+})
+
+test('but not when it has been elected again since, or its call has ended', async () => {
+  const [elected, ended] = [lead([MOVE], 'frozen'), lead([MOVE], 'frozen')]
+  for (const { scheduler } of [elected, ended]) await scheduler.run({ untilMs: 2_450 })
+  elected.raft.term = 5
+  for (const fail of ended.fails.splice(0)) fail()
+  for (const { scheduler, raft, resignations } of [elected, ended]) {
+    raft.isTransferring = false
+    await scheduler.run({ untilMs: 4_000 })
+    assert.deepEqual(resignations, [])
+  }
 })
 
 for (const [state, expected] of [

@@ -152,12 +152,26 @@ export class MoveService {
   ): Promise<Answer> {
     const { clock, logger } = this.#options
     const handOvers = this.#handOvers.get(number) ?? 0
-    const timer = clock.setTimer(HAND_OVER_MS * 2 ** handOvers, () => {
+    const { term } = source.raft
+    // An offer lapses after an election timeout. Under load, with disks that are slower than that, nobody catches up in time.
+    const insist = (): void => {
+      if (this.#isStopped || !keepsClientsWaiting() || !source.isLeader || source.raft.term !== term) return
+      if (source.raft.isTransferring) {
+        timer = clock.setTimer(LOOK_MS, insist)
+        return
+      }
+      source.resign()
+      logger.info('slots that move still wait, and no other node took over: leadership is given up', {
+        move: number,
+      })
+    }
+    let timer = clock.setTimer(HAND_OVER_MS * 2 ** handOvers, () => {
       if (this.#isStopped || !keepsClientsWaiting() || !source.handOver()) return
       this.#handOvers.set(number, handOvers + 1)
       logger.info('slots that move wait for a group that does not answer here: another node is to lead', {
         move: number,
       })
+      timer = clock.setTimer(LOOK_MS, insist)
     })
     return answer.finally(() => timer.cancel())
   }

@@ -23,13 +23,17 @@ import type { Reply } from '../../kv/reply.ts'
 import { parseProgress } from '../../kv/slots/move-progress.ts'
 import { scopeOf } from '../../kv/slots/scope.ts'
 import { type BeginMove, Refusal, type TakeOverSlots } from '../../kv/slots/slot-command.ts'
+import type { Raft } from '../../raft/raft.ts'
 import type { Group } from '../../replica/group.ts'
 import { ChangedRecords } from './changed-records.ts'
 import { EpochOver, RecordSender } from './record-sender.ts'
 
 /** The replica here of the group that has the slots. */
-export type MoveSource = Pick<Group<KvCommand, Reply>, 'store' | 'isLeader' | 'health' | 'handOver'> & {
-  readonly raft: { readonly term: Term }
+export type MoveSource = Pick<
+  Group<KvCommand, Reply>,
+  'store' | 'isLeader' | 'health' | 'handOver' | 'resign'
+> & {
+  readonly raft: Pick<Raft, 'term' | 'isTransferring'>
 }
 
 export type MoverWorld = {
