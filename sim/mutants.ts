@@ -18,7 +18,7 @@ import { MUTANTS } from './mutants/mutant-table.ts'
 import { type Attempt, type Budget, FIRST_SEED, judgesOf, type Trial, tryMutant } from './mutants/trial.ts'
 
 const KILLS_FILE = path.join(import.meta.dirname, 'mutants', 'kills.json')
-/** The hardest finds take 1,251 seeds of `raft` and 347 of `cluster`: a slow machine has the time for them too. */
+/** Finds have taken up to 1,251 seeds of `raft` and 347 of `cluster`: a slow machine has the time for them too. */
 const BUDGETS: Readonly<Record<JudgeName, Budget>> = {
   raft: { seedsMax: 3_000, cpuSeconds: 180 },
   log: { seedsMax: 1_000, cpuSeconds: 30 },
