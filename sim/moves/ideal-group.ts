@@ -112,7 +112,7 @@ export class IdealReplica implements MoveSource {
     return false
   }
 
-  resign(): void {
+  resign(): boolean {
     throw new Error('leadership was not offered')
   }
 }

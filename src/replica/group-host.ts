@@ -19,7 +19,7 @@ import type { GroupCallbacks } from './group-contract.ts'
 import { type AnyGroup, GroupFactory, type GroupFactoryWorld } from './group-factory.ts'
 import type { GroupMachine } from './group-machine.ts'
 import { type GroupOptions, shareOf } from './group-options.ts'
-import { LogReopener } from './log-reopener.ts'
+import { type DamageOf, LogReopener } from './log-reopener.ts'
 import { explainDamage, lostGroup, tidyEngines } from './lost-groups.ts'
 import {
   createDoubtfulState,
@@ -116,6 +116,7 @@ export class GroupHost {
   }
 
   #renewalContext(): RenewalContext {
+    const missed = this.#reopener.watchDamage()
     return {
       ...this.#world,
       self: this.#self,
@@ -132,7 +133,7 @@ export class GroupHost {
         else this.#refills.set(id, refill)
       },
       onReopened: (id, replica) => {
-        this.#add(id, replica)
+        this.#add(replica, missed)
         // Its state may be newer than the one before it: whoever reads it must look, though no entry follows.
         this.#callbacks.onApplied(id)
       },
@@ -161,6 +162,7 @@ export class GroupHost {
    */
   async recover(): Promise<readonly RecoveredGroup[]> {
     const recovered = this.#world.log.takeRecovered()
+    const missed = this.#reopener.watchDamage()
     const known = new Set(recovered.map((found) => found.group))
     this.expectDataGroups(recovered.length - 1)
     const { losses } = this.#world.log
@@ -182,8 +184,11 @@ export class GroupHost {
           },
         )
       }
-      await this.#open(found.group, (engine) => this.#recoverState(engine, found)).catch((error: unknown) =>
-        this.#openDamaged(found, error),
+      await this.#open(found.group, (engine) => this.#recoverState(engine, found), missed).catch(
+        async (error: unknown) => {
+          this.#add(await this.#openDamaged(found, error), missed)
+          this.#renewer.onTrouble(found.group)
+        },
       )
     }
     return recovered
@@ -200,7 +205,7 @@ export class GroupHost {
    * An engine that shows its damage when it is opened. A peer has another, and the log makes this node a member all the
    * same. Without peers, or with a damaged log as well, it is for the operator to decide.
    */
-  async #openDamaged(found: RecoveredGroup, error: unknown): Promise<void> {
+  #openDamaged(found: RecoveredGroup, error: unknown): Promise<AnyGroup> {
     const trouble = engineTrouble('the engine can not be opened', error)
     if (trouble?.kind !== 'damaged' || found.damage !== null || hasNoPeers(found, this.#self))
       throw explainDamage(found.group, error)
@@ -208,8 +213,7 @@ export class GroupHost {
       group: found.group,
       error: trouble.error,
     })
-    this.#add(found.group, await this.#factory.openHollow(found, trouble))
-    this.#renewer.onTrouble(found.group)
+    return this.#factory.openHollow(found, trouble)
   }
 
   /** Disk or memory are short, or (null) there is enough again. Leadership is offered now, and again while it lasts. */
@@ -361,20 +365,24 @@ export class GroupHost {
     })
   }
 
-  #open(id: GroupId, load: (engine: Engine) => Promise<OpenedState>): Promise<AnyGroup> {
-    const opening = this.#openNow(id, load).finally(() => this.#busy.delete(id))
+  #open(
+    id: GroupId,
+    load: (engine: Engine) => Promise<OpenedState>,
+    missed = this.#reopener.watchDamage(),
+  ): Promise<void> {
+    const opening = this.#factory
+      .open(id, load)
+      .then((group) => this.#add(group, missed))
+      .finally(() => this.#busy.delete(id))
     this.#busy.set(id, opening)
     return opening
   }
 
-  async #openNow(id: GroupId, load: (engine: Engine) => Promise<OpenedState>): Promise<AnyGroup> {
-    const group = await this.#factory.open(id, load)
-    this.#add(id, group)
-    return group
-  }
-
-  #add(id: GroupId, group: AnyGroup): void {
-    this.#groups.set(id, group)
+  /** `missed`: what the log has lost since the replica was read from it. It must not append behind that. */
+  #add(group: AnyGroup, missed: DamageOf): void {
+    this.#groups.set(group.id, group)
+    const damage = missed(group.id)
+    if (damage !== null) group.resumeLog(damage)
     group.schedule()
   }
 

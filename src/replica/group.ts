@@ -39,9 +39,11 @@ import type { GroupOptions } from './group-options.ts'
 import { type GroupHooks, makeGroupParts } from './group-parts.ts'
 import { ImmediateReads } from './immediate-reads.ts'
 import {
+  canElect,
   isOnlyMember,
   isOnlyVoter,
   isOvertaken,
+  isStaying,
   LeadershipWatch,
   quorumNeedsSnapshot,
   Succession,
@@ -200,9 +202,7 @@ export class Group<Command, Reply> {
 
   /** As far as it knows it will go on to hear what is committed: nobody is taking it out of the group. */
   get isStaying(): boolean {
-    const { id, lastIndex } = this.raft
-    const { voters, learners, learnersNext } = this.raft.membershipAt(lastIndex)
-    return voters.includes(id) || learners.includes(id) || learnersNext.includes(id)
+    return isStaying(this.raft)
   }
 
   get #isFit(): boolean {
@@ -363,10 +363,12 @@ export class Group<Command, Reply> {
     return isOffered
   }
 
-  /** Stops leading at once, whether or not another voter has all entries. */
-  resign(): void {
+  /** Stops leading at once, whether or not another voter has all entries. False: it goes on, since nobody could be elected. */
+  resign(): boolean {
+    if (this.#isFit && !canElect(this.raft)) return false
     this.raft.resign()
     this.schedule()
+    return true
   }
 
   /** The group's part of the node's memory has changed. */

@@ -21,6 +21,9 @@ export type LogReopenerCallbacks = {
   readonly onReopened: (damageOf: DamageOf) => void
 }
 
+/** A chain from older ones to newer ones: what nobody asks for any more is collected. */
+type Reopening = { readonly damageOf: DamageOf; next: Reopening | null }
+
 export class LogReopener {
   readonly #world: LogReopenerWorld
   readonly #callbacks: LogReopenerCallbacks
@@ -28,6 +31,7 @@ export class LogReopener {
   #timer: Timer | null = null
   #isReopening = false
   #reopening: Promise<unknown> = Promise.resolve()
+  #latest: Reopening = { damageOf: () => null, next: null }
   #isStopped = false
 
   constructor(world: LogReopenerWorld, pauseMsMax: number, callbacks: LogReopenerCallbacks) {
@@ -42,6 +46,19 @@ export class LogReopener {
     this.#isReopening = true
     this.#callbacks.onLogHealth(error)
     this.#retryLater(REOPEN_MS_MIN)
+  }
+
+  /**
+   * For a replica that is being made from what the log shows now, and can't be told anything until it is there: the newest
+   * damage that is found from now on.
+   */
+  watchDamage(): DamageOf {
+    const from = this.#latest
+    return (group) => {
+      let damage: LogDamage | null = null
+      for (let at = from.next; at !== null; at = at.next) damage = at.damageOf(group) ?? damage
+      return damage
+    }
   }
 
   /** Does not wait for the next attempt; resolves when it is over. */
@@ -75,6 +92,9 @@ export class LogReopener {
   #onReopened(damageOf: DamageOf): void {
     if (this.#isStopped) return
     this.#isReopening = false
+    const reopening = { damageOf, next: null }
+    this.#latest.next = reopening
+    this.#latest = reopening
     this.#world.logger.warning('the log writes again, in a new segment')
     this.#callbacks.onLogHealth(null)
     this.#callbacks.onReopened(damageOf)

@@ -12,7 +12,7 @@ import type { AnyGroup } from './group-factory.ts'
 
 export type LogScrub = {
   readonly rotten: readonly RottenPlace[]
-  /** Whose records still lie in damaged segments. */
+  /** Whose records still lie in damaged segments, or for whose repair no segment is removed. */
   readonly waiting: readonly GroupId[]
 }
 
@@ -22,13 +22,16 @@ export async function scrubLog(
   pace: Pace,
 ): Promise<LogScrub> {
   const { rotten, groups: hit } = await log.verify(pace)
-  const waiting: GroupId[] = []
+  const waiting = new Set<GroupId>()
   for (const id of hit) {
     const replica = groups.get(id)
     const isInUse = replica !== undefined && replica.health.kind !== 'renewing'
-    if (!isInUse || !(await replica.rewriteLog())) waiting.push(id)
+    if (!isInUse || !(await replica.rewriteLog())) waiting.add(id)
   }
-  // The first may be one that was under way, and had seen the damaged segment in use.
-  if (rotten.length > 0) for (let round = 0; round < 2; round++) await log.collectGarbage()
-  return { rotten, waiting }
+  if (rotten.length > 0) {
+    for (const { id, raft } of groups.values()) if (raft.isRepairing) waiting.add(id)
+    // The first may be one that was under way, and had seen the damaged segment in use.
+    for (let round = 0; round < 2; round++) await log.collectGarbage()
+  }
+  return { rotten, waiting: [...waiting] }
 }

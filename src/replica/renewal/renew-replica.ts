@@ -13,7 +13,7 @@ import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { type Engine, EngineFault, type EngineStore } from '../../env/engine.ts'
 import type { RecoveredGroup, SharedLog } from '../../storage/log/shared-log.ts'
 import type { AnyGroup, GroupFactory } from '../group-factory.ts'
-import { explainDamage, replaceEngine } from '../lost-groups.ts'
+import { explainDamage, lostLog, replaceEngine } from '../lost-groups.ts'
 import { refillEngineName, successorEngineName } from '../open-group.ts'
 import type { StateStoreLimits } from '../state/state-store.ts'
 import { engineTrouble } from '../trouble.ts'
@@ -208,6 +208,8 @@ async function readWhole({ log, groups }: RenewalContext, replica: AnyGroup): Pr
     found = await readBack(log, id)
   }
   if (found === null) throw new EngineFault('corruption', `group-${id}`, 'the log knows nothing of it')
+  // A second loss amid a repair: it may have taken a vote, or uncovered an earlier life of the replica.
+  if (found.damage !== null && !log.isAsWritten(found)) throw lostLog(found.damage.detail)
   return found
 }
 

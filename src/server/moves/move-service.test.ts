@@ -34,7 +34,7 @@ function lead(moves: readonly SlotMove[], state: SlotState | 'gone') {
   const resignations: number[] = []
   const told: unknown[] = []
   const moving = state === 'gone' ? [] : [[5, 6, state, MOVE.number, 2]]
-  const raft = { term: 3, isTransferring: true }
+  const raft = { term: 3, isTransferring: true, canElect: true }
   const source = {
     isLeader: true,
     health: { kind: 'healthy' },
@@ -45,7 +45,7 @@ function lead(moves: readonly SlotMove[], state: SlotState | 'gone') {
       get: (key: string) => (state === 'gone' && key === moveProgressKey(MOVE.number) ? TAKEN : null),
     },
     handOver: () => handOvers.push(Math.round(scheduler.nowMs)) > 0,
-    resign: () => resignations.push(Math.round(scheduler.nowMs)),
+    resign: () => raft.canElect && resignations.push(Math.round(scheduler.nowMs)) > 0,
   } as unknown as MoveSource
   const fails: (() => void)[] = []
   const service = new MoveService({
@@ -87,6 +87,15 @@ test('a leader of frozen slots gives up leadership as soon as its offer has laps
   raft.isTransferring = false
   await scheduler.run({ untilMs: 9_000 })
   assert.deepEqual([handOvers, resignations], [[2_100], [2_500]])
+})
+
+test('or as soon as another one can be elected', async () => {
+  const { scheduler, raft, resignations } = lead([MOVE], 'frozen')
+  Object.assign(raft, { isTransferring: false, canElect: false })
+  await scheduler.run({ untilMs: 3_450 })
+  raft.canElect = true
+  await scheduler.run({ untilMs: 9_000 })
+  assert.deepEqual(resignations, [3_500])
 })
 
 test('but not when it has been elected again since, or its call has ended', async () => {

@@ -156,11 +156,10 @@ export class MoveService {
     // An offer lapses after an election timeout. Under load, with disks that are slower than that, nobody catches up in time.
     const insist = (): void => {
       if (this.#isStopped || !keepsClientsWaiting() || !source.isLeader || source.raft.term !== term) return
-      if (source.raft.isTransferring) {
+      if (source.raft.isTransferring || !source.resign()) {
         timer = clock.setTimer(LOOK_MS, insist)
         return
       }
-      source.resign()
       logger.info('slots that move still wait, and no other node took over: leadership is given up', {
         move: number,
       })

@@ -12,7 +12,7 @@ import { unreachable } from '../../base/unreachable.ts'
 import type { FrameWriter } from './frame-writer.ts'
 import { GroupIndex } from './group-index.ts'
 import { FRAME_BYTES_MAX } from './log-format.ts'
-import type { LogDamage, LogRecord } from './shared-log.ts'
+import type { LogDamage, LogRecord, RecoveredGroup } from './shared-log.ts'
 
 /** Upper bound of a record's bytes besides payloads, its share of tags and group list included. */
 export const RECORD_OVERHEAD_BYTES = 96
@@ -52,6 +52,17 @@ export class GroupBook {
     bytes += Math.ceil(bytes / 256)
     assert(bytes <= FRAME_BYTES_MAX / 2, `an append of ${bytes} bytes`)
     return bytes
+  }
+
+  /** In all that `put` holds the next records to. Entries that end alike are alike (Raft §5.3). */
+  agreesWith({ group, base, entries, hardState }: RecoveredGroup): boolean {
+    const index = this.groups.get(group)
+    if (index === undefined) return false
+    const last = entries.at(-1) ?? base
+    const { term, vote } = index.hardState ?? hardState
+    const hasEntries =
+      base.index === index.base.index && last.index === index.last && last.term === index.lastTerm
+    return hasEntries && hardState.term === term && hardState.vote === vote
   }
 
   /** `segment`: the one that `writer`'s frame goes into. */

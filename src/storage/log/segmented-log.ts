@@ -203,6 +203,10 @@ export class SegmentedLog implements SharedLog {
     }
   }
 
+  isAsWritten(found: RecoveredGroup): boolean {
+    return this.#book.agreesWith(found)
+  }
+
   async verify(pace: Pace): Promise<LogCheck> {
     assert(this.#status.kind === 'running', `verified while ${this.#status.kind}`)
     const openings = this.#openings

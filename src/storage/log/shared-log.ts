@@ -140,6 +140,11 @@ export interface SharedLog {
    */
   readBack(): Promise<readonly RecoveredGroup[]>
   /**
+   * Whether what `readBack` found of a group, to which nothing was appended since, begins and ends as it was written. If not,
+   * appends that go on from it would be refused.
+   */
+  isAsWritten(found: RecoveredGroup): boolean
+  /**
    * Reads everything again that a start would need, while the log goes on. After damage was found the log goes on in
    * another segment, so that one append of `whole` for each of the groups frees the damaged one.
    */

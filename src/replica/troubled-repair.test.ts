@@ -1,0 +1,199 @@
+/** More trouble amid a repair, on whole replicas in simulated time. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { append as appendRecords, lastUsedSegment, openLogOn, usedBytes } from '../../sim/log/log-damage.ts'
+import { createSimClock } from '../../sim/world/clock.ts'
+import { append, full, SMALL } from '../../test/ill-engines.ts'
+import {
+  CLUSTER_GROUP,
+  type ClusterNode,
+  groupOf,
+  propose,
+  ReplicaCluster,
+} from '../../test/replica-cluster.ts'
+import { SECTOR_BYTES } from '../storage/log/log-format.ts'
+import type { LogRecord } from '../storage/log/shared-log.ts'
+import { scrubLog } from './scrub-log.ts'
+
+type Place = { readonly path: string; readonly sector: number }
+
+const replicaOf = (node: ClusterNode) => groupOf(node) ?? assert.fail(`${node.host} has no replica`)
+
+function firstLoss(isVoteLost: boolean): LogRecord {
+  const damage = { path: '', offset: 0, lastSyncedIndex: null, isVoteLost, detail: 'the first loss' }
+  return { kind: 'damaged', group: CLUSTER_GROUP, damage }
+}
+
+function lastSector({ disk }: ClusterNode): Place {
+  const path = lastUsedSegment(disk)
+  return { path, sector: Math.ceil(usedBytes(disk, path) / SECTOR_BYTES) - 1 }
+}
+
+/** Among the records of a frame that begins there. */
+function rot({ disk }: ClusterNode, { path, sector }: Place): void {
+  disk.flipBit(path, sector * SECTOR_BYTES + 44, 1)
+}
+
+async function foundThree(cluster: ReplicaCluster, writes: number) {
+  await cluster.found(3)
+  await append(cluster, writes)
+  const leader = await cluster.leader()
+  const [one, other] = cluster.nodes.filter((node) => node !== leader) as [ClusterNode, ClusterNode]
+  return { leader, one, other }
+}
+
+async function loseEngine(cluster: ReplicaCluster, node: ClusterNode): Promise<void> {
+  cluster.crash(node)
+  await node.engines.destroy('group-0')
+  await cluster.start(node)
+}
+
+/** Without rot the replica that `victim` has now must begin anew and end its repair; with it, it must ask for a restart, which helps. */
+async function expectOutcome(cluster: ReplicaCluster, victim: ClusterNode, hasRot: boolean): Promise<void> {
+  const before = replicaOf(victim)
+  await cluster.until(
+    'it begins anew or stops',
+    () => before.health.kind === 'failed' || replicaOf(victim) !== before,
+  )
+  if (hasRot) {
+    const { health } = replicaOf(victim)
+    assert.match(
+      health.kind === 'failed' ? health.reason : health.kind,
+      /the log lost what this replica had written/,
+    )
+    await cluster.stop(victim)
+    await cluster.start(victim)
+  }
+  await append(cluster, 5)
+  await cluster.until('it is repaired', () => !replicaOf(victim).raft.isRepairing)
+  assert.equal(replicaOf(victim).health.kind, 'healthy')
+}
+
+test('a leader stays while its only living follower is under repair: nobody else could be elected', () => {
+  const cluster = new ReplicaCluster(1, SMALL)
+  return cluster.run(async () => {
+    const { leader, one, other } = await foundThree(cluster, 60)
+    await loseEngine(cluster, one)
+    one.engineDelayMs = 3_000
+    cluster.crash(other)
+    await cluster.wait(1_000)
+    assert(replicaOf(one).raft.isRepairing)
+    assert.deepEqual([replicaOf(leader).handOver(), replicaOf(leader).resign()], [false, false])
+    one.engineDelayMs = 0
+    await cluster.until('it is repaired', () => !replicaOf(one).raft.isRepairing, 60_000)
+    await cluster.wait(100)
+    assert(replicaOf(leader).resign())
+    await cluster.leader([leader, one])
+  })
+})
+
+for (const hasRot of [false, true]) {
+  test(`a replica that is to begin anew amid a repair ${hasRot ? 'does not, without its newest vote' : 'does'}`, () => {
+    const cluster = new ReplicaCluster(2, SMALL)
+    return cluster.run(async () => {
+      const { leader, one: victim, other } = await foundThree(cluster, 5)
+      await cluster.stop(victim)
+      replicaOf(leader).handOver()
+      await cluster.until('the other leads', () => replicaOf(other).isLeader)
+      await append(cluster, 100)
+      // It had voted for the present leader, and the first loss has left that vote.
+      victim.clock = createSimClock(cluster.scheduler)
+      const log = await openLogOn(victim.disk, 65_536)
+      const [found = assert.fail()] = log.takeRecovered()
+      const hardState = { ...found.hardState, term: replicaOf(other).raft.term, vote: other.id }
+      await appendRecords(log, [firstLoss(false)])
+      await appendRecords(log, [{ kind: 'hardState', group: CLUSTER_GROUP, hardState }])
+      const vote = lastSector(victim)
+      await log.close()
+      await cluster.start(victim)
+      if (hasRot) rot(victim, vote)
+      const before = replicaOf(victim)
+      victim.engineFaults = (call) =>
+        before.isRunning && replicaOf(victim) === before && call === 'write' ? full() : null
+      await expectOutcome(cluster, victim, hasRot)
+    })
+  })
+
+  test(`one that had lost its engine ${hasRot ? 'does not go on from the log of its earlier life' : 'does too'}`, () => {
+    const cluster = new ReplicaCluster(3, { ...SMALL, checkIntervalMs: 60_000 })
+    return cluster.run(async () => {
+      const { one: victim } = await foundThree(cluster, 60)
+      await cluster.wait(1_000)
+      await loseEngine(cluster, victim)
+      const beginning = lastSector(victim)
+      await appendRecords(victim.log, [])
+      if (hasRot) rot(victim, beginning)
+      const before = replicaOf(victim)
+      // The snapshot reaches the engine, and is not synced.
+      victim.engineFaults = (call) =>
+        before.isRunning && before.raft.status().firstIndex > 1 && call === 'persist' ? full() : null
+      await expectOutcome(cluster, victim, hasRot)
+    })
+  })
+}
+
+/** A replica under repair in whose log the entry at `index` was replaced, by the frames at `places`. One peer is not heard. */
+async function replaceEntryAmidRepair(cluster: ReplicaCluster) {
+  const { leader: victim, one, other } = await foundThree(cluster, 3)
+  for (const { host } of [one, other]) cluster.network.block(victim.host, host)
+  void propose(victim, { kind: 'set', key: 'x', value: 'never committed' })
+  await cluster.wait(20)
+  await appendRecords(victim.log, [firstLoss(true)])
+  const index = replicaOf(victim).raft.lastIndex
+  cluster.crash(victim)
+  for (const { host } of [one, other]) cluster.network.reset(victim.host, host)
+  const leader = await cluster.leader([one, other])
+  await cluster.wait(100)
+  cluster.network.unblock(victim.host, leader.host)
+  await cluster.start(victim)
+  const from = lastSector(victim)
+  const { term } = replicaOf(leader).raft
+  await cluster.until('the entry is replaced', () => replicaOf(victim).raft.termAt(index) === term)
+  await cluster.wait(50)
+  const { path, sector } = lastSector(victim)
+  const places = Array.from({ length: sector - from.sector }, (_, back) => ({ path, sector: sector - back }))
+  assert(replicaOf(victim).raft.isRepairing && places.length > 0)
+  return { victim, index, term, places }
+}
+
+test('a replica hears of a loss that the log found while it was being opened', () => {
+  const cluster = new ReplicaCluster(4)
+  return cluster.run(async () => {
+    const { victim, index, term, places } = await replaceEntryAmidRepair(cluster)
+    const before = replicaOf(victim)
+    victim.engineFaults = (call) => {
+      if (call === 'open') victim.engineDelayMs = 500
+      return call === 'verify' ? full() : null
+    }
+    await before.verifyEngine(() => undefined)
+    await cluster.until('the engine is being opened', () => victim.engineDelayMs > 0)
+    for (const place of places) rot(victim, place)
+    victim.disk.setFaults(({ operation }) => (operation === 'write' ? { kind: 'error', errno: 'EIO' } : null))
+    await assert.rejects(appendRecords(victim.log, []))
+    victim.disk.setFaults(null)
+    victim.engineDelayMs = 0
+    await cluster.until('it has begun anew', () => replicaOf(victim) !== before)
+    cluster.network.heal()
+    await cluster.until('it is repaired', () => !replicaOf(victim).raft.isRepairing)
+    await append(cluster, 3)
+    await cluster.wait(50)
+    await cluster.stop(victim)
+    await cluster.start(victim)
+    assert.deepEqual(
+      [replicaOf(victim).raft.isRepairing, replicaOf(victim).raft.termAt(index)],
+      [false, term],
+    )
+  })
+})
+
+test('damage that stays on the disk for the sake of a repair is not called repaired', () => {
+  const cluster = new ReplicaCluster(5)
+  return cluster.run(async () => {
+    const { victim, places } = await replaceEntryAmidRepair(cluster)
+    rot(victim, places.at(-1) as Place)
+    for (let pass = 0; pass < 2; pass++) {
+      const { rotten, waiting } = await scrubLog(victim.log, victim.groups.groups, () => undefined)
+      assert.deepEqual([rotten.length, waiting], [1, [CLUSTER_GROUP]])
+    }
+  })
+})
