@@ -52,9 +52,14 @@ export class ByteReader {
   }
 
   varint(): number {
-    let value = 0
-    let scale = 1
-    for (let count = 0; count < 8; count++) {
+    const first = this.u8()
+    return first < 0x80 ? first : this.#longVarint(first)
+  }
+
+  #longVarint(first: number): number {
+    let value = first & 0x7f
+    let scale = 0x80
+    for (let count = 1; count < 8; count++) {
       const byte = this.u8()
       value += (byte & 0x7f) * scale
       if (byte < 0x80) {
@@ -97,10 +102,12 @@ export class ByteReader {
 
   #take(length: number): number {
     const at = this.#at
-    if (length > this.#buffer.length - at) {
-      throw new MalformedBytes(`wants ${length} bytes at ${at}, has ${this.#buffer.length - at}`)
-    }
+    if (length > this.#buffer.length - at) this.#endsTooSoon(length)
     this.#at = at + length
     return at
+  }
+
+  #endsTooSoon(length: number): never {
+    throw new MalformedBytes(`wants ${length} bytes at ${this.#at}, has ${this.remaining}`)
   }
 }

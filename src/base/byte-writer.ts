@@ -41,7 +41,7 @@ export class ByteWriter {
 
   u32(value: number): void {
     const at = this.#reserve(4)
-    this.#buffer.writeUInt32LE(value, at)
+    putU32(this.#buffer, at, value)
   }
 
   /** A non-negative safe integer in 8 bytes. */
@@ -59,6 +59,12 @@ export class ByteWriter {
 
   /** A non-negative safe integer in 1–8 bytes: seven bits a byte, low bits first (LEB128). */
   varint(value: number): void {
+    // Most take one byte.
+    if ((value & 0x7f) === value) {
+      const at = this.#reserve(1)
+      this.#buffer[at] = value
+      return
+    }
     if (!(Number.isSafeInteger(value) && value >= 0)) notUnsigned(value)
     const at = this.#reserve(varintBytes(value))
     putVarint(this.#buffer, at, value)
@@ -100,7 +106,7 @@ export class ByteWriter {
   /** Overwrites four bytes written before, for a length or checksum known only afterwards. */
   patchU32(at: number, value: number): void {
     assert(at >= 0 && at + 4 <= this.#length)
-    this.#buffer.writeUInt32LE(value, at)
+    putU32(this.#buffer, at, value)
   }
 
   /** Takes back what was written behind `length`. */
@@ -131,15 +137,15 @@ export class ByteWriter {
   #reserve(bytes: number): number {
     const at = this.#length
     const needed = at + bytes
-    if (needed > this.#buffer.length) {
-      const grown = Buffer.allocUnsafe(
-        Math.max(needed + SLACK_BYTES, this.#buffer.length * 2, this.#nextBytes),
-      )
-      this.#buffer.copy(grown, 0, 0, at)
-      this.#buffer = grown
-    }
+    if (needed > this.#buffer.length) this.#grow(needed)
     this.#length = needed
     return at
+  }
+
+  #grow(needed: number): void {
+    const grown = Buffer.allocUnsafe(Math.max(needed + SLACK_BYTES, this.#buffer.length * 2, this.#nextBytes))
+    this.#buffer.copy(grown, 0, 0, this.#length)
+    this.#buffer = grown
   }
 }
 
@@ -148,11 +154,20 @@ function notUnsigned(value: number): never {
   assert.fail(`not an unsigned safe integer: ${value}`)
 }
 
+function putU32(buffer: Buffer, at: number, value: number): void {
+  // Node's own is slower, and knows what to say of a number that does not fit.
+  if (value >>> 0 !== value) buffer.writeUInt32LE(value, at)
+  buffer[at] = value
+  buffer[at + 1] = value >>> 8
+  buffer[at + 2] = value >>> 16
+  buffer[at + 3] = value >>> 24
+}
+
 function putVarint(buffer: Buffer, from: number, value: number): void {
   let at = from
   let rest = value
   while (rest > 0x7f) {
-    buffer[at] = (rest % 0x80) | 0x80
+    buffer[at] = (rest & 0x7f) | 0x80
     rest = Math.floor(rest / 0x80)
     at += 1
   }
