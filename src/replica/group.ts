@@ -391,9 +391,9 @@ export class Group<Command, Reply> {
 
   /**
    * Writes all that its log has to hold once more, in one piece: nothing that lies before is needed any more. False:
-   * not now. Also of a replica that has stopped, as long as nobody took its place.
+   * not now. Also of a replica that has stopped, as long as nobody took its place; amid a repair that needs the `damage`.
    */
-  async rewriteLog(): Promise<boolean> {
+  async rewriteLog(damage: LogDamage | null = null): Promise<boolean> {
     const wasRunning = this.isRunning
     if (this.raft.logBytes > REWRITE_BYTES_MAX && this.#isFit) await this.#cutter.cutNow()
     if (this.isRunning) this.#runner.run()
@@ -401,8 +401,8 @@ export class Group<Command, Reply> {
     else if (wasRunning) return false
     const written = this.raft.written()
     if (written === null) return false
-    const isRetired = this.health.kind === 'renewing' && !this.raft.isRepairing
-    return isRetired ? this.#persister.rewriteStopped(written) : this.#persister.rewrite(written)
+    const isRetired = this.health.kind === 'renewing' && this.raft.isRepairing === (damage !== null)
+    return isRetired ? this.#persister.rewriteStopped(written, damage) : this.#persister.rewrite(written)
   }
 
   /** Everything that its engine holds; durable on return. Fails where that can't be read. */

@@ -2,7 +2,7 @@
 import type { ReplicaId } from '../base/ids.ts'
 import { allMembers, type Membership } from '../raft/membership.ts'
 import { quorumValue } from '../raft/quorum.ts'
-import type { PeerProgress, Raft } from '../raft/raft.ts'
+import type { Raft } from '../raft/raft.ts'
 
 /** Tells a change of role, term or leader once, however many steps it took. */
 export class LeadershipWatch {
@@ -57,18 +57,17 @@ export class Succession {
 }
 
 /**
- * Of the voters that answer and may vote, asked of the leader: the next one, in a ring, that has all that is committed, so that
+ * Of the voters that answer, asked of the leader: the next one, in a ring, that has all that is committed, so that
  * each gets its turn where one after the other turns out to be no better; else the one that is furthest along.
- * The ring begins behind `behind`. Null also where an election could not be won: to ask for one would end all leadership.
+ * The ring begins behind `behind`.
  */
 export function bestSuccessor(raft: Raft, behind: ReplicaId = raft.id): ReplicaId | null {
-  if (!canElect(raft)) return null
   const { progress, membership, commit } = raft.status()
   const matchOf = (voter: ReplicaId): number => progress?.get(voter)?.match ?? 0
   const ring = membership.voters.toSorted((left, right) => left - right)
   const at = ring.indexOf(behind) + 1
   const others = [...ring.slice(at), ...ring.slice(0, at)].filter(
-    (voter) => voter !== raft.id && mayVote(progress?.get(voter)),
+    (voter) => voter !== raft.id && progress?.get(voter)?.recentlyActive === true,
   )
   const whole = others.find((voter) => matchOf(voter) >= commit)
   return whole ?? others.toSorted((left, right) => matchOf(right) - matchOf(left))[0] ?? null
@@ -77,11 +76,11 @@ export function bestSuccessor(raft: Raft, behind: ReplicaId = raft.id): ReplicaI
 /** Asked of the leader: a quorum answers and may vote. One that is under repair may not, and only a leader repairs it. */
 export function canElect(raft: Raft): boolean {
   const { progress, membership } = raft.status()
-  return quorumValue(membership, (voter) => Number(voter === raft.id || mayVote(progress?.get(voter)))) === 1
-}
-
-function mayVote(peer: PeerProgress | undefined): boolean {
-  return peer !== undefined && peer.recentlyActive && !peer.isRepairing
+  const mayVote = (voter: ReplicaId): boolean => {
+    const peer = progress?.get(voter)
+    return voter === raft.id || (peer?.recentlyActive === true && !peer.isRepairing)
+  }
+  return quorumValue(membership, (voter) => Number(mayVote(voter))) === 1
 }
 
 /** Asked of the leader: another voter has entries on its disk that are not yet on this one. */

@@ -89,10 +89,7 @@ export class Persister {
     this.#generation += 1
     const steps = this.#steps
     this.#steps = []
-    const group = this.#group
-    const verdict: LogRecord =
-      damage === null ? { kind: 'repaired', group } : { kind: 'damaged', group, damage }
-    this.#add([wholeOf(group, written), verdict], () => {})
+    this.#add([wholeOf(this.#group, written), verdictOf(this.#group, damage)], () => {})
     for (const step of steps) this.#add([], step.onDurable)
   }
 
@@ -105,11 +102,11 @@ export class Persister {
   }
 
   /**
-   * As `rewrite`, for a replica that has stopped with nothing left to repair. Nobody tells it when the log is reopened: the failure
-   * that it saw may be over, and the log may have noted damage of its group meanwhile.
+   * As `rewrite`, for a replica that has stopped. Nobody tells it when the log is reopened: the failure that it saw may be over,
+   * and the log may have noted damage of its group meanwhile. `damage`: as for `restore`.
    */
-  rewriteStopped(written: WrittenState): Promise<boolean> {
-    return this.#appendOnce([wholeOf(this.#group, written), { kind: 'repaired', group: this.#group }])
+  rewriteStopped(written: WrittenState, damage: LogDamage | null): Promise<boolean> {
+    return this.#appendOnce([wholeOf(this.#group, written), verdictOf(this.#group, damage)])
   }
 
   #appendOnce(records: readonly LogRecord[]): Promise<boolean> {
@@ -147,6 +144,10 @@ export class Persister {
     this.#failure = error
     this.#onFailure(error)
   }
+}
+
+function verdictOf(group: GroupId, damage: LogDamage | null): LogRecord {
+  return damage === null ? { kind: 'repaired', group } : { kind: 'damaged', group, damage }
 }
 
 function wholeOf(group: GroupId, { membership, ...state }: WrittenState): LogRecord {

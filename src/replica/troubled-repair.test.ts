@@ -1,8 +1,10 @@
 /** More trouble amid a repair, on whole replicas in simulated time. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { createSimDisk } from '../../sim/disk/disk.ts'
 import { append as appendRecords, lastUsedSegment, openLogOn, usedBytes } from '../../sim/log/log-damage.ts'
 import { createSimClock } from '../../sim/world/clock.ts'
+import { createSimRandom } from '../../sim/world/random.ts'
 import { append, full, SMALL } from '../../test/ill-engines.ts'
 import {
   CLUSTER_GROUP,
@@ -11,6 +13,7 @@ import {
   propose,
   ReplicaCluster,
 } from '../../test/replica-cluster.ts'
+import { INDEX_ZERO, makeTerm } from '../base/log-entry.ts'
 import { SECTOR_BYTES } from '../storage/log/log-format.ts'
 import type { LogRecord } from '../storage/log/shared-log.ts'
 import { scrubLog } from './scrub-log.ts'
@@ -48,19 +51,24 @@ async function loseEngine(cluster: ReplicaCluster, node: ClusterNode): Promise<v
   await cluster.start(node)
 }
 
-/** Without rot the replica that `victim` has now must begin anew and end its repair; with it, it must ask for a restart, which helps. */
-async function expectOutcome(cluster: ReplicaCluster, victim: ClusterNode, hasRot: boolean): Promise<void> {
+/** The replica that `victim` has now begins anew, or asks for a restart; either way its repair ends. */
+async function expectOutcome(
+  cluster: ReplicaCluster,
+  victim: ClusterNode,
+  needsRestart: boolean,
+): Promise<void> {
   const before = replicaOf(victim)
   await cluster.until(
     'it begins anew or stops',
     () => before.health.kind === 'failed' || replicaOf(victim) !== before,
   )
-  if (hasRot) {
+  if (needsRestart) {
     const { health } = replicaOf(victim)
     assert.match(
       health.kind === 'failed' ? health.reason : health.kind,
       /the log lost what this replica had written/,
     )
+    await cluster.until('it says so', () => victim.groups.renewalOf(CLUSTER_GROUP)?.needsOperator === true)
     await cluster.stop(victim)
     await cluster.start(victim)
   }
@@ -78,7 +86,7 @@ test('a leader stays while its only living follower is under repair: nobody else
     cluster.crash(other)
     await cluster.wait(1_000)
     assert(replicaOf(one).raft.isRepairing)
-    assert.deepEqual([replicaOf(leader).handOver(), replicaOf(leader).resign()], [false, false])
+    assert(!replicaOf(leader).resign())
     one.engineDelayMs = 0
     await cluster.until('it is repaired', () => !replicaOf(one).raft.isRepairing, 60_000)
     await cluster.wait(100)
@@ -88,7 +96,7 @@ test('a leader stays while its only living follower is under repair: nobody else
 })
 
 for (const hasRot of [false, true]) {
-  test(`a replica that is to begin anew amid a repair ${hasRot ? 'does not, without its newest vote' : 'does'}`, () => {
+  test(`a replica begins anew amid a repair with its newest vote${hasRot ? ', which has rotted' : ''}`, () => {
     const cluster = new ReplicaCluster(2, SMALL)
     return cluster.run(async () => {
       const { leader, one: victim, other } = await foundThree(cluster, 5)
@@ -110,11 +118,12 @@ for (const hasRot of [false, true]) {
       const before = replicaOf(victim)
       victim.engineFaults = (call) =>
         before.isRunning && replicaOf(victim) === before && call === 'write' ? full() : null
-      await expectOutcome(cluster, victim, hasRot)
+      await expectOutcome(cluster, victim, false)
+      assert.equal(replicaOf(victim).raft.status().vote, other.id)
     })
   })
 
-  test(`one that had lost its engine ${hasRot ? 'does not go on from the log of its earlier life' : 'does too'}`, () => {
+  test(`one that had lost its engine ${hasRot ? 'does not go on from the log of its earlier life' : 'begins anew too'}`, () => {
     const cluster = new ReplicaCluster(3, { ...SMALL, checkIntervalMs: 60_000 })
     return cluster.run(async () => {
       const { one: victim } = await foundThree(cluster, 60)
@@ -196,4 +205,17 @@ test('damage that stays on the disk for the sake of a repair is not called repai
       assert.deepEqual([rotten.length, waiting], [1, [CLUSTER_GROUP]])
     }
   })
+})
+
+test('damage that is noted later does not end the doubt about a vote', async () => {
+  const disk = createSimDisk({ random: createSimRandom('doubt') })
+  const log = await openLogOn(disk)
+  const hardState = { term: makeTerm(1), vote: null, commit: INDEX_ZERO }
+  await appendRecords(log, [
+    { kind: 'hardState', group: CLUSTER_GROUP, hardState },
+    firstLoss(true),
+    firstLoss(false),
+  ])
+  await log.close()
+  assert.equal((await openLogOn(disk)).takeRecovered()[0]?.damage?.isVoteLost, true)
 })

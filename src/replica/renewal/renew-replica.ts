@@ -60,7 +60,7 @@ export async function renewReplica(context: RenewalContext, replica: AnyGroup): 
   await replica.retire()
   try {
     const found = await readWhole(context, replica)
-    const loss = replica.lossIn(found)
+    const loss = lossIn(context.log, replica, found)
     if (loss !== null) throw loss
     const successor = made ?? (wasSoleVoter ? await findSuccessor(context, replica.id) : null)
     if (successor !== null) {
@@ -201,16 +201,24 @@ async function reopen(context: RenewalContext, found: RecoveredGroup, isSoleVote
 async function readWhole({ log, groups }: RenewalContext, replica: AnyGroup): Promise<RecoveredGroup> {
   const { id, raft } = replica
   let found = await readBack(log, id)
-  const isWhole = found !== null && found.damage === null
-  if (!isWhole && !raft.isRepairing && (await replica.rewriteLog())) {
+  // Amid a repair the log is damaged anyway, and stays so: what matters is whether it has lost more.
+  const lacksSomething = raft.isRepairing
+    ? found !== null && lossIn(log, replica, found) !== null
+    : found === null || found.damage !== null
+  if (lacksSomething && (await replica.rewriteLog(raft.isRepairing ? found?.damage : null))) {
     // The same damage may have hit the others, and a crash may come long before the log is read again.
     for (const other of groups.values()) if (other.isRunning) await other.rewriteLog()
     found = await readBack(log, id)
   }
   if (found === null) throw new EngineFault('corruption', `group-${id}`, 'the log knows nothing of it')
-  // A second loss amid a repair: it may have taken a vote, or uncovered an earlier life of the replica.
-  if (found.damage !== null && !log.isAsWritten(found)) throw lostLog(found.damage.detail)
   return found
+}
+
+/** A second loss may also have taken a vote, or uncovered an earlier life of the replica. */
+function lossIn(log: SharedLog, replica: AnyGroup, found: RecoveredGroup): StorageError | null {
+  return found.damage !== null && !log.isAsWritten(found)
+    ? lostLog(found.damage.detail)
+    : replica.lossIn(found)
 }
 
 /** Behind everything that the replica has written. Null: not one record of it can be read. */

@@ -84,7 +84,9 @@ export class Renewer {
     const patient = this.#patients.get(group)
     if (patient === undefined) return null
     const { attempts, error } = patient
-    return { attempts, error, needsOperator: this.#isExhausted(patient) }
+    // What the log lost was not written again from memory, and not by bad luck: only a new process goes on without it.
+    const needsRestart = error?.name === 'logDamaged' && attempts > 1
+    return { attempts, error, needsOperator: needsRestart || this.#isExhausted(patient) }
   }
 
   /** Tries at once, whatever was tried before, and resolves when that is over. */

@@ -90,9 +90,14 @@ export class GroupBook {
         this.groups.delete(record.group)
         this.damagedGroups.delete(record.group)
         return writer.dropGroup(record.group)
-      case 'damaged':
-        this.damagedGroups.set(record.group, record.damage)
-        return writer.damage(record.group, this.#indexOf(record.group).last, record.damage)
+      case 'damaged': {
+        // Only a repair ends the doubt about a vote.
+        const isVoteLost =
+          record.damage.isVoteLost || this.damagedGroups.get(record.group)?.isVoteLost === true
+        const damage = { ...record.damage, isVoteLost }
+        this.damagedGroups.set(record.group, damage)
+        return writer.damage(record.group, this.#indexOf(record.group).last, damage)
+      }
       case 'whole':
         return this.#putWhole(writer, segment, record)
       case 'repaired': {
