@@ -14,7 +14,7 @@ export const JUDGE_NAMES = ['raft', 'log', 'rot', 'scrub', 'moves', 'cluster'] a
 export type JudgeName = (typeof JUDGE_NAMES)[number]
 
 /** What only some seeds draw: see `PlanLimits`. */
-export const EXTRAS = ['collections', 'upgrades', 'leaps'] as const
+export const EXTRAS = ['collections', 'upgrades', 'leaps', 'losses'] as const
 export type Extra = (typeof EXTRAS)[number]
 
 const RAFT_STEPS = 4_000
@@ -42,6 +42,7 @@ export async function judge(name: JudgeName, seed: number, extra?: Extra): Promi
         collections: extra === 'collections',
         upgrades: extra === 'upgrades',
         leaps: extra === 'leaps',
+        losses: extra === 'losses',
       })
   }
 }

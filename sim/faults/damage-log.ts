@@ -21,13 +21,11 @@ import type { SimRandom } from '../world/random.ts'
 
 /** Not what was put aside as evidence. */
 const SEGMENT = new RegExp(`^${LOG_DIRECTORY}/\\d+\\.segment$`)
+const NEWEST_SECTORS = 4
 const DAMAGES = ['flip', 'flip', 'flip', 'break', 'lose', 'stale', 'cut', 'unname'] as const
 
 export function damageLog(disk: SimDisk, random: SimRandom): string {
-  const segments = disk
-    .paths()
-    .filter((path) => SEGMENT.test(path))
-    .sort()
+  const segments = segmentsOf(disk)
   if (segments.length === 0) return 'none: there is no log'
   const kind = random.pick(DAMAGES)
   const paths = hurtable(kind, disk, segments)
@@ -64,6 +62,26 @@ export function damageLog(disk: SimDisk, random: SimRandom): string {
       return `${path} has the name ${before} again`
     }
   }
+}
+
+/** A bit in each of a few sectors that were written last, near their beginnings: most of the rest is padding. */
+export function rotNewest(disk: SimDisk, random: SimRandom): string {
+  const path = segmentsOf(disk).findLast((one) => isUsed(disk, one))
+  if (path === undefined) return 'none: nothing was written'
+  const sectors = Math.ceil(usedBytes(disk, path) / SECTOR_BYTES)
+  const flips = Array.from({ length: random.between(1, 3) }, () => {
+    const sector = sectors - 1 - random.below(Math.min(sectors, NEWEST_SECTORS))
+    return sector * SECTOR_BYTES + random.below(FRAME_HEADER_BYTES + 8)
+  })
+  for (const offset of flips) disk.flipBit(path, offset, random.below(8))
+  return `bits of ${path} flipped at ${flips.join()}`
+}
+
+function segmentsOf(disk: SimDisk): readonly string[] {
+  return disk
+    .paths()
+    .filter((path) => SEGMENT.test(path))
+    .sort()
 }
 
 /** Those in which the store promises to notice this kind of damage. */

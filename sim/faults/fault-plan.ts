@@ -50,8 +50,8 @@ const FAULT_KINDS = [
   'loseEngine',
   'wipe',
 ] as const
-/** The last two are drawn by themselves, or asked for: see seed-plan.ts. */
-export type FaultKind = (typeof FAULT_KINDS)[number] | 'oldProgram' | 'clockLeap'
+/** The last three are drawn by themselves, or asked for: see seed-plan.ts. */
+export type FaultKind = (typeof FAULT_KINDS)[number] | 'oldProgram' | 'clockLeap' | 'secondLoss'
 
 export type FaultPlan = {
   /** Weights of the kinds that happen; the others don't. None: a seed without faults. */

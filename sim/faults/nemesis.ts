@@ -24,6 +24,7 @@ import { NETWORK_FAULTS } from './network-faults.ts'
 import { PROCESS_FAULTS } from './process-faults.ts'
 import { RELEASE_FAULTS } from './release-faults.ts'
 import { REPLICATION_FAULTS } from './replication-faults.ts'
+import { SECOND_LOSS } from './second-loss.ts'
 
 const NEMESIS = eventTag('nemesis')
 const WATCH_MS = 20
@@ -44,6 +45,7 @@ const PERFORMERS: Performers = {
   ...REPLICATION_FAULTS,
   ...CLOCK_FAULTS,
   ...DAMAGE_FAULTS,
+  ...SECOND_LOSS,
 }
 
 export type NemesisCounts = Partial<Record<FaultKind | 'restart' | 'rejoin', number>>

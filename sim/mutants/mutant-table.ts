@@ -22,6 +22,7 @@ import { MEMBERSHIP_MUTANTS } from './raft-membership.ts'
 import { READ_MUTANTS } from './raft-reads.ts'
 import { REPLICATION_MUTANTS } from './raft-replication.ts'
 import { REPLICA_MUTANTS } from './replica.ts'
+import { SECOND_LOSS_MUTANTS } from './second-losses.ts'
 import { SERVER_MUTANTS } from './server.ts'
 import { SNAPSHOT_MUTANTS } from './snapshots.ts'
 import { STORAGE_MUTANTS } from './storage.ts'
@@ -43,4 +44,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...COLLECTION_MUTANTS,
   ...UPGRADE_MUTANTS,
   ...CLOCK_MUTANTS,
+  ...SECOND_LOSS_MUTANTS,
 ]

@@ -46,6 +46,8 @@ export type PlanLimits = {
   readonly upgrades?: boolean
   /** The same: whether a clock is wrong by days or years now and then. */
   readonly leaps?: boolean
+  /** The same: whether a machine loses more while it repairs a loss. */
+  readonly losses?: boolean
 }
 
 const KIB = 1024
@@ -108,11 +110,12 @@ export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPl
   }
 }
 
-function drawFaults(random: SimRandom, { upgrades, leaps }: PlanLimits): FaultPlan {
+function drawFaults(random: SimRandom, { upgrades, leaps, losses }: PlanLimits): FaultPlan {
   let faults = drawFaultPlan(random.fork('faults'))
   const share = faults.weights.size === 0 ? 0 : RARE_FAULT_SHARE
   if (upgrades ?? random.fork('upgrades').chance(share)) faults = withFault(faults, 'oldProgram')
   if (leaps ?? random.fork('leaps').chance(share)) faults = withFault(faults, 'clockLeap')
+  if (losses ?? random.fork('losses').chance(share)) faults = withFault(faults, 'secondLoss')
   return faults
 }
 
