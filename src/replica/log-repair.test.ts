@@ -110,3 +110,9 @@ test('a replica does not begin anew on a log that shows other entries than it ha
   )
   assert.equal((await afterLostReplacement([1, 1, 1])).loss, null, 'the damage alone is no reason')
 })
+
+test('nor on the base of its earlier life (seed 615984)', async () => {
+  const earlier = begin({ index: makeLogIndex(400), term: makeTerm(2) })
+  const { loss } = await afterSecondLoss(earlier, [{ kind: 'dropGroup', group }, ...begin(START)], [])
+  assert.match(String(loss), /the log lost what this replica had written/)
+})

@@ -54,7 +54,8 @@ export class LogRepair {
   /** By index and term, since a loss may uncover entries that were replaced; equal there is equal before (Raft §5.3). */
   #holdsLastPersisted({ base, entries }: RecoveredGroup): boolean {
     const { persistedIndex } = this.#raft.status()
-    if (persistedIndex < base.index) return true
+    // A snapshot whose record was written last; or the base of an earlier life of the replica, uncovered.
+    if (persistedIndex < base.index) return this.#raft.termAt(base.index) === base.term
     const shown = persistedIndex === base.index ? base : entries[persistedIndex - base.index - 1]
     // Memory knows no term below a snapshot that it has accepted.
     const term = this.#raft.termAt(persistedIndex)
