@@ -58,10 +58,7 @@ test('leadership goes around among those that have all that is committed', () =>
       ]),
     )
     const voters = [id, ...Object.keys(matches).map(Number)].map(makeReplicaId)
-    return {
-      id,
-      status: () => ({ progress, membership: { voters }, commit: 10 }),
-    } as unknown as Raft
+    return { id, status: () => ({ progress, membership: { voters }, commit: 10 }) } as unknown as Raft
   }
   assert.equal(bestSuccessor(raftOf(1, { 2: 10, 3: 12 })), 2)
   assert.equal(bestSuccessor(raftOf(2, { 1: 12, 3: 10 })), 3)
