@@ -17,10 +17,9 @@ import {
 } from '../../src/storage/log/log-format.ts'
 import { LOG_DIRECTORY } from '../../src/storage/log/open-shared-log.ts'
 import type { SimDisk } from '../disk/disk.ts'
+import { isUsed, segmentsOf, usedBytes } from '../log/segment-files.ts'
 import type { SimRandom } from '../world/random.ts'
 
-/** Not what was put aside as evidence. */
-const SEGMENT = new RegExp(`^${LOG_DIRECTORY}/\\d+\\.segment$`)
 const NEWEST_SECTORS = 4
 const DAMAGES = ['flip', 'flip', 'flip', 'break', 'lose', 'stale', 'cut', 'unname'] as const
 
@@ -77,13 +76,6 @@ export function rotNewest(disk: SimDisk, random: SimRandom): string {
   return `bits of ${path} flipped at ${flips.join()}`
 }
 
-function segmentsOf(disk: SimDisk): readonly string[] {
-  return disk
-    .paths()
-    .filter((path) => SEGMENT.test(path))
-    .sort()
-}
-
 /** Those in which the store promises to notice this kind of damage. */
 function hurtable(
   kind: (typeof DAMAGES)[number],
@@ -108,10 +100,6 @@ function numberOf(path: string): number {
   return segmentNumber(path.slice(LOG_DIRECTORY.length + 1)) as number
 }
 
-function isUsed(disk: SimDisk, path: string): boolean {
-  return usedBytes(disk, path) > SECTOR_BYTES
-}
-
 /** It names the segment before it and where that ends. One that is only there in parts proves nothing. */
 function beginsWithWholeFrame(bytes: Buffer): boolean {
   const opening = decodeSegmentHeader(bytes.subarray(0, SECTOR_BYTES))
@@ -121,12 +109,4 @@ function beginsWithWholeFrame(bytes: Buffer): boolean {
   if (header === null || header.number !== 1 || header.previousCrc !== opening.crc) return false
   const end = frameEnd(header.recordBytes, listedGroups(header.groupCount))
   return crc32(frame.subarray(FRAME_HEADER_BYTES, end), opening.crc) === header.frameCrc
-}
-
-/** Damage behind it would hit zeros that nobody reads. */
-function usedBytes(disk: SimDisk, path: string): number {
-  const bytes = disk.bytes(path)
-  let end = bytes.length
-  while (end > 0 && bytes[end - 1] === 0) end -= 1
-  return Math.max(end, 1)
 }

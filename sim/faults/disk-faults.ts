@@ -20,11 +20,7 @@ export const DISK_FAULTS: Performers = {
   /** Compactions, say: the log goes on, and what is applied falls behind. */
   slowEngine: (harm) => {
     const node = harm.random.pick(harm.cluster.nodes)
-    harm.note(node, 'slowEngine')
-    node.engineDelayMsMax = harm.random.pick([5, 50, 400])
-    harm.whileItLasts(harm.durationMs(), () => {
-      node.engineDelayMsMax = 0
-    })
+    slowEngine(harm, node, harm.random.pick([5, 50, 400]), harm.durationMs())
     return true
   },
   diskError: onDisk('diskError', (harm) => {
@@ -40,19 +36,32 @@ export const DISK_FAULTS: Performers = {
     const node = harm.random.pick(harm.cluster.nodes)
     harm.factsOf(node).isExcused = true
     harm.note(node, 'diskFull')
-    node.disk.setCapacity(usedBytes(node) + harm.random.below(ROOM_BYTES_MAX))
+    node.disk.setCapacity(storedBytes(node) + harm.random.below(ROOM_BYTES_MAX))
     getWell(harm, node)
     return true
   },
   engineError: (harm) => {
     const node = harm.random.pick(harm.cluster.nodes)
     if (node.running === null) return false
-    harm.factsOf(node).isExcused = true
-    harm.note(node, 'engine fails')
-    node.failEngine(harm.random.pick(ERRNOS))
+    failEngine(harm, node, harm.random.pick(ERRNOS))
     harm.whileItLasts(harm.durationMs(), () => node.failEngine(null))
     return true
   },
+}
+
+export function slowEngine(harm: Harm, node: SimNode, delayMsMax: number, forMs: number): void {
+  harm.note(node, 'slowEngine')
+  node.engineDelayMsMax = delayMsMax
+  harm.whileItLasts(forMs, () => {
+    node.engineDelayMsMax = 0
+  })
+}
+
+/** Until `node.failEngine(null)`. */
+export function failEngine(harm: Harm, node: SimNode, errno: (typeof ERRNOS)[number]): void {
+  harm.factsOf(node).isExcused = true
+  harm.note(node, 'engine fails')
+  node.failEngine(errno)
 }
 
 function onDisk(kind: FaultKind, make: (harm: Harm) => FaultOf): Performer {
@@ -80,6 +89,6 @@ function isWriting(call: SimDiskCall): boolean {
   return call.operation === 'write' || call.operation === 'datasync'
 }
 
-function usedBytes(node: SimNode): number {
+function storedBytes(node: SimNode): number {
   return node.disk.paths().reduce((sum, path) => sum + node.disk.bytes(path).length, 0)
 }

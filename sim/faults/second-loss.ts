@@ -7,6 +7,7 @@
  */
 import type { SimNode } from '../cluster/sim-node.ts'
 import { rotNewest } from './damage-log.ts'
+import { failEngine, slowEngine } from './disk-faults.ts'
 import type { Harm, Performers } from './harm.ts'
 
 const UNHEARD_MS_MAX = 1_000
@@ -63,9 +64,9 @@ function trouble(harm: Harm, node: SimNode): void {
   const peer = random.pick(cluster.nodes.filter((other) => other !== node))
   harm.note(node, 'does not hear a peer amid its repair', { peer: peer.host })
   block(harm, peer.host, node.host, 2 * spanMs)
-  if (random.chance(0.5)) failEngine(harm, node, spanMs)
+  if (random.chance(0.5)) fillEngine(harm, node, spanMs)
   for (let blows = random.between(2, BLOWS_MAX); blows > 0; blows--) {
-    const blow = random.pick([rot, rot, failWrite, failEngine, slowEngine])
+    const blow = random.pick([rot, rot, failWrite, fillEngine, delayEngine])
     harm.whileItLasts(random.next() * spanMs, () => blow(harm, node, random.next() * spanMs))
   }
 }
@@ -87,24 +88,16 @@ const failWrite: Blow = (harm, node) => {
   })
 }
 
-const failEngine: Blow = (harm, node, forMs) => {
-  harm.factsOf(node).isExcused = true
-  harm.note(node, 'engine fails')
-  node.failEngine('ENOSPC')
+const fillEngine: Blow = (harm, node, forMs) => {
+  failEngine(harm, node, 'ENOSPC')
   harm.whileItLasts(forMs, () => {
     node.failEngine(null)
     // A replica that begins anew reads the log back, and then opens its engine.
     const isOpening = (): boolean => node.calls.latest.some((call) => call.startsWith('open group-'))
     asSoonAs(harm, isOpening, () => {
-      for (const blow of [rot, failWrite, slowEngine]) if (harm.random.chance(0.7)) blow(harm, node, 1_000)
+      for (const blow of [rot, failWrite, delayEngine]) if (harm.random.chance(0.7)) blow(harm, node, 1_000)
     })
   })
 }
 
-const slowEngine: Blow = (harm, node, forMs) => {
-  harm.note(node, 'slowEngine')
-  node.engineDelayMsMax = forMs / 4
-  harm.whileItLasts(forMs, () => {
-    node.engineDelayMsMax = 0
-  })
-}
+const delayEngine: Blow = (harm, node, forMs) => slowEngine(harm, node, forMs / 4, forMs)

@@ -20,6 +20,7 @@ import {
   SILENT_LOGGER,
   STILL_CLOCK,
 } from './log-workload.ts'
+import { segmentsOf, usedBytes } from './segment-files.ts'
 
 export const DAMAGE_SEGMENT_BYTES = 4096
 const APPENDS_MAX = 20
@@ -152,19 +153,6 @@ export async function spoil(
   }
 }
 
-export function segmentsOf(sim: SimDisk): string[] {
-  return sim.paths().filter((path) => path.endsWith('.segment'))
-}
-
-export function lastUsedSegment(sim: SimDisk): string {
-  return segmentsOf(sim).findLast((path) => usedBytes(sim, path) > SECTOR_BYTES) as string
-}
-
-/** Bytes up to the last that is not zero. */
-export function usedBytes(sim: SimDisk, path: string): number {
-  return sim.bytes(path).findLastIndex((byte) => byte !== 0) + 1
-}
-
 /** A log drawn from the seed, and damage of all kinds at random places of it. Throws what was not noticed. */
 export async function runLogDamage(seed: number): Promise<void> {
   const random = createSimRandom(`rot ${seed}`)
@@ -173,7 +161,7 @@ export async function runLogDamage(seed: number): Promise<void> {
   const paths = segmentsOf(built.sim)
   for (let at = 0; at < DAMAGES; at++) {
     const path = random.pick(paths)
-    const used = Math.max(1, usedBytes(built.sim, path))
+    const used = usedBytes(built.sim, path)
     const offset = random.below(used)
     const sector = Math.floor(offset / SECTOR_BYTES)
     // Zeros in the last frame look torn unless a later one proves it: the one gap that the format knows of.

@@ -3,7 +3,6 @@ import { edit, type Mutant } from './mutant.ts'
 
 const STORE = 'src/replica/state/state-store.ts'
 const MEMORY = 'src/replica/state/state-memory.ts'
-const GROUP = 'src/replica/group.ts'
 
 export const REPLICA_MUTANTS: readonly Mutant[] = [
   {
@@ -175,9 +174,9 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     source: 'an unknown outcome called a failure: Jepsen TiDB 2.1.7',
     edits: [
       edit(
-        GROUP,
-        "    this.#proposer.failInflight({ kind: 'unknown' })\n    if (!isSoleVoter) {",
-        "    this.#proposer.failInflight({ kind: 'notCommitted' })\n    if (!isSoleVoter) {",
+        'src/replica/failure-handler.ts',
+        "    parts.proposer.failInflight({ kind: 'unknown' })\n    if (!isSoleVoter) {",
+        "    parts.proposer.failInflight({ kind: 'notCommitted' })\n    if (!isSoleVoter) {",
       ),
     ],
   },
@@ -187,7 +186,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     source: 'a leader that steps down and refuses what others hold: Jepsen, a definite error',
     edits: [
       edit(
-        GROUP,
+        'src/replica/group.ts',
         'if (this.#leadership.takeNews()) {\n',
         "if (this.#leadership.takeNews()) {\n      if (!this.isLeader) this.#proposer.failInflight({ kind: 'notCommitted' })\n",
       ),

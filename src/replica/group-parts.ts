@@ -1,6 +1,6 @@
 /**
- * The parts of one replica and how they are wired. `group.ts` decides when each gets its turn, and what a
- * failure of one means for the others.
+ * The parts of one replica and how they are wired. `group.ts` decides when each gets its turn,
+ * `failure-handler.ts` what a failure of one means for the others.
  */
 import type { ReplicaId } from '../base/ids.ts'
 import type { LogIndex } from '../base/log-entry.ts'

@@ -5,13 +5,8 @@
  * reads, durable writes) is stepped first, then all that the core wants is carried out
  * (ready-runner.ts).
  *
- * Failure model. The log fails: nothing more is acknowledged, what is under way is answered as
- * unknown, leadership is given up (a sole voter keeps it, for its reads), and after the log was
- * reopened the same records are appended again. The log (and not everybody's), or the applying, or an engine
- * that a full log waits for, stands still: leadership is offered to another voter. The engine fails or the state
- * diverges: the replica is `unfit`, offers its leadership, takes no writes and serves what reads it can, until its host lets
- * it begin anew. An entry can't be applied whatever the engine does: it stops for good and says why
- * (`health`); the rest of the group goes on without it.
+ * Failure model: failure-handler.ts. Where nothing fails, but the log (and not everybody's), or the applying, or an
+ * engine that a full log waits for, stands still, leadership is offered to another voter.
  */
 import assert from 'node:assert/strict'
 import type { StorageError } from '../base/errors.ts'
@@ -21,20 +16,15 @@ import { type Engine, EngineFault, type VerifyPace } from '../env/engine.ts'
 import { isVoter } from '../raft/membership.ts'
 import type { Message } from '../raft/message.ts'
 import type { Raft } from '../raft/raft.ts'
-import type { LogDamage, RecoveredGroup } from '../storage/log/shared-log.ts'
+import type { LogDamage } from '../storage/log/shared-log.ts'
 import type { Admission } from './admission.ts'
 import type { Applier } from './applier.ts'
+import { FailureHandler } from './failure-handler.ts'
 import { Fitness } from './fitness.ts'
 import { FollowPace } from './forwarding/follow-pace.ts'
 import type { SizedCommand, StreamId, Taken } from './forwarding/proposal-streams.ts'
 import type { SentProposals } from './forwarding/sent-proposals.ts'
-import {
-  errorOf,
-  type GroupCallbacks,
-  type GroupHealth,
-  type GroupWorld,
-  type OpenedGroup,
-} from './group-contract.ts'
+import type { GroupCallbacks, GroupHealth, GroupWorld, OpenedGroup } from './group-contract.ts'
 import type { GroupOptions } from './group-options.ts'
 import { type GroupHooks, makeGroupParts } from './group-parts.ts'
 import { ImmediateReads } from './immediate-reads.ts'
@@ -61,12 +51,10 @@ import type { SnapshotReceiver } from './snapshot/snapshot-receiver.ts'
 import { Stalls } from './stall.ts'
 import type { StateStore } from './state/state-store.ts'
 import type { StateCheck } from './state-check.ts'
-import { divergence, engineTrouble, type Trouble } from './trouble.ts'
+import type { Trouble } from './trouble.ts'
 
 /** Once its leader is silent, an unfit follower lets time pass so much slower: others campaign first. */
 const UNFIT_TICKS = 4
-/** An unfit replica can't cut its log: when that grew by so many times what it may hold, it leaves. */
-const UNFIT_LOG_FACTOR = 8
 /** More of the log is not written again at once, if it can be cut: everybody's writes wait behind it. */
 const REWRITE_BYTES_MAX = 6 * 1024 * 1024
 
@@ -81,6 +69,7 @@ export class Group<Command, Reply> {
   /** What this node's gateway sent to the leader. */
   readonly sent: SentProposals<Command, Reply>
   readonly pace: FollowPace
+  readonly logRepair: LogRepair
   readonly #applier: Applier<Command, Reply>
   readonly #proposer: Proposer<Command, Reply>
   readonly #reader: Reader<Command, Reply>
@@ -94,12 +83,9 @@ export class Group<Command, Reply> {
   readonly #stateCheck: StateCheck
   readonly #runner: ReadyRunner<Command, Reply>
   readonly #snapshots: SnapshotDispatch
-  readonly #logGrowthMax: number
-  /** While it is unfit. */
-  #logBytesMax: number
   readonly #electionTicks: number
-  readonly #logRepair: LogRepair
   readonly #fitness: Fitness
+  readonly #failures: FailureHandler<Command, Reply>
   #isPumpScheduled = false
   #isStopped = false
   #ticks = 0
@@ -144,13 +130,18 @@ export class Group<Command, Reply> {
     const isShort = (): boolean => world.shortage() !== null
     const watched = { ...parts, isOvertaken: () => isOvertaken(raft), isUnfit, isShort }
     this.#stalls = new Stalls(watched, options.tickMs, (what) => this.#offerLeadership(what))
-    this.#logGrowthMax = UNFIT_LOG_FACTOR * options.logBytesMax
-    this.#logBytesMax = raft.logBytes + this.#logGrowthMax
+    this.#failures = new FailureHandler(this, {
+      fitness: this.#fitness,
+      parts,
+      callbacks,
+      logger: world.logger,
+      logBytesMax: options.logBytesMax,
+    })
     this.#electionTicks = options.electionTicks
     this.pace = new FollowPace(raft, options, this.#stalls)
     this.#leadership = new LeadershipWatch(raft)
     this.#succession = new Succession(raft, 2 * options.electionTicks)
-    this.#logRepair = new LogRepair(id, raft, parts.persister, world)
+    this.logRepair = new LogRepair(id, raft, parts.persister, world)
   }
 
   #hooks(): GroupHooks {
@@ -167,10 +158,10 @@ export class Group<Command, Reply> {
       onNeedTime: () => this.#advanceTime(),
       onSnapshotSent: (to, index) => this.#onSnapshotSent(to, index),
       onDigest: (index, digest) => this.#callbacks.onDigest(index, digest),
-      onLogFailure: (error) => this.#onLogFailure(error),
+      onLogFailure: (error) => this.#failures.onLogFailure(error),
       requireVersion: (machineVersion) => this.#callbacks.requireVersion(machineVersion),
-      onError: (what, error, hasStopped) => this.#onError(what, error, hasStopped),
-      onDivergence: (reason, isOurs) => this.#onDivergence(reason, isOurs),
+      onError: (what, error, hasStopped) => this.#failures.onError(what, error, hasStopped),
+      onDivergence: (reason, isOurs) => this.#failures.onDivergence(reason, isOurs),
     }
   }
 
@@ -279,13 +270,10 @@ export class Group<Command, Reply> {
     // Not before: it holds back the others for as long as it counts on a leader.
     const isSlow = !this.#isFit && !this.isLeader && this.#ticks - this.#leaderTick > this.#electionTicks
     if (!isSlow || this.#ticks % UNFIT_TICKS === 0) this.raft.tick()
-    if (!this.#isFit && this.raft.logBytes > this.#logBytesMax) {
-      this.#fail(`too much of the log waits for the engine: ${this.#fitness.reason}`)
-      return
-    }
+    if (!this.#isFit && this.#failures.stopIfLogOutgrown()) return
     this.#stalls.tick(this.isLeader)
     this.pace.tick()
-    this.#logRepair.tick()
+    this.logRepair.tick()
     const hasWork = this.#hasWork()
     if (!this.#isPumpScheduled && hasWork) this.schedule()
     const { lastIndex } = this.raft
@@ -377,32 +365,25 @@ export class Group<Command, Reply> {
     this.#cutter.limit(options)
   }
 
-  /** What the log does not have any more, although this replica wrote it; null: all is there. */
-  lossIn(found: RecoveredGroup): StorageError | null {
-    return this.#logRepair.lossIn(found)
-  }
-
   /** The log was reopened, and shows this damage of the group. */
   resumeLog(damage: LogDamage | null): void {
     if (!this.isRunning) return
-    this.#logRepair.resume(damage)
+    this.logRepair.resume(damage)
     this.schedule()
   }
 
   /**
    * Writes all that its log has to hold once more, in one piece: nothing that lies before is needed any more. False:
-   * not now. Also of a replica that has stopped, as long as nobody took its place; amid a repair that needs the `damage`.
+   * not now. Also of a replica that has failed, as long as nobody took its place; of a retired one: `logRepair`.
    */
-  async rewriteLog(damage: LogDamage | null = null): Promise<boolean> {
+  async rewriteLog(): Promise<boolean> {
     const wasRunning = this.isRunning
     if (this.raft.logBytes > REWRITE_BYTES_MAX && this.#isFit) await this.#cutter.cutNow()
     if (this.isRunning) this.#runner.run()
     // Another one may have read the log meanwhile, and go on from there.
     else if (wasRunning) return false
     const written = this.raft.written()
-    if (written === null) return false
-    const isRetired = this.health.kind === 'renewing' && this.raft.isRepairing === (damage !== null)
-    return isRetired ? this.#persister.rewriteStopped(written, damage) : this.#persister.rewrite(written)
+    return written !== null && this.#persister.rewrite(written)
   }
 
   /** Everything that its engine holds; durable on return. Fails where that can't be read. */
@@ -420,7 +401,7 @@ export class Group<Command, Reply> {
     } catch (error) {
       // A replica that is closed meanwhile has another engine, or none.
       if (!(error instanceof EngineFault) || error.kind === 'closed' || this.#isStopped) throw error
-      this.#onError('checking the engine failed', error, false)
+      this.#failures.onError('checking the engine failed', error, false)
       return { repaired: [], fault: error }
     }
   }
@@ -491,7 +472,7 @@ export class Group<Command, Reply> {
     if (!isHeld) this.#proposer.proposePending()
     this.#reader.askRound()
     this.#runner.run()
-    this.#logRepair.afterRun()
+    this.logRepair.afterRun()
     if (this.#isFit) this.#cutter.consider()
     if (this.#leadership.takeNews()) {
       this.receiver.termChanged()
@@ -531,69 +512,5 @@ export class Group<Command, Reply> {
 
   #advanceTime(): void {
     if (this.#admission.advanceTime()) this.schedule()
-  }
-
-  #onLogFailure(error: Error): void {
-    const { isSoleVoter } = this
-    this.#world.logger.error('the log failed: this replica acknowledges nothing until it writes again', {
-      group: this.id,
-      error,
-    })
-    this.#proposer.failPending(this.#admission.unhealthy())
-    // When the log writes again they may still commit, here or under another leader.
-    this.#proposer.failInflight({ kind: 'unknown' })
-    if (!isSoleVoter) {
-      this.raft.resign()
-      this.#reader.failAll({ kind: 'notLeader', leader: null })
-    }
-    this.schedule()
-    this.#callbacks.onLogFailure(error)
-  }
-
-  #onError(what: string, error: unknown, hasStopped: boolean): void {
-    const trouble = engineTrouble(what, error)
-    if (trouble === null) this.#fail(`${what}: ${String(error)}`, error)
-    else this.#becomeUnfit(trouble, hasStopped)
-  }
-
-  #onDivergence(reason: string, isOurs: boolean): void {
-    if (isOurs) this.#becomeUnfit(divergence(reason), true)
-    else this.#fail(reason, divergence(reason).error)
-  }
-
-  #becomeUnfit(trouble: Trouble, hasStopped: boolean): void {
-    if (!this.isRunning) return
-    const wasFit = this.#isFit
-    const news = this.#fitness.suffer(trouble, hasStopped)
-    if (news === null) return
-    if (wasFit) this.#logBytesMax = this.raft.logBytes + this.#logGrowthMax
-    this.#world.logger.error('a replica can not use its engine: it takes no writes', {
-      group: this.id,
-      error: errorOf(this.health),
-    })
-    this.#proposer.failPending(this.#admission.unhealthy())
-    if (news.stopsApplying) this.#stopApplying()
-    this.#callbacks.onHealth(this.health)
-    this.#callbacks.onChange()
-    this.handOver()
-  }
-
-  #stopApplying(): void {
-    this.#applier.stop()
-    // What is in the log will take effect, and nobody here will hear of it.
-    this.#proposer.failInflight({ kind: 'unknown' })
-    this.sent.failAll({ kind: 'unknown' })
-    if (this.servesReads) this.#reader.freeze()
-    else this.#reader.failAll({ kind: 'notLeader', leader: null })
-  }
-
-  #fail(reason: string, error?: unknown): void {
-    if (!this.isRunning) return
-    this.#fitness.fail(reason, null)
-    this.#world.logger.error('a replica stopped', { group: this.id, reason, error })
-    this.#applier.stop()
-    this.#admission.failAll({ kind: 'unhealthy', reason })
-    this.#callbacks.onHealth(this.health)
-    this.#callbacks.onChange()
   }
 }

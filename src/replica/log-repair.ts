@@ -8,7 +8,7 @@ import type { GroupId } from '../base/ids.ts'
 import type { Clock } from '../env/clock.ts'
 import type { Logger } from '../env/logger.ts'
 import type { Raft } from '../raft/raft.ts'
-import type { LogDamage, RecoveredGroup } from '../storage/log/shared-log.ts'
+import type { LogDamage, RecoveredGroup, SharedLog } from '../storage/log/shared-log.ts'
 import { lostLog } from './lost-groups.ts'
 import type { Persister } from './persister.ts'
 import { RepairReporter } from './repair-report.ts'
@@ -17,6 +17,7 @@ export class LogRepair {
   readonly #group: GroupId
   readonly #raft: Raft
   readonly #persister: Persister
+  readonly #log: SharedLog
   readonly #logger: Logger
   readonly #reporter: RepairReporter
   #isRepairing: boolean
@@ -29,11 +30,12 @@ export class LogRepair {
     group: GroupId,
     raft: Raft,
     persister: Persister,
-    world: { readonly clock: Clock; readonly logger: Logger },
+    world: { readonly clock: Clock; readonly logger: Logger; readonly log: SharedLog },
   ) {
     this.#group = group
     this.#raft = raft
     this.#persister = persister
+    this.#log = world.log
     this.#logger = world.logger
     this.#reporter = new RepairReporter(group, raft, world)
     this.#isRepairing = raft.isRepairing
@@ -47,8 +49,23 @@ export class LogRepair {
   /** What the log does not have any more, although this replica wrote it; null: all is there. */
   lossIn(found: RecoveredGroup): StorageError | null {
     if (found.damage === null) return null
-    // Of damage that was known before, what was written since is still there, or this is more of it.
-    return this.#isDamageKnown && this.#holdsLastPersisted(found) ? null : lostLog(found.damage.detail)
+    // Of damage that was known before, what was written since is still there, or this is more of it. That may also have
+    // taken a vote, or uncovered an earlier life of the replica, of which only the log knows.
+    const isAllThere = this.#isDamageKnown && this.#log.isAsWritten(found) && this.#holdsLastPersisted(found)
+    return isAllThere ? null : lostLog(found.damage.detail)
+  }
+
+  /** Memory has something that the log has not. `found` is null where not one record of the group can be read. */
+  hasMoreThan(found: RecoveredGroup | null): boolean {
+    // Amid a repair the log is damaged anyway, and stays so: what matters is whether it has lost more.
+    if (this.#raft.isRepairing) return found !== null && this.lossIn(found) !== null
+    return found === null || found.damage !== null
+  }
+
+  /** Of a retired replica: writes all that memory has, in one piece. A repair under way goes on. False: it is not durable. */
+  async rewriteRetired(damage: LogDamage | null): Promise<boolean> {
+    const written = this.#raft.written()
+    return written !== null && this.#persister.rewriteStopped(written, this.#raft.isRepairing ? damage : null)
   }
 
   /** By index and term, since a loss may uncover entries that were replaced; equal there is equal before (Raft §5.3). */

@@ -13,7 +13,7 @@ import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { type Engine, EngineFault, type EngineStore } from '../../env/engine.ts'
 import type { RecoveredGroup, SharedLog } from '../../storage/log/shared-log.ts'
 import type { AnyGroup, GroupFactory } from '../group-factory.ts'
-import { explainDamage, lostLog, replaceEngine } from '../lost-groups.ts'
+import { explainDamage, replaceEngine } from '../lost-groups.ts'
 import { refillEngineName, successorEngineName } from '../open-group.ts'
 import type { StateStoreLimits } from '../state/state-store.ts'
 import { engineTrouble } from '../trouble.ts'
@@ -60,7 +60,7 @@ export async function renewReplica(context: RenewalContext, replica: AnyGroup): 
   await replica.retire()
   try {
     const found = await readWhole(context, replica)
-    const loss = lossIn(context.log, replica, found)
+    const loss = replica.logRepair.lossIn(found)
     if (loss !== null) throw loss
     const successor = made ?? (wasSoleVoter ? await findSuccessor(context, replica.id) : null)
     if (successor !== null) {
@@ -199,26 +199,15 @@ async function reopen(context: RenewalContext, found: RecoveredGroup, isSoleVote
 
 /** What rotted of its log the replica still has in memory, closed as it is. */
 async function readWhole({ log, groups }: RenewalContext, replica: AnyGroup): Promise<RecoveredGroup> {
-  const { id, raft } = replica
+  const { id, logRepair } = replica
   let found = await readBack(log, id)
-  // Amid a repair the log is damaged anyway, and stays so: what matters is whether it has lost more.
-  const lacksSomething = raft.isRepairing
-    ? found !== null && lossIn(log, replica, found) !== null
-    : found === null || found.damage !== null
-  if (lacksSomething && (await replica.rewriteLog(raft.isRepairing ? found?.damage : null))) {
+  if (logRepair.hasMoreThan(found) && (await logRepair.rewriteRetired(found?.damage ?? null))) {
     // The same damage may have hit the others, and a crash may come long before the log is read again.
     for (const other of groups.values()) if (other.isRunning) await other.rewriteLog()
     found = await readBack(log, id)
   }
   if (found === null) throw new EngineFault('corruption', `group-${id}`, 'the log knows nothing of it')
   return found
-}
-
-/** A second loss may also have taken a vote, or uncovered an earlier life of the replica. */
-function lossIn(log: SharedLog, replica: AnyGroup, found: RecoveredGroup): StorageError | null {
-  return found.damage !== null && !log.isAsWritten(found)
-    ? lostLog(found.damage.detail)
-    : replica.lossIn(found)
 }
 
 /** Behind everything that the replica has written. Null: not one record of it can be read. */

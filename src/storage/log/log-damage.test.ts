@@ -6,16 +6,8 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import type { SimDisk } from '../../../sim/disk/disk.ts'
 import { createSimDisk } from '../../../sim/disk/disk.ts'
-import {
-  append,
-  buildLog,
-  DAMAGE_SEGMENT_BYTES,
-  lastUsedSegment,
-  openLogOn,
-  segmentsOf,
-  spoil,
-  usedBytes,
-} from '../../../sim/log/log-damage.ts'
+import { append, buildLog, DAMAGE_SEGMENT_BYTES, openLogOn, spoil } from '../../../sim/log/log-damage.ts'
+import { lastUsedSegment, segmentsOf, usedBytes } from '../../../sim/log/segment-files.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { Entry, LogIndex, Term } from '../../base/log-entry.ts'

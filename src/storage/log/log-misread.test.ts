@@ -11,9 +11,9 @@ import {
   DAMAGE_SEGMENT_BYTES,
   judge,
   openLogOn,
-  segmentsOf,
   spoil,
 } from '../../../sim/log/log-damage.ts'
+import { segmentsOf } from '../../../sim/log/segment-files.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import { StorageError } from '../../base/errors.ts'
 import type { GroupId } from '../../base/ids.ts'

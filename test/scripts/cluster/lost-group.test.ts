@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimCluster, formCluster, type SimCluster } from '../../../sim/cluster/sim-cluster.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { lastUsedSegment } from '../../../sim/log/log-damage.ts'
+import { lastUsedSegment } from '../../../sim/log/segment-files.ts'
 import { order } from './operator.ts'
 
 const PATIENCE_MS = 30_000

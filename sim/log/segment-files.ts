@@ -1,0 +1,31 @@
+/** Where the log lies on a simulated disk, for those who damage it. */
+import { SECTOR_BYTES } from '../../src/storage/log/log-format.ts'
+import { LOG_DIRECTORY } from '../../src/storage/log/open-shared-log.ts'
+import type { SimDisk } from '../disk/disk.ts'
+
+const SEGMENT = new RegExp(`^${LOG_DIRECTORY}/\\d+\\.segment$`)
+
+/** Their paths, the oldest first. Not what was put aside as evidence. */
+export function segmentsOf(disk: SimDisk): string[] {
+  return disk
+    .paths()
+    .filter((path) => SEGMENT.test(path))
+    .sort()
+}
+
+/** Up to the last that is not zero, and at least one: damage behind them would hit what nobody reads. */
+export function usedBytes(disk: SimDisk, path: string): number {
+  const bytes = disk.bytes(path)
+  let end = bytes.length
+  while (end > 0 && bytes[end - 1] === 0) end -= 1
+  return Math.max(end, 1)
+}
+
+/** It has more than its header. */
+export function isUsed(disk: SimDisk, path: string): boolean {
+  return usedBytes(disk, path) > SECTOR_BYTES
+}
+
+export function lastUsedSegment(disk: SimDisk): string {
+  return segmentsOf(disk).findLast((path) => isUsed(disk, path)) as string
+}
