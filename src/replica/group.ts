@@ -342,9 +342,9 @@ export class Group<Command, Reply> {
     return true
   }
 
-  /** Offers leadership to the voter that is furthest along; false when there is nobody to take it. */
+  /** Offers leadership to the voter that is furthest along; false when there is nobody to take it, or to elect one. */
   handOver(): boolean {
-    if (!this.isLeader) return false
+    if (!this.isLeader || this.#isIrreplaceable) return false
     const successor = this.#succession.next(this.#ticks)
     const isOffered = successor !== null && this.raft.transferLeadership(successor)
     this.schedule()
@@ -353,10 +353,15 @@ export class Group<Command, Reply> {
 
   /** Stops leading at once, whether or not another voter has all entries. False: it goes on, since nobody could be elected. */
   resign(): boolean {
-    if (this.#isFit && !canElect(this.raft)) return false
+    if (this.#isIrreplaceable) return false
     this.raft.resign()
     this.schedule()
     return true
+  }
+
+  /** Of a leader: it can fill those under repair, and without them no election is won. */
+  get #isIrreplaceable(): boolean {
+    return this.#isFit && !canElect(this.raft)
   }
 
   /** The group's part of the node's memory has changed. */

@@ -59,6 +59,7 @@ async function afterSecondLoss(older: LogRecord[], lost: LogRecord[], entries: r
   assert(shown !== undefined && shown.base.index + shown.entries.length >= entries.length)
   const raft = {
     isRepairing: true,
+    appliedIndex: INDEX_ZERO,
     status: () => ({ persistedIndex: entries.length }),
     termAt: (index: number) => entries[index - 1]?.term ?? null,
     written: (): WrittenState => ({ base: START, membership: VOTERS, entries, hardState }),

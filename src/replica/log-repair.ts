@@ -13,6 +13,8 @@ import { lostLog } from './lost-groups.ts'
 import type { Persister } from './persister.ts'
 import { RepairReporter } from './repair-report.ts'
 
+const ALL_LOST = { path: '', offset: 0, isVoteLost: true, detail: 'no record of the group is left' }
+
 export class LogRepair {
   readonly #group: GroupId
   readonly #raft: Raft
@@ -57,22 +59,25 @@ export class LogRepair {
 
   /** Memory has something that the log has not. `found` is null where not one record of the group can be read. */
   hasMoreThan(found: RecoveredGroup | null): boolean {
+    if (found === null) return true
     // Amid a repair the log is damaged anyway, and stays so: what matters is whether it has lost more.
-    if (this.#raft.isRepairing) return found !== null && this.lossIn(found) !== null
-    return found === null || found.damage !== null
+    return (this.#raft.isRepairing ? this.lossIn(found) : found.damage) !== null
   }
 
   /** Of a retired replica: writes all that memory has, in one piece. A repair under way goes on. False: it is not durable. */
-  async rewriteRetired(damage: LogDamage | null): Promise<boolean> {
+  async rewriteRetired(found: RecoveredGroup | null): Promise<boolean> {
     const written = this.#raft.written()
-    return written !== null && this.#persister.rewriteStopped(written, this.#raft.isRepairing ? damage : null)
+    if (written === null) return false
+    const { repair } = this.#raft.status()
+    const damage = repair === null ? null : (found?.damage ?? { ...ALL_LOST, lastSyncedIndex: repair.goal })
+    return this.#persister.rewriteStopped(written, damage)
   }
 
   /** By index and term, since a loss may uncover entries that were replaced; equal there is equal before (Raft §5.3). */
   #holdsLastPersisted({ base, entries }: RecoveredGroup): boolean {
     const { persistedIndex } = this.#raft.status()
-    // A snapshot whose record was written last; or the base of an earlier life of the replica, uncovered.
-    if (persistedIndex < base.index) return this.#raft.termAt(base.index) === base.term
+    // A snapshot whose record was written last, and so is applied; or the base of an earlier life of the replica, uncovered.
+    if (persistedIndex < base.index) return base.index <= this.#raft.appliedIndex
     const shown = persistedIndex === base.index ? base : entries[persistedIndex - base.index - 1]
     // Memory knows no term below a snapshot that it has accepted.
     const term = this.#raft.termAt(persistedIndex)

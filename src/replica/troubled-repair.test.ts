@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimDisk } from '../../sim/disk/disk.ts'
 import { append as appendRecords, openLogOn } from '../../sim/log/log-damage.ts'
-import { lastUsedSegment, usedBytes } from '../../sim/log/segment-files.ts'
+import { lastUsedSegment, segmentsOf, usedBytes } from '../../sim/log/segment-files.ts'
 import { createSimClock } from '../../sim/world/clock.ts'
 import { createSimRandom } from '../../sim/world/random.ts'
 import { append, full, SMALL } from '../../test/ill-engines.ts'
@@ -52,6 +52,21 @@ async function loseEngine(cluster: ReplicaCluster, node: ClusterNode): Promise<v
   await cluster.start(node)
 }
 
+/** Of a node that is stopped. */
+async function openLogOf(cluster: ReplicaCluster, node: ClusterNode) {
+  node.clock = createSimClock(cluster.scheduler)
+  const log = await openLogOn(node.disk, 65_536)
+  const [found = assert.fail()] = log.takeRecovered()
+  return { log, found }
+}
+
+/** It reads itself again when it is reopened. */
+async function failLogOnce({ disk, log }: ClusterNode): Promise<void> {
+  disk.setFaults(({ operation }) => (operation === 'write' ? { kind: 'error', errno: 'EIO' } : null))
+  await assert.rejects(appendRecords(log, []))
+  disk.setFaults(null)
+}
+
 /** The replica that `victim` has now begins anew, or asks for a restart; either way its repair ends. */
 async function expectOutcome(
   cluster: ReplicaCluster,
@@ -96,6 +111,105 @@ test('a leader stays while its only living follower is under repair: nobody else
   })
 })
 
+test('nor does it offer its leadership to a whole follower that could not win', () => {
+  const cluster = new ReplicaCluster(1, SMALL)
+  return cluster.run(async () => {
+    await cluster.found(5)
+    await append(cluster, 60)
+    await cluster.wait(500)
+    const leader = await cluster.leader()
+    const [down = assert.fail(), , ...damaged] = cluster.nodes.filter((node) => node !== leader)
+    for (const node of damaged) {
+      await loseEngine(cluster, node)
+      node.engineDelayMs = 3_000
+    }
+    cluster.crash(down)
+    await cluster.wait(1_000)
+    assert(replicaOf(leader).isLeader && damaged.every((node) => replicaOf(node).raft.isRepairing))
+    assert(!replicaOf(leader).handOver())
+    for (const node of damaged) node.engineDelayMs = 0
+    const isRepaired = (node: ClusterNode): boolean => !replicaOf(node).raft.isRepairing
+    await cluster.until('they are repaired', () => damaged.every(isRepaired), 60_000)
+    await cluster.wait(100)
+    assert(replicaOf(leader).handOver())
+  })
+})
+
+for (const lost of ['term', 'vote']) {
+  test(`a ${lost} that could not be read at the start is there again when the log is reopened`, () => {
+    const cluster = new ReplicaCluster(2)
+    return cluster.run(async () => {
+      const { leader, one: victim, other } = await foundThree(cluster, 5)
+      await cluster.wait(100)
+      await cluster.stop(victim)
+      const { log, found } = await openLogOf(cluster, victim)
+      const hardState = { ...found.hardState, term: makeTerm(found.hardState.term + 1), vote: null }
+      const record = { kind: 'hardState', group: CLUSTER_GROUP, hardState } as const
+      if (lost === 'vote') await appendRecords(log, [record])
+      await appendRecords(log, [{ ...record, hardState: { ...hardState, vote: other.id } }])
+      const vote = lastSector(victim)
+      await log.close()
+      for (const { host } of [leader, other]) cluster.network.block(host, victim.host)
+      rot(victim, vote)
+      await cluster.start(victim)
+      // The bit turns back.
+      rot(victim, vote)
+      await failLogOnce(victim)
+      await cluster.wait(2_000)
+      await cluster.stop(victim)
+      await cluster.start(victim)
+      assert(replicaOf(victim).raft.status().repair?.waitsFor.length, 'the vote is still in doubt')
+      cluster.network.heal()
+      await append(cluster, 3)
+      await cluster.until('it is repaired', () => !replicaOf(victim).raft.isRepairing)
+    })
+  })
+}
+
+test('a replica under repair begins anew from memory when its log shows nothing of it', () => {
+  const cluster = new ReplicaCluster(4)
+  return cluster.run(async () => {
+    const { one: victim, other } = await foundThree(cluster, 5)
+    await appendRecords(victim.log, [firstLoss(true)])
+    await cluster.stop(victim)
+    cluster.network.block(victim.host, other.host)
+    await cluster.start(victim)
+    await cluster.wait(200)
+    const before = replicaOf(victim)
+    for (const path of segmentsOf(victim.disk)) await victim.disk.disk().remove(path)
+    victim.engineFaults = (call) => (call === 'verify' ? full() : null)
+    await before.verifyEngine(() => undefined)
+    await cluster.until('it has begun anew', () => replicaOf(victim) !== before)
+    assert(replicaOf(victim).raft.isRepairing && replicaOf(victim).raft.lastIndex >= before.raft.lastIndex)
+    cluster.network.heal()
+    await append(cluster, 3)
+    await cluster.until('it is repaired', () => !replicaOf(victim).raft.isRepairing)
+  })
+})
+
+test('the late record of one snapshot is no loss to a replica that has failed at the next', () => {
+  const cluster = new ReplicaCluster(3, { ...SMALL, checkIntervalMs: 60_000 })
+  return cluster.run(async () => {
+    const { one: victim } = await foundThree(cluster, 60)
+    await cluster.wait(1_000)
+    await loseEngine(cluster, victim)
+    const before = replicaOf(victim)
+    const firstIndex = (): number => before.raft.status().firstIndex
+    victim.disk.setFaults(({ operation, path }) =>
+      operation === 'write' && path.endsWith('.segment') && firstIndex() > 1 ? { kind: 'stall' } : null,
+    )
+    await cluster.until('one snapshot is applied', () => before.raft.appliedIndex > 0)
+    const first = firstIndex()
+    victim.engineFaults = (call) =>
+      before.isRunning && firstIndex() > first && call === 'persist' ? full() : null
+    await append(cluster, 200)
+    await cluster.until('it is retired', () => before.health.kind === 'renewing', 60_000)
+    victim.disk.setFaults(null)
+    victim.disk.releaseStalls()
+    await expectOutcome(cluster, victim, false)
+  })
+})
+
 for (const hasRot of [false, true]) {
   test(`a replica begins anew amid a repair with its newest vote${hasRot ? ', which has rotted' : ''}`, () => {
     const cluster = new ReplicaCluster(2, SMALL)
@@ -106,9 +220,7 @@ for (const hasRot of [false, true]) {
       await cluster.until('the other leads', () => replicaOf(other).isLeader)
       await append(cluster, 100)
       // It had voted for the present leader, and the first loss has left that vote.
-      victim.clock = createSimClock(cluster.scheduler)
-      const log = await openLogOn(victim.disk, 65_536)
-      const [found = assert.fail()] = log.takeRecovered()
+      const { log, found } = await openLogOf(cluster, victim)
       const hardState = { ...found.hardState, term: replicaOf(other).raft.term, vote: other.id }
       await appendRecords(log, [firstLoss(false)])
       await appendRecords(log, [{ kind: 'hardState', group: CLUSTER_GROUP, hardState }])
@@ -178,9 +290,7 @@ test('a replica hears of a loss that the log found while it was being opened', (
     await before.verifyEngine(() => undefined)
     await cluster.until('the engine is being opened', () => victim.engineDelayMs > 0)
     for (const place of places) rot(victim, place)
-    victim.disk.setFaults(({ operation }) => (operation === 'write' ? { kind: 'error', errno: 'EIO' } : null))
-    await assert.rejects(appendRecords(victim.log, []))
-    victim.disk.setFaults(null)
+    await failLogOnce(victim)
     victim.engineDelayMs = 0
     await cluster.until('it has begun anew', () => replicaOf(victim) !== before)
     cluster.network.heal()

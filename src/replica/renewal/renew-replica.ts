@@ -201,7 +201,7 @@ async function reopen(context: RenewalContext, found: RecoveredGroup, isSoleVote
 async function readWhole({ log, groups }: RenewalContext, replica: AnyGroup): Promise<RecoveredGroup> {
   const { id, logRepair } = replica
   let found = await readBack(log, id)
-  if (logRepair.hasMoreThan(found) && (await logRepair.rewriteRetired(found?.damage ?? null))) {
+  if (logRepair.hasMoreThan(found) && (await logRepair.rewriteRetired(found))) {
     // The same damage may have hit the others, and a crash may come long before the log is read again.
     for (const other of groups.values()) if (other.isRunning) await other.rewriteLog()
     found = await readBack(log, id)

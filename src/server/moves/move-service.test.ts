@@ -44,7 +44,7 @@ function lead(moves: readonly SlotMove[], state: SlotState | 'gone') {
       fetch: async () => ({ values: new Map() }),
       get: (key: string) => (state === 'gone' && key === moveProgressKey(MOVE.number) ? TAKEN : null),
     },
-    handOver: () => handOvers.push(Math.round(scheduler.nowMs)) > 0,
+    handOver: () => raft.canElect && handOvers.push(Math.round(scheduler.nowMs)) > 0,
     resign: () => raft.canElect && resignations.push(Math.round(scheduler.nowMs)) > 0,
   } as unknown as MoveSource
   const fails: (() => void)[] = []
@@ -91,6 +91,7 @@ test('a leader of frozen slots gives up leadership as soon as its offer has laps
 
 test('or as soon as another one can be elected', async () => {
   const { scheduler, raft, resignations } = lead([MOVE], 'frozen')
+  await scheduler.run({ untilMs: 2_150 })
   Object.assign(raft, { isTransferring: false, canElect: false })
   await scheduler.run({ untilMs: 3_450 })
   raft.canElect = true
@@ -108,6 +109,15 @@ test('but not when it has been elected again since, or its call has ended', asyn
     await scheduler.run({ untilMs: 4_000 })
     assert.deepEqual(resignations, [])
   }
+})
+
+test('the offer is made as soon as there is somebody to take it', async () => {
+  const { scheduler, raft, handOvers } = lead([MOVE], 'frozen')
+  raft.canElect = false
+  await scheduler.run({ untilMs: 3_450 })
+  raft.canElect = true
+  await scheduler.run({ untilMs: 9_000 })
+  assert.deepEqual(handOvers, [3_500])
 })
 
 for (const [state, expected] of [

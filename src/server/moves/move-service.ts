@@ -164,14 +164,19 @@ export class MoveService {
         move: number,
       })
     }
-    let timer = clock.setTimer(HAND_OVER_MS * 2 ** handOvers, () => {
-      if (this.#isStopped || !keepsClientsWaiting() || !source.handOver()) return
+    const offer = (): void => {
+      if (this.#isStopped || !keepsClientsWaiting() || !source.isLeader) return
+      if (!source.handOver()) {
+        timer = clock.setTimer(LOOK_MS, offer)
+        return
+      }
       this.#handOvers.set(number, handOvers + 1)
       logger.info('slots that move wait for a group that does not answer here: another node is to lead', {
         move: number,
       })
       timer = clock.setTimer(LOOK_MS, insist)
-    })
+    }
+    let timer = clock.setTimer(HAND_OVER_MS * 2 ** handOvers, offer)
     return answer.finally(() => timer.cancel())
   }
 

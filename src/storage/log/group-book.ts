@@ -114,8 +114,12 @@ export class GroupBook {
 
   #putWhole(writer: FrameWriter, segment: number, record: Extract<LogRecord, { kind: 'whole' }>): void {
     const { group, base, membership, entries, hardState } = record
+    const index = this.#indexOf(group)
+    const damage = this.damagedGroups.get(group)
     // The loss may have taken the record by which the group began anew: then the base that the log shows is of its earlier life.
-    if (this.damagedGroups.has(group)) this.#indexOf(group).setBase(base, membership, segment, false)
+    if (damage !== undefined) index.setBase(base, membership, segment, false)
+    // A lost vote may have become readable again. The replica never saw it, and the doubt about it stays.
+    if (damage?.isVoteLost === true) index.hardState = null
     this.put(writer, segment, { kind: 'base', group, position: base, membership, discardsTail: true })
     this.put(writer, segment, { kind: 'entries', group, entries })
     this.#putHardState(writer, segment, group, hardState)
