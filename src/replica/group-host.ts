@@ -9,7 +9,7 @@ import { ByteReader, MalformedBytes } from '../base/byte-reader.ts'
 import { type StorageError, storageError } from '../base/errors.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../base/ids.ts'
 import { makeLogIndex } from '../base/log-entry.ts'
-import type { Timer } from '../env/clock.ts'
+import { sleep, type Timer } from '../env/clock.ts'
 import type { Engine } from '../env/engine.ts'
 import { allMembers, type Membership } from '../raft/membership.ts'
 import { decodeMessage } from '../raft/message-codec.ts'
@@ -19,6 +19,7 @@ import type { GroupCallbacks } from './group-contract.ts'
 import { type AnyGroup, GroupFactory, type GroupFactoryWorld } from './group-factory.ts'
 import type { GroupMachine } from './group-machine.ts'
 import { type GroupOptions, shareOf } from './group-options.ts'
+import { bestSuccessor } from './leadership.ts'
 import { type DamageOf, LogReopener } from './log-reopener.ts'
 import { explainDamage, lostGroup, tidyEngines } from './lost-groups.ts'
 import {
@@ -38,6 +39,7 @@ import { routeSnapshots } from './snapshot/snapshot-routes.ts'
 import { readGroupId } from './transport/read-group-id.ts'
 import { engineTrouble } from './trouble.ts'
 
+const HANDOVER_POLL_MS = 2
 /** An idle node without peers wakes up as seldom. */
 const REST_TICK_MS = 250
 /** A loop that stood still is not owed the ticks it missed: they would all time out at once. */
@@ -220,6 +222,24 @@ export class GroupHost {
   setShortage(trouble: StorageError | null): void {
     this.#shortage = trouble
     if (trouble !== null) for (const group of this.#groups.values()) group.handOver()
+  }
+
+  /**
+   * Before a stop: offers every leadership again and again, since a transfer may fail and the best successor may change.
+   * It waits while another voter answers, also one that can take over only when its repair has ended; and
+   * until the successor is heard of, whose election may need this node's vote.
+   */
+  async handOver(withinMs: number): Promise<void> {
+    const { clock } = this.#world
+    const endMs = clock.monotonicMs() + withinMs
+    const offered = new Set<AnyGroup>()
+    const isPassing = (group: AnyGroup): boolean => {
+      if (!group.isLeader) return offered.has(group) && group.isRunning && group.raft.leader === null
+      if (group.handOver()) offered.add(group)
+      return bestSuccessor(group.raft) !== null
+    }
+    while ([...this.#groups.values()].filter(isPassing).length > 0 && clock.monotonicMs() < endMs)
+      await sleep(clock, HANDOVER_POLL_MS)
   }
 
   /** Tries at once what is tried again and again anyway, and resolves when that is over. */

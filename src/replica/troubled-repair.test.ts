@@ -17,6 +17,7 @@ import {
 import { INDEX_ZERO, makeTerm } from '../base/log-entry.ts'
 import { SECTOR_BYTES } from '../storage/log/log-format.ts'
 import type { LogRecord } from '../storage/log/shared-log.ts'
+import { canElect } from './leadership.ts'
 import { scrubLog } from './scrub-log.ts'
 
 type Place = { readonly path: string; readonly sector: number }
@@ -132,6 +133,22 @@ test('nor does it offer its leadership to a whole follower that could not win', 
     await cluster.until('they are repaired', () => damaged.every(isRepaired), 60_000)
     await cluster.wait(100)
     assert(replicaOf(leader).handOver())
+  })
+})
+
+test('a leader that is to stop fills its followers first, so that one of them can take over', () => {
+  const cluster = new ReplicaCluster(1, SMALL)
+  return cluster.run(async () => {
+    const { leader, one, other } = await foundThree(cluster, 60)
+    await cluster.wait(1_000)
+    for (const node of [one, other]) {
+      await loseEngine(cluster, node)
+      node.engineDelayMs = 50
+    }
+    await cluster.until('it knows of their repair', () => !canElect(replicaOf(leader).raft))
+    await leader.groups.handOver(1_000)
+    await cluster.stop(leader)
+    await cluster.leader([one, other])
   })
 })
 

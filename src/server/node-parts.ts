@@ -11,7 +11,6 @@ import { HOLDFAST_VERSION } from '../base/version.ts'
 import type { Catalog, NodeFacts } from '../cluster/catalog.ts'
 import { hasEnded } from '../cluster/groups.ts'
 import { groupsOf } from '../cluster/replicas.ts'
-import { sleep } from '../env/clock.ts'
 import type { Address } from '../env/network.ts'
 import { randomHex } from '../env/random.ts'
 import type { KvCommand } from '../kv/command.ts'
@@ -62,7 +61,6 @@ import { type ScrubPart, scrubParts } from './scrub/scrub-parts.ts'
 import { Scrubber } from './scrub/scrubber.ts'
 import { StorageWatch } from './storage-watch.ts'
 
-const HANDOVER_POLL_MS = 2
 /** Leadership is handed over within this, or lost to an election. */
 const HANDOVER_MS = 1_000
 
@@ -311,21 +309,9 @@ export class NodeParts implements RunningNode {
   async #stop(): Promise<void> {
     this.#state = 'draining'
     const endMs = this.#world.clock.monotonicMs() + this.#options.drainTimeoutMs
-    await this.#handOver()
+    await this.#host?.handOver(Math.min(HANDOVER_MS, this.#options.drainTimeoutMs))
     await this.#redis.drain(Math.max(0, endMs - this.#world.clock.monotonicMs()))
     await this.close()
-  }
-
-  async #handOver(): Promise<void> {
-    const host = this.#host
-    if (host === null) return
-    const endMs = this.#world.clock.monotonicMs() + Math.min(HANDOVER_MS, this.#options.drainTimeoutMs)
-    // Offered again until somebody has taken it: a transfer may fail, and the best successor may change.
-    const offerAll = (): boolean => [...host.groups.values()].filter((group) => group.handOver()).length > 0
-    while (offerAll()) {
-      if (this.#world.clock.monotonicMs() >= endMs) break
-      await sleep(this.#world.clock, HANDOVER_POLL_MS)
-    }
   }
 
   #fail(error: Error): void {
