@@ -34,7 +34,7 @@ function makeCore(isRepairing: boolean) {
     isRepairing,
     status: () => ({
       persistedIndex: core.lastIndex,
-      membership: { voters: [SELF, OTHER] },
+      membership: { voters: [SELF, OTHER], votersOutgoing: [] },
       progress: new Map([[OTHER, { match: 7, recentlyActive: true }]]),
       commit: 7,
     }),
