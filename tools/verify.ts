@@ -1,6 +1,7 @@
 /**
  * Everything that must hold before a change is taken: format, lint, types, layers, house style,
- * dead code, unit tests, tests with processes. What `npm test` runs. Never writes.
+ * dead code, unit tests, tests with processes. What `npm test` runs; with `--long`, the tests that
+ * it has no time for (`npm run test:long`). Never writes.
  *
  * All steps run, so that one look shows all that is wrong; any failure makes the exit code 1. A
  * step that checked nothing counts as failed.
@@ -9,8 +10,11 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import path from 'node:path'
 import { text } from 'node:stream/consumers'
+import { parseArgs } from 'node:util'
+import { V8_FLAGS } from '../sim/seeds/v8-flags.ts'
 import { checkLayers } from './layers.ts'
 import { PROJECT_ROOT, readSourceFiles } from './source-files.ts'
+import { findTestSuites } from './test-suites.ts'
 import { parseTestSummary } from './test-summary.ts'
 import { tidy } from './tidy.ts'
 
@@ -20,12 +24,7 @@ type Step = { readonly name: string; readonly run: () => Promise<Outcome> }
 /** Steps that hang are ended. Twice what the longest takes on the slowest machine seen: slowness is no failure. */
 const STEP_MS_MAX = 600_000
 
-const UNIT_TESTS = [
-  '{src,sim,tools,bench}/**/*.test.ts',
-  'test/*.test.ts',
-  'test/{scripts,conformance}/**/*.test.ts',
-]
-const PROCESS_TESTS = ['test/integration/**/*.test.ts']
+const SUITES = findTestSuites()
 
 const STEPS: readonly Step[] = [
   { name: 'format', run: () => command('biome', ['check'], /Checked (\d+ files)/) },
@@ -37,8 +36,13 @@ const STEPS: readonly Step[] = [
   { name: 'layers', run: layers },
   { name: 'tidy', run: style },
   { name: 'dead code', run: () => command('knip', ['--no-progress', '--no-config-hints']) },
-  { name: 'unit tests', run: unitTests },
-  { name: 'process tests', run: () => tests([['--test-concurrency=2', ...PROCESS_TESTS]]) },
+  { name: 'unit tests', run: () => sideBySide([SUITES.parts, SUITES.joined]) },
+  { name: 'process tests', run: () => twoAtATime(SUITES.process) },
+]
+
+const LONG_STEPS: readonly Step[] = [
+  { name: 'sweeps', run: () => twoAtATime(SUITES.sweeps) },
+  { name: 'scenarios', run: () => twoAtATime(SUITES.scenarios) },
 ]
 
 async function command(name: string, args: readonly string[], countIn?: RegExp): Promise<Outcome> {
@@ -71,11 +75,14 @@ async function style(): Promise<Outcome> {
   }
 }
 
-/** A process per file costs more than most files do: all run in two, side by side. */
-function unitTests(): Promise<Outcome> {
-  return tests(
-    ['1/2', '2/2'].map((shard) => ['--test-isolation=none', `--test-shard=${shard}`, ...UNIT_TESTS]),
-  )
+/** A process per file costs more than most files do: one for each suite. The simulator's flags save a sixth of the time. */
+function sideBySide(suites: readonly (readonly string[])[]): Promise<Outcome> {
+  return tests(suites.map((files) => [...V8_FLAGS, '--test-isolation=none', ...files]))
+}
+
+/** Each file in a process of its own. */
+function twoAtATime(files: readonly string[]): Promise<Outcome> {
+  return tests([['--test-concurrency=2', ...files]])
 }
 
 /** One run for each list of arguments, all at the same time. */
@@ -130,8 +137,9 @@ async function attempt(step: Step): Promise<Outcome> {
 }
 
 if (import.meta.main) {
+  const { values } = parseArgs({ options: { long: { type: 'boolean' } } })
   const failed: string[] = []
-  for (const step of STEPS) {
+  for (const step of values.long === true ? LONG_STEPS : STEPS) {
     const startedMs = performance.now()
     process.stdout.write(`${step.name.padEnd(14)}`)
     const { isGood, count, details } = await attempt(step)

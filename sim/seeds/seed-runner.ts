@@ -10,6 +10,7 @@ import path from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { runSeed, SeedFailure, type SeedResult } from './run-seed.ts'
 import type { PlanLimits } from './seed-plan.ts'
+import { V8_FLAGS } from './v8-flags.ts'
 
 export type SeedOutcome =
   | { readonly kind: 'passed'; readonly seed: number; readonly result: SeedResult }
@@ -23,19 +24,6 @@ export type SeedOutcome =
     }
 
 export type SeedOrder = { readonly seed: number; readonly limits: PlanLimits }
-
-/**
- * Seeds leave little behind, and much of it at once: fewer, larger collections. The buffers of simulated disks
- * have no limit of their own, which would start a full collection every two seconds. Code that only every tenth seed
- * runs is not to be forgotten in between, and compiled again.
- */
-const V8_FLAGS = [
-  '--max-semi-space-size=64',
-  '--initial-old-space-size=512',
-  '--heap-growing-percent=300',
-  '--external-memory-accounted-in-global-limit',
-  '--no-flush-bytecode',
-]
 
 /** One seed at a time. */
 export interface SeedRunner {

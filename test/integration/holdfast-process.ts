@@ -65,7 +65,10 @@ export function startHoldfast(
   endsOf(t).push(end)
   t.after(end)
   return {
-    pid: child.pid ?? assert.fail('no process was started'),
+    // Not at once: why no process was started is told later, to whoever waits for it.
+    get pid() {
+      return child.pid ?? assert.fail('no process was started')
+    },
     out: () => text.out,
     err: () => text.err,
     exited,

@@ -1,0 +1,62 @@
+/**
+ * Which test runs when. `npm test` must end within five minutes on two cores, so the files that take longest
+ * are named here, and run with `npm run test:long`. Every other file belongs to the suite of its folder.
+ */
+import { globSync } from 'node:fs'
+import { PROJECT_ROOT } from './source-files.ts'
+
+/** Paths relative to the root, sorted. No file is in two. */
+export type TestSuites = {
+  /** Unit tests of one part. */
+  readonly parts: readonly string[]
+  /** Unit tests of the layers that join the parts, and of the simulator. They take about as long as `parts`. */
+  readonly joined: readonly string[]
+  /** Start real nodes. */
+  readonly process: readonly string[]
+  /** One fault at every place in turn, or hundreds at random places. */
+  readonly sweeps: readonly string[]
+  /** Longer stories with real nodes. */
+  readonly scenarios: readonly string[]
+}
+
+const JOINED = /^(sim|src\/replica|src\/server|test\/scripts)\//
+
+const SWEEPS = [
+  'sim/faults/damage-log.test.ts',
+  'sim/seeds/fault-matrix.test.ts',
+  'sim/seeds/start-crashes.test.ts',
+  'src/env-node/engine/rocksdb-damage.test.ts',
+  'src/storage/log/log-damage.test.ts',
+  'src/storage/log/log-misread.test.ts',
+]
+
+const SCENARIOS = [
+  'test/integration/alerts.test.ts',
+  'test/integration/cli-backup.test.ts',
+  'test/integration/cli-demo.test.ts',
+  'test/integration/cli-export.test.ts',
+  'test/integration/client-reconnect.test.ts',
+  'test/integration/doctor.test.ts',
+  'test/integration/eraft.test.ts',
+  'test/integration/history-checker.test.ts',
+  'test/integration/milvus-failover.test.ts',
+  'test/integration/moving-slots.test.ts',
+  'test/integration/power-cut.test.ts',
+  'test/integration/storage-rots.test.ts',
+]
+
+export function findTestSuites(): TestSuites {
+  const unit = findShort(['{src,sim,tools,bench}/**/*.test.ts', 'test/scripts/**/*.test.ts'])
+  return {
+    parts: unit.filter((file) => !JOINED.test(file)),
+    joined: unit.filter((file) => JOINED.test(file)),
+    process: findShort(['test/integration/**/*.test.ts']),
+    sweeps: SWEEPS,
+    scenarios: SCENARIOS,
+  }
+}
+
+function findShort(patterns: readonly string[]): readonly string[] {
+  const found = globSync(patterns, { cwd: PROJECT_ROOT }).sort()
+  return found.filter((file) => !SWEEPS.includes(file) && !SCENARIOS.includes(file))
+}
