@@ -11,7 +11,7 @@ import { type Entry, EntryKind, INDEX_ZERO, makeLogIndex, makeTerm } from '../ba
 import { encodeMembership } from '../raft/membership-codec.ts'
 import type { Raft, WrittenState } from '../raft/raft.ts'
 import { SECTOR_BYTES } from '../storage/log/log-format.ts'
-import type { LogRecord, RecoveredGroup } from '../storage/log/shared-log.ts'
+import { type LogRecord, type RecoveredGroup, UNKNOWN_PLACE } from '../storage/log/shared-log.ts'
 import { LogRepair } from './log-repair.ts'
 import { Persister } from './persister.ts'
 
@@ -23,7 +23,7 @@ const START = { index: INDEX_ZERO, term: makeTerm(0) }
 const DAMAGED: LogRecord = {
   kind: 'damaged',
   group,
-  damage: { path: '', offset: 0, lastSyncedIndex: null, isVoteLost: true, detail: 'the first loss' },
+  damage: { ...UNKNOWN_PLACE, lastSyncedIndex: null, isVoteLost: true, detail: 'the first loss' },
 }
 
 function entriesOf(terms: readonly number[]): Entry[] {

@@ -8,12 +8,17 @@ import type { GroupId } from '../base/ids.ts'
 import type { Clock } from '../env/clock.ts'
 import type { Logger } from '../env/logger.ts'
 import type { Raft } from '../raft/raft.ts'
-import type { LogDamage, RecoveredGroup, SharedLog } from '../storage/log/shared-log.ts'
+import {
+  type LogDamage,
+  type RecoveredGroup,
+  type SharedLog,
+  UNKNOWN_PLACE,
+} from '../storage/log/shared-log.ts'
 import { lostLog } from './lost-groups.ts'
 import type { Persister } from './persister.ts'
 import { RepairReporter } from './repair-report.ts'
 
-const ALL_LOST = { path: '', offset: 0, isVoteLost: true, detail: 'no record of the group is left' }
+const ALL_LOST = { ...UNKNOWN_PLACE, isVoteLost: true, detail: 'no record of the group is left' }
 
 export class LogRepair {
   readonly #group: GroupId

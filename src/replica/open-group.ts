@@ -28,7 +28,12 @@ import type { Logger } from '../env/logger.ts'
 import { allVoters, type Membership } from '../raft/membership.ts'
 import { decodeMembership, encodeMembership } from '../raft/membership-codec.ts'
 import type { RaftState } from '../raft/raft.ts'
-import type { LogDamage, LogRecord, RecoveredGroup } from '../storage/log/shared-log.ts'
+import {
+  type LogDamage,
+  type LogRecord,
+  type RecoveredGroup,
+  UNKNOWN_PLACE,
+} from '../storage/log/shared-log.ts'
 import {
   APPLIED_KEY,
   type AppliedRecord,
@@ -155,7 +160,7 @@ export function covers({ membership, base, entries }: RecoveredGroup, applied: L
 function lostTail(found: RecoveredGroup, applied: LogPosition): LogDamage {
   const last = found.base.index + found.entries.length
   const detail = `the log of group ${found.group} ends at entry ${last}, but entry ${applied.index} of term ${applied.term} was applied`
-  return { path: '', offset: 0, lastSyncedIndex: applied.index, isVoteLost: true, detail }
+  return { ...UNKNOWN_PLACE, lastSyncedIndex: applied.index, isVoteLost: true, detail }
 }
 
 /** In one append: a crash leaves the old log or the new one, never one that votes without its past. */
@@ -234,8 +239,7 @@ async function startEmpty(
   const raft = { ...empty.raft, hardState, mayVoteFrom, isVoteLost }
   const { group } = found
   const damage: LogDamage = found.damage ?? {
-    path: '',
-    offset: 0,
+    ...UNKNOWN_PLACE,
     lastSyncedIndex: mayVoteFrom,
     isVoteLost,
     detail: `the engine lost what was cut from the log up to entry ${found.base.index}`,

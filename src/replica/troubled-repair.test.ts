@@ -16,7 +16,7 @@ import {
 } from '../../test/replica-cluster.ts'
 import { INDEX_ZERO, makeTerm } from '../base/log-entry.ts'
 import { SECTOR_BYTES } from '../storage/log/log-format.ts'
-import type { LogRecord } from '../storage/log/shared-log.ts'
+import { type LogRecord, UNKNOWN_PLACE } from '../storage/log/shared-log.ts'
 import { canElect } from './leadership.ts'
 import { scrubLog } from './scrub-log.ts'
 
@@ -25,7 +25,7 @@ type Place = { readonly path: string; readonly sector: number }
 const replicaOf = (node: ClusterNode) => groupOf(node) ?? assert.fail(`${node.host} has no replica`)
 
 function firstLoss(isVoteLost: boolean): LogRecord {
-  const damage = { path: '', offset: 0, lastSyncedIndex: null, isVoteLost, detail: 'the first loss' }
+  const damage = { ...UNKNOWN_PLACE, lastSyncedIndex: null, isVoteLost, detail: 'the first loss' }
   return { kind: 'damaged', group: CLUSTER_GROUP, damage }
 }
 

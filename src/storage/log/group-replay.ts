@@ -15,7 +15,7 @@ import type { Entry, HardState, LogIndex, LogPosition } from '../../base/log-ent
 import { INDEX_ZERO, TERM_ZERO } from '../../base/log-entry.ts'
 import { GroupIndex } from './group-index.ts'
 import type { GroupRecord } from './record-reader.ts'
-import type { LogDamage, RecoveredGroup } from './shared-log.ts'
+import { type LogDamage, type RecoveredGroup, UNKNOWN_PLACE } from './shared-log.ts'
 
 export type Place = { readonly path: string; readonly segment: number; readonly offset: number }
 export type Cause = { readonly path: string; readonly offset: number; readonly detail: string }
@@ -123,7 +123,7 @@ export class GroupReplay {
 
   #damage(): LogDamage {
     const last = this.#islands.at(-1)?.index.base.index ?? 0
-    const cause = this.#cause ?? { path: '', offset: 0, detail: `no records before entry ${last + 1}` }
+    const cause = this.#cause ?? { ...UNKNOWN_PLACE, detail: `no records before entry ${last + 1}` }
     const highest = Math.max(this.#highestSeen, this.#islands.at(-1)?.index.last ?? 0)
     const isVoteLost = this.#wasVoteLost || this.#lacksHardState
     return { ...cause, lastSyncedIndex: highest as LogIndex, isVoteLost }

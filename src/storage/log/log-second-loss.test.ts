@@ -9,14 +9,14 @@ import { createSimRandom } from '../../../sim/world/random.ts'
 import { type GroupId, makeGroupId } from '../../base/ids.ts'
 import { EntryKind, INDEX_ZERO, type LogIndex, type Term } from '../../base/log-entry.ts'
 import { SECTOR_BYTES } from './log-format.ts'
-import type { LogDamage, LogRecord } from './shared-log.ts'
+import { type LogDamage, type LogRecord, UNKNOWN_PLACE } from './shared-log.ts'
 
 const group = makeGroupId(1)
 /** Enough frames for several rotations. */
 const TERMS = 16
 
 function damageOf(detail: string): LogDamage {
-  return { path: '', offset: 0, lastSyncedIndex: 900 as LogIndex, isVoteLost: true, detail }
+  return { ...UNKNOWN_PLACE, lastSyncedIndex: 900 as LogIndex, isVoteLost: true, detail }
 }
 
 function hardState(term: number): LogRecord {

@@ -93,6 +93,9 @@ export type LogDamage = {
   readonly detail: string
 }
 
+/** Of damage that shows only by what is missing: no file can be named. */
+export const UNKNOWN_PLACE: Pick<LogDamage, 'path' | 'offset'> = { path: '', offset: 0 }
+
 export type LogStatus =
   | { readonly kind: 'running' }
   | { readonly kind: 'failed'; readonly error: Error }
