@@ -1,6 +1,6 @@
 /**
- * Which test runs when. `npm test` must end within five minutes on two cores, so the files that take longest
- * are named here, and run with `npm run test:long`. Every other file belongs to the suite of its folder.
+ * Which test runs when. `npm test` must end within five minutes on two cores, so the slow files that it can best
+ * spare are named here, and run with `npm run test:long`. Every other file belongs to the suite of its folder.
  */
 import { globSync } from 'node:fs'
 import { PROJECT_ROOT } from './source-files.ts'
