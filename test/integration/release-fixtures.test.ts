@@ -1,0 +1,53 @@
+/** Data directories and backups written by earlier releases open with every value intact (test/fixtures). */
+import assert from 'node:assert/strict'
+import { execFileSync } from 'node:child_process'
+import { globSync, readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { type TestContext, test } from 'node:test'
+import { pathToFileURL } from 'node:url'
+import { withClients } from '../fixtures/clients.ts'
+import { checkCollections } from '../fixtures/collections.ts'
+import { checkKeys, WAL_TAIL_MARKER } from '../fixtures/keys.ts'
+import { runHoldfast, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
+
+const FIXTURES = join(import.meta.dirname, '../fixtures')
+const FORMATS = globSync('format-*', { cwd: FIXTURES })
+assert(FORMATS.includes('format-1'))
+
+async function extract(t: TestContext, format: string, name: string): Promise<string> {
+  const directory = await temporaryDirectory(t)
+  execFileSync('tar', ['-xzf', join(FIXTURES, format, `${name}.tar.gz`), '-C', directory])
+  return join(directory, name)
+}
+
+function containsTail(directory: string): boolean {
+  return readdirSync(directory, { recursive: true, withFileTypes: true }).some(
+    (entry) => entry.isFile() && readFileSync(join(entry.parentPath, entry.name)).includes(WAL_TAIL_MARKER),
+  )
+}
+
+async function startAndCheck(t: TestContext, directory: string): Promise<void> {
+  await startNodeProcess(t, directory)
+  await withClients(directory, async (redis, milvus) => {
+    await checkKeys(redis)
+    await checkCollections(milvus)
+    assert.equal(await redis.incr('counter'), 43)
+  })
+}
+
+for (const format of FORMATS) {
+  test(`${format}: the data directory opens and its WAL tail is replayed`, async (t) => {
+    const data = await extract(t, format, 'data')
+    assert(containsTail(join(data, 'log')))
+    assert(!containsTail(join(data, 'engines')))
+    await startAndCheck(t, data)
+  })
+
+  test(`${format}: the backup is restored`, async (t) => {
+    const from = pathToFileURL(await extract(t, format, 'backup')).href
+    const data = join(await temporaryDirectory(t), 'restored')
+    const { code, err } = await runHoldfast(t, ['backup', 'restore', '--from', from, '--data-dir', data])
+    assert.equal(code, 0, err)
+    await startAndCheck(t, data)
+  })
+}
