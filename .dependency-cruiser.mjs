@@ -19,7 +19,8 @@ const may = {
   milvus: 'base|vector',
   server: 'base|env|raft|storage|kv|vector|cluster|replica|redis|milvus',
   'env-node': 'base|env',
-  cli: 'base|env|raft|storage|kv|vector|cluster|replica|redis|milvus|server|env-node',
+  runtime: 'base|env|raft|storage|kv|vector|cluster|replica|redis|milvus|server|env-node',
+  cli: 'base|env|raft|storage|kv|vector|cluster|replica|redis|milvus|server|env-node|runtime',
 }
 
 /** Node's modules that compute and do nothing else. */
@@ -58,11 +59,16 @@ export default {
       },
       {},
     ),
-    ban('io-behind-env', 'only env-node and cli touch the machine', from('(?!env-node/|cli/)[^/]+'), {
-      dependencyTypes: ['core'],
-      pathNot: PURE_NODE_MODULES,
-    }),
-    ban('few-dependencies', 'packages are for the edges', from('(?!milvus/|env-node/|cli/)[^/]+'), {
+    ban(
+      'io-behind-env',
+      'only env-node and the layers above it do I/O',
+      from('(?!env-node/|runtime/|cli/)[^/]+'),
+      {
+        dependencyTypes: ['core'],
+        pathNot: PURE_NODE_MODULES,
+      },
+    ),
+    ban('few-dependencies', 'packages are for the edges', from('(?!milvus/|env-node/|runtime/|cli/)[^/]+'), {
       dependencyTypes: ['npm', 'npm-dev', 'npm-optional', 'npm-peer'],
     }),
     ban('no-dev-dependencies', 'what runs must be installed where it runs', from('[^/]+'), {
@@ -72,16 +78,7 @@ export default {
     ban('ship-no-tests', 'the product knows nothing of what tests it', from('[^/]+'), {
       path: '^(sim|test|bench|tools)/|[.]test[.]ts$',
     }),
-    // Types may refer to each other across files: nothing is loaded in a circle.
-    ban(
-      'no-cycle',
-      'two files that need each other are one file, or three',
-      {},
-      {
-        circular: true,
-        viaOnly: { dependencyTypesNot: ['type-only'] },
-      },
-    ),
+    ban('no-cycle', 'two files that need each other are one file, or three', {}, { circular: true }),
     ban(
       'no-dead-file',
       'nothing imports it and it is no entry',
@@ -92,13 +89,7 @@ export default {
       },
       {},
     ),
-    // The prototype compares with an engine that was not chosen: installed by hand to run it again.
-    ban(
-      'resolves',
-      'the import leads nowhere',
-      { pathNot: '^tools/engine-prototype/' },
-      { couldNotResolve: true },
-    ),
+    ban('resolves', 'the import leads nowhere', {}, { couldNotResolve: true }),
   ],
   options: {
     doNotFollow: { path: 'node_modules' },

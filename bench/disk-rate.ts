@@ -2,7 +2,7 @@
 import { closeSync, fdatasyncSync, mkdtempSync, openSync, rmSync, writeSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { LatencyHistogram } from '../src/cli/bench/latency-histogram.ts'
+import { createHistogram } from 'node:perf_hooks'
 
 export type DiskRate = { readonly syncsPerSecond: number; readonly p50Us: number; readonly p99Us: number }
 
@@ -12,7 +12,7 @@ export function measureDisk(durationMs: number): DiskRate {
   const directory = mkdtempSync(join(tmpdir(), 'holdfast-disk-'))
   const file = openSync(join(directory, 'log'), 'a')
   const bytes = Buffer.alloc(APPEND_BYTES, 'x')
-  const latency = new LatencyHistogram()
+  const latency = createHistogram()
   try {
     const beginMs = performance.now()
     let nowMs = beginMs
@@ -20,13 +20,13 @@ export function measureDisk(durationMs: number): DiskRate {
       writeSync(file, bytes)
       fdatasyncSync(file)
       const endMs = performance.now()
-      latency.record((endMs - nowMs) * 1_000, 1)
+      latency.record(Math.max(1, Math.round((endMs - nowMs) * 1_000)))
       nowMs = endMs
     }
     return {
       syncsPerSecond: (latency.count / (nowMs - beginMs)) * 1_000,
-      p50Us: latency.percentileUs(50) ?? 0,
-      p99Us: latency.percentileUs(99) ?? 0,
+      p50Us: latency.percentile(50),
+      p99Us: latency.percentile(99),
     }
   } finally {
     closeSync(file)

@@ -5,7 +5,7 @@
  * Two minutes all is well, eight minutes it is bad, two minutes it is nearly well, two minutes well again.
  */
 import assert from 'node:assert/strict'
-import type { Labels, Metric } from '../src/server/metrics-text.ts'
+import type { Labels, Metric } from '../src/server/monitoring/metrics-text.ts'
 
 export type AlertScenario = {
   readonly alert: string

@@ -1,4 +1,4 @@
-/** What proposer, reader and log cutter see of consensus, with the answers laid down by the test. */
+/** What proposer, reader and log compactor see of consensus, with the answers laid down by the test. */
 import type { Raft } from '../src/raft/raft.ts'
 
 /** Every member that the test does not give fails when it is used. */

@@ -1,6 +1,6 @@
 /**
  * What must hold between the records of a key machine after every command, however it came about.
- * Written against docs/formats/keyspace.md, not against the code, so offsets are spelled out again.
+ * Written against docs/internals/formats/keyspace.md, not against the code, so offsets are spelled out again.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../src/base/bytes.ts'

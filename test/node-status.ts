@@ -12,7 +12,7 @@ import type {
   LocalReplicaStatus,
   NodeStatus,
   NodeStatusSource,
-} from '../src/server/node-status.ts'
+} from '../src/server/monitoring/node-status.ts'
 
 export const N1 = makeNodeId('n1')
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Puts Fashion-MNIST (60,000 and 10,000 pictures of 784 bytes, MIT licence) into a directory, for bench/vector-kernels.ts.
+# Puts Fashion-MNIST (60,000 and 10,000 pictures of 784 bytes, MIT licence) into a directory, for the vector benchmarks and recall tests.
 #
 #   tools/fetch-fashion-mnist.sh DIRECTORY
 #

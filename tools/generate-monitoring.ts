@@ -4,11 +4,11 @@
  */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { makeProcessMetrics } from '../src/cli/start/process-metrics.ts'
 import { createEventLoopMonitor } from '../src/env-node/event-loop-monitor.ts'
+import { makeProcessMetrics } from '../src/runtime/process-metrics.ts'
 import type { AlertRule } from '../src/server/alerts/alert-rule.ts'
 import { ALERT_RULES } from '../src/server/alerts/alert-rules.ts'
-import type { Metric } from '../src/server/metrics-text.ts'
+import type { Metric } from '../src/server/monitoring/metrics-text.ts'
 import { nodeWith, STATUS } from '../test/node-status.ts'
 import { conditionOf, PROMETHEUS_RULES, renderPrometheusRules } from './prometheus-rules.ts'
 import { PROJECT_ROOT } from './source-files.ts'

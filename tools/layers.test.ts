@@ -61,6 +61,7 @@ const PLANTED: readonly (readonly [string, string, string])[] = [
   ['ship-no-tests', 'src/server/node.ts', "import '../../sim/main.ts'"],
   ['ship-no-tests', 'src/raft/raft.ts', "import './raft.test.ts'"],
   ['no-cycle', 'src/env/random.ts', "import './clock.ts'\nexport const c = 1"],
+  ['no-cycle', 'src/env/random.ts', "import type { Clock } from './clock.ts'\nexport type C = Clock"],
   ['resolves', 'src/raft/raft.ts', "import './gone.ts'"],
   ['no-dead-file', 'src/raft/dead.ts', 'export const dead = 1'],
 ]
@@ -91,7 +92,7 @@ describe('the check of layers', () => {
   for (const [rule, file, line] of PLANTED) {
     it(`${rule} finds ${JSON.stringify(line)} in ${file}`, async () => {
       let text = `${SOUND[file] ?? ''}${line}\n`
-      // A cycle needs both halves to be loaded.
+      // A cycle needs both halves.
       const extra =
         rule === 'no-cycle' ? { 'src/env/clock.ts': "import './random.ts'\nexport type Clock = 1\n" } : {}
       if (rule === 'no-cycle') text = `${line}\n`

@@ -8,7 +8,7 @@ import { describe, it } from 'node:test'
 import { stringify } from 'yaml'
 import { metricsOf } from '../src/server/alerts/alert-rule.ts'
 import { ALERT_RULES } from '../src/server/alerts/alert-rules.ts'
-import { renderMetrics } from '../src/server/metrics-text.ts'
+import { renderMetrics } from '../src/server/monitoring/metrics-text.ts'
 import {
   ALERT_SCENARIOS,
   type AlertScenario,

@@ -15,7 +15,7 @@ type Rule = (files: readonly SourceFile[]) => readonly Finding[]
 const FILE_LINES_MAX = 600
 const FUNCTION_LINES_MAX = 70
 const PURE_LAYERS = /^src\/(base|raft|kv|vector|cluster)\//
-const EDGE_LAYERS = /^src\/(env-node|client|cli)\//
+const EDGE_LAYERS = /^src\/(env-node|runtime|client|cli)\//
 /** Files that something else than an import starts, or that only say something to the compiler. */
 const ENTRY = /-worker[.]ts$|[.]d[.]ts$/
 

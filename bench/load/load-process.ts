@@ -34,13 +34,13 @@ async function carryOut(task: LoadTask): Promise<LoadFigures> {
     },
   }).finished
   assert(outcome.requests > 0, 'no request was answered while it was measured')
-  const inMs = (microseconds: number | null): number => (microseconds ?? 0) / 1_000
+  const inMs = (microseconds: number): number => microseconds / 1_000
   return {
     requests: outcome.requests,
     requestsPerSecond: (outcome.requests / outcome.elapsedMs) * 1_000,
-    p50Ms: inMs(outcome.latency.percentileUs(50)),
-    p99Ms: inMs(outcome.latency.percentileUs(99)),
-    maxMs: inMs(outcome.latency.maxUs),
+    p50Ms: inMs(outcome.latency.percentile(50)),
+    p99Ms: inMs(outcome.latency.percentile(99)),
+    maxMs: inMs(outcome.latency.max),
     cpuUsPerRequest: (cpuUs.end - cpuUs.begin) / outcome.requests,
     residentMib: residentMib(pids),
     ownLoad: outcome.ownLoad,

@@ -1,7 +1,7 @@
 /** The node of Holdfast that takes part: filled like the other stores, then started again, so that its memory is that of a node with these rows. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
-import { readEndpoints } from '../../src/cli/endpoints-file.ts'
+import { readEndpoints } from '../../src/runtime/endpoints-file.ts'
 import { NodeProcess } from '../../test/nemesis/node-process.ts'
 
 const ANY_PORTS = ['redis', 'http', 'peer', 'milvus'].map((name) => `--${name}-port=0`)

@@ -12,7 +12,7 @@ import {
 import type { SimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 
-/** docs/formats/recovery.md, "The files". */
+/** docs/internals/formats/recovery.md, "The files". */
 const EXPECTED_FILES = [
   /^identity$/,
   /^scrub\.json$/,

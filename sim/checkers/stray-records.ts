@@ -16,7 +16,7 @@ import {
 import { parseSession } from '../../src/kv/session-record.ts'
 import { rangeOfSlot, type Scope } from '../../src/kv/slots/scope.ts'
 
-/** docs/formats/keyspace.md, "Sessions". */
+/** docs/internals/formats/keyspace.md, "Sessions". */
 const REPLY_PREFIX = '\0r'
 const IDLE_PREFIX = '\0t'
 

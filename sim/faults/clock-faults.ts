@@ -51,7 +51,7 @@ export const CLOCK_FAULTS: Performers = {
   },
 }
 
-/** It has heard another clock, and decides nothing alone (docs/design/0020-the-time-of-a-cluster.md). */
+/** It has heard another clock, and decides nothing alone (docs/internals/design/0020-the-time-of-a-cluster.md). */
 function isOutvoted({ host, running, replicas }: SimNode): boolean {
   const hasHeard = running?.status().nodes.some(({ id, state }) => id !== host && state !== 'unreachable')
   return (

@@ -3,7 +3,7 @@
  *
  * Sectors turn back to zeros, and files end too early, only where a whole frame of a later segment proves
  * it; and no file is lost that is the last one and in use. At the very end of the log the store can't tell
- * that from a write that was torn and never acknowledged, or never begun (docs/formats/recovery.md).
+ * that from a write that was torn and never acknowledged, or never begun (docs/internals/formats/recovery.md).
  */
 import { crc32 } from '../../src/base/checksum.ts'
 import {

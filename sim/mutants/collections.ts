@@ -5,7 +5,7 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'strong-read-does-not-wait-for-the-rows',
     source:
-      'docs/formats/collections.md: a read with strong consistency sees what was acknowledged before it',
+      'docs/internals/formats/collections.md: a read with strong consistency sees what was acknowledged before it',
     edits: [
       edit(
         'src/server/collections/shard-reader.ts',
@@ -16,7 +16,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'deletion-reaches-later-rows',
-    source: 'docs/formats/collections.md: deleted keys remove the rows that came before',
+    source: 'docs/internals/formats/collections.md: deleted keys remove the rows that came before',
     edits: [
       edit(
         'src/vector/view/shard-view.ts',
@@ -93,7 +93,8 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'insert-is-several-entries',
-    source: 'docs/formats/collections.md: one write is one entry of the log, all its pieces or none',
+    source:
+      'docs/internals/formats/collections.md: one write is one entry of the log, all its pieces or none',
     edits: [
       edit(
         'src/server/collections/collection-writer.ts',

@@ -1,7 +1,7 @@
 /** Bugs of nodes and groups that are added and removed. */
 import { edit, type Mutant } from './mutant.ts'
 
-const GROUP_KEEPER = 'src/server/control/group-keeper.ts'
+const GROUP_KEEPER = 'src/server/control/group-reconciler.ts'
 
 export const GROWING_MUTANTS: readonly Mutant[] = [
   {

@@ -43,7 +43,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     source: 'etcd#10508: the log goes before the state is durable',
     edits: [
       edit(
-        'src/replica/log-cutter.ts',
+        'src/replica/log-compactor.ts',
         'const durable = await this.#store.persist()',
         'const durable = await Promise.resolve(this.#store.applied)',
       ),
@@ -156,7 +156,9 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
   {
     name: 'read-before-applied',
     source: 'Raft thesis 6.4, step 4; tikv#1682',
-    edits: [edit('src/replica/reader.ts', '(round.index as LogIndex) > appliedIndex', 'appliedIndex < 0')],
+    edits: [
+      edit('src/replica/read/reader.ts', '(round.index as LogIndex) > appliedIndex', 'appliedIndex < 0'),
+    ],
   },
   {
     name: 'waiter-keyed-by-index-only',

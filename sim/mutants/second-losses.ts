@@ -7,7 +7,7 @@ const BUGS: readonly Mutant[] = [
     source: 'ours: a log that was known to be damaged was taken to have lost nothing more',
     edits: [
       edit(
-        'src/replica/log-repair.ts',
+        'src/replica/recovery/log-repair.ts',
         'this.#loss ??= damage',
         'if (!this.#isDamageKnown) this.#loss ??= damage',
       ),

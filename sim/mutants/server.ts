@@ -15,8 +15,8 @@ export const SERVER_MUTANTS: readonly Mutant[] = [
       ),
       edit(
         'src/server/node-parts.ts',
-        'if (founding === null && !host.groups.has(CONTROL_GROUP)) throw lostLog(this.#identity)',
-        'if (founding === null && this.isStopping) throw lostLog(this.#identity)',
+        'if (founding === null && !host.groups.has(CONTROL_GROUP)) throw lostLog(this.#node.identity)',
+        'if (founding === null && this.isStopping) throw lostLog(this.#node.identity)',
       ),
       edit(
         'src/replica/group-host.ts',
@@ -24,7 +24,7 @@ export const SERVER_MUTANTS: readonly Mutant[] = [
         'if (losses.length > known.size + 64) throw lostGroup(CONTROL_GROUP, losses)',
       ),
       edit(
-        'src/replica/lost-groups.ts',
+        'src/replica/recovery/lost-groups.ts',
         '    if (!isBlank) throw lostGroup(group, losses)\n',
         '    if (!isBlank && known.size > 64) throw lostGroup(group, losses)\n',
       ),

@@ -111,7 +111,7 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'segment-removed-before-the-floor-is-durable',
-    source: 'docs/formats/log.md: the order in which a segment goes',
+    source: 'docs/internals/formats/log.md: the order in which a segment goes',
     edits: [
       edit(
         'src/storage/log/log-garbage.ts',

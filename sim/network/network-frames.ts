@@ -4,7 +4,7 @@
  *
  * TCP does none of this within a connection. A proxy, a bug in a system below, or a node that comes
  * back with an old state may look like it to the receiver; consensus claims that none of it can
- * harm (docs/formats/peer-messages.md), so it is done. Hellos and signs of life pass untouched: a
+ * harm (docs/internals/formats/peer-messages.md), so it is done. Hellos and signs of life pass untouched: a
  * connection without them would only be closed.
  *
  * What was sent to peers is remembered, bounded, across the processes of the machine, so that an

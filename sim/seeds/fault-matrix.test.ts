@@ -1,7 +1,7 @@
 /**
  * Every error that a disk reports, at every place where a node asks it for something, for a while: each is answered with
  * an error of the catalogue or not felt at all, nothing acknowledged is lost, no process ends, and when the cause is
- * gone writes go on within the longest pause between two attempts. docs/verification.md has the table.
+ * gone writes go on within the longest pause between two attempts. docs/internals/verification.md has the table.
  *
  * A cluster of three meets them all with FAULT_MATRIX=all (a minute of processor time), else one for each place.
  */

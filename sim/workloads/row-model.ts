@@ -1,6 +1,6 @@
 /**
  * What the rows of one shard must answer when they are used by one client at a time: the model against which histories of
- * collections are checked. Written from docs/formats/collections.md and Milvus' protocol, not from src/vector.
+ * collections are checked. Written from docs/internals/formats/collections.md and Milvus' protocol, not from src/vector.
  *
  * Each row that is ever written has a serial number of its own. Its vector and its partition follow from that, so that the
  * state is one number a key, and still every part of every answer is compared.

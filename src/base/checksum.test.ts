@@ -1,9 +1,9 @@
-/** Published vectors of each algorithm, and that nothing unknown or empty ever counts as a match. */
+/** Published vectors of each algorithm, and that an unknown algorithm is refused. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { describe, it } from 'node:test'
 import { crc32 as zlibCrc32 } from 'node:zlib'
-import { CHECKSUM_NAMES, checksum, crc32, crc32OfRange, sha256Hex, verifyChecksum } from './checksum.ts'
+import { checksum, crc32, crc32OfRange, sha256Hex } from './checksum.ts'
 
 const DIGITS = Buffer.from('123456789')
 
@@ -38,41 +38,6 @@ describe('checksums', () => {
   it('refuse an algorithm that is not known, also under names every object has', () => {
     for (const name of ['', 'crc32', 'CRC32C', 'SHA1', 'toString', '__proto__']) {
       assert.throws(() => checksum(name, DIGITS), { name: 'invalidFormat' }, name)
-      assert.throws(() => verifyChecksum(name, DIGITS, ''), { name: 'invalidFormat' }, name)
-    }
-  })
-})
-
-describe('checking a checksum', () => {
-  it('accepts the right one in either case, and nothing else', () => {
-    for (const name of CHECKSUM_NAMES) {
-      const right = checksum(name, DIGITS)
-      verifyChecksum(name, DIGITS, right)
-      verifyChecksum(name, DIGITS, right.toUpperCase())
-      for (const wrong of [
-        '',
-        ' ',
-        right.slice(1),
-        `${right}0`,
-        right.replace(/./, right[0] === '0' ? '1' : '0'),
-      ]) {
-        assert.throws(() => verifyChecksum(name, DIGITS, wrong), {
-          name: 'checksumMismatch',
-          type: 'corruption',
-          code: 1001,
-        })
-      }
-    }
-  })
-
-  it('notices every flipped bit', () => {
-    for (const name of CHECKSUM_NAMES) {
-      const right = checksum(name, DIGITS)
-      for (let bit = 0; bit < DIGITS.length * 8; bit++) {
-        const flipped = Buffer.from(DIGITS)
-        flipped[bit >>> 3] = (flipped[bit >>> 3] as number) ^ (1 << (bit & 7))
-        assert.throws(() => verifyChecksum(name, flipped, right), { name: 'checksumMismatch' })
-      }
     }
   })
 })

@@ -2,8 +2,7 @@
  * Checksums of bytes. CRC32 guards frames and values against accident, SHA-256 names and guards
  * blobs and manifests; MD5 is there only to check what others send with it.
  *
- * A checksum algorithm that isn't known is an error, and so is an expected checksum that is empty
- * or malformed: neither may ever count as a match.
+ * A checksum algorithm that isn't known is an error.
  */
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
@@ -75,16 +74,6 @@ export function checksum(name: string, bytes: Uint8Array): string {
     case 'SHA256':
       return sha256Hex(bytes)
   }
-}
-
-/** Throws `checksumMismatch` unless `bytes` have exactly the checksum `expected`. */
-export function verifyChecksum(name: string, bytes: Uint8Array, expected: string): void {
-  const actual = checksum(name, bytes)
-  if (actual === expected.toLowerCase()) return
-  throw storageError('checksumMismatch', {
-    message: `${name} of ${bytes.length} bytes is ${actual}, expected ${expected === '' ? 'nothing' : expected}`,
-    context: { algorithm: name, actual, expected, sizeBytes: bytes.length },
-  })
 }
 
 function checksumName(name: string): ChecksumName {

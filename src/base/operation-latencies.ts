@@ -1,6 +1,6 @@
 /**
  * How long operations took, by operation and by how they ended. Recording is on the path of every command, so
- * it finds its bucket by counting leading zeros and allocates nothing: nanoseconds (docs/design/0013-monitoring.md).
+ * it finds its bucket by counting leading zeros and allocates nothing: nanoseconds (docs/internals/design/0013-monitoring.md).
  *
  * A bucket ends at a power of two of microseconds, from 16 µs to 34 s: a quantile is known to within a factor of two.
  */

@@ -3,7 +3,7 @@ import { connect, type Socket } from 'node:net'
 import { isErrorName } from '../base/error-catalogue.ts'
 import { storageError } from '../base/errors.ts'
 import type { Address } from '../env/network.ts'
-import { showAddress } from './options/value-kinds.ts'
+import { showAddress } from '../runtime/options/value-kinds.ts'
 
 /** Longer than a node looks for a leader: it then says why there is no other answer. */
 const ANSWER_TIMEOUT_MS = 15_000

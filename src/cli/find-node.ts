@@ -1,11 +1,11 @@
 /** Where a running node is, for the commands that talk to one by its Redis port. */
 import { storageError } from '../base/errors.ts'
+import { readEndpoints } from '../runtime/endpoints-file.ts'
+import { readPasswordFile } from '../runtime/options/load-options.ts'
+import { parseAddress } from '../runtime/options/value-kinds.ts'
 import type { NodeTarget } from './ask-node.ts'
 import type { CommandContext } from './command-context.ts'
 import type { NodeFlags } from './commands/node-flags.ts'
-import { readEndpoints } from './endpoints-file.ts'
-import { readPasswordFile } from './load-options.ts'
-import { parseAddress } from './options/value-kinds.ts'
 import { findFolders, noNodeServes } from './status/fetch-status.ts'
 
 const DEFAULT_DIRECTORIES = ['./holdfast-data', './holdfast-demo'] as const

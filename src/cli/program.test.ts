@@ -5,9 +5,9 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { errorNames } from '../base/error-catalogue.ts'
 import { HOLDFAST_VERSION } from '../base/version.ts'
+import { OPTION_NAMES, specOf } from '../runtime/options/option-table.ts'
 import type { CommandContext } from './command-context.ts'
 import { collectFlags } from './commands/start.ts'
-import { OPTION_NAMES, specOf } from './options/option-table.ts'
 import { makeProgram, runProgram } from './program.ts'
 
 type Result = { readonly code: number; readonly out: string; readonly err: string }

@@ -53,7 +53,7 @@ export type GroupRecord = {
 /** Only `by` may make the group; once that is done others may belong to it, and when all do it can take slots. */
 export type Founding = { readonly by: ReplicaId; readonly isMade: boolean }
 
-/** Slots on their way from one group to another: docs/formats/moving-slots.md. */
+/** Slots on their way from one group to another: docs/internals/formats/moving-slots.md. */
 export type SlotMove = {
   /** Counts up by one, and is never used again. */
   readonly number: number

@@ -3,7 +3,7 @@
  *
  * A replica stays where it is until its node is removed from the cluster. What spreads the load over the nodes are slots, which
  * go from group to group, and new groups, which begin where the fewest are. So no node ever gets a group back that it had
- * given up, and its number is enough to tell its votes apart (docs/design/0017-groups-on-some-of-the-nodes.md).
+ * given up, and its number is enough to tell its votes apart (docs/internals/design/0017-groups-on-some-of-the-nodes.md).
  */
 import type { GroupId, ReplicaId } from '../base/ids.ts'
 import type { Catalog, NodeRecord } from './catalog.ts'

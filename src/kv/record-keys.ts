@@ -1,5 +1,5 @@
 /**
- * The keys of all records: docs/formats/keyspace.md in code. Only this file knows prefixes and
+ * The keys of all records: docs/internals/formats/keyspace.md in code. Only this file knows prefixes and
  * offsets. Its parsers are given records of our own machine: a key that doesn't fit is a bug or
  * damage, so they assert.
  */

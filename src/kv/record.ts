@@ -1,5 +1,5 @@
 /**
- * The values of key and member records: docs/formats/keyspace.md in code.
+ * The values of key and member records: docs/internals/formats/keyspace.md in code.
  *
  * What is stored for a key is a record and its trailer. A record is kept as the byte string it is
  * stored as and looked into in place, so that reading a string key makes nothing but slices. Unknown types, flags and versions stop
@@ -13,7 +13,7 @@ export const ValueType = { string: 1, hash: 2 } as const
 export type ValueType = (typeof ValueType)[keyof typeof ValueType]
 const { string: STRING, hash: HASH } = ValueType
 
-/** No value: the key doesn't exist, but somebody watches whether it does (docs/design/0006-watch.md). */
+/** No value: the key doesn't exist, but somebody watches whether it does (docs/internals/design/0006-watch.md). */
 const TRACE = 0
 const TYPE_MASK = 0x0f
 const HAS_EXPIRY = 0x10

@@ -2,13 +2,12 @@
  * SCAN and KEYS: walks over the key records in the order (slot, hash, key).
  *
  * A cursor is the position of the next call, nothing is remembered between calls
- * (docs/formats/keyspace.md, "SCAN's cursor").
+ * (docs/internals/formats/keyspace.md, "SCAN's cursor").
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
 import type { KeyRange, KeyValue } from '../base/machine.ts'
 import { INVALID_CURSOR, NOT_AN_INTEGER, SYNTAX_ERROR } from './errors.ts'
-import { typeName } from './generic.ts'
 import { matchesEverything, matchesGlob } from './glob.ts'
 import { parseInteger } from './integers.ts'
 import {
@@ -21,6 +20,7 @@ import {
 import type { ErrorReply, Reply } from './reply.ts'
 import { replyBytes } from './reply-size.ts'
 import type { KvTransaction } from './transaction.ts'
+import { typeName } from './types/generic/generic.ts'
 import { answerRange } from './whole-range.ts'
 
 const COUNT_DEFAULT = 10

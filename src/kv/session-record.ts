@@ -1,5 +1,5 @@
 /**
- * The record of a session: docs/formats/keyspace.md, "Sessions", in code. What it means and when
+ * The record of a session: docs/internals/formats/keyspace.md, "Sessions", in code. What it means and when
  * it changes is `session.ts`' business.
  */
 import assert from 'node:assert/strict'

@@ -1,5 +1,5 @@
 /**
- * Exactly-once for retries: rules and proof are in docs/formats/keyspace.md, "Sessions".
+ * Exactly-once for retries: rules and proof are in docs/internals/formats/keyspace.md, "Sessions".
  *
  * A session record lists the sequences whose replies are stored, so a first arrival, by far the
  * commonest case, is recognised from one record that is nearly always in memory. Short replies stand

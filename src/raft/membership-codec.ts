@@ -1,6 +1,6 @@
 /**
  * A membership as bytes: the payload of `membership` entries, and part of log bases and snapshots
- * (docs/formats/peer-messages.md). Malformed bytes throw `MalformedBytes`.
+ * (docs/internals/formats/peer-messages.md). Malformed bytes throw `MalformedBytes`.
  *
  *   u8 version = 1 · 4 × list   (voters, votersOutgoing, learners, learnersNext)
  *   list: varint count (≤ 63) · count × varint replica id, ascending

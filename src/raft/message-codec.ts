@@ -1,5 +1,5 @@
 /**
- * Messages as bytes: docs/formats/peer-messages.md is the grammar.
+ * Messages as bytes: docs/internals/formats/peer-messages.md is the grammar.
  *
  * Bytes come from other machines: whatever is not exactly a message throws `MalformedBytes`, so that
  * the core meets only messages that a peer's core could have made. Decoded payloads are views of the

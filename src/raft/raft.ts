@@ -59,7 +59,7 @@ export type RaftState = {
   readonly mayVoteFrom: LogIndex | null
   /**
    * What the log lost may be the newest term and vote. Then the repair also waits until every other voter
-   * has told its term, and this replica votes only in later ones (docs/design/0005-lost-votes.md).
+   * has told its term, and this replica votes only in later ones (docs/internals/design/0005-lost-votes.md).
    */
   readonly isVoteLost: boolean
 }

@@ -1,5 +1,5 @@
 /**
- * How a replica whose disk lost part of the log becomes a full member again (docs/design/0005-lost-votes.md).
+ * How a replica whose disk lost part of the log becomes a full member again (docs/internals/design/0005-lost-votes.md).
  *
  * While `mayVoteFrom` is not null it votes for nobody and counts for no quorum. Two things end that:
  *

@@ -7,7 +7,7 @@ import type { ByteString } from '../base/bytes.ts'
 import type { WatchedKey } from '../kv/command.ts'
 import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from '../kv/command-codec.ts'
 import { type ErrorReply, error, type Reply, status } from '../kv/reply.ts'
-import type { TableEntry } from './command-table.ts'
+import type { CatalogEntry } from './command-catalog.ts'
 
 /** Of all arguments: the transaction is one entry of the log and one message between nodes. */
 export const TRANSACTION_BYTES_MAX = 128 * 1024 * 1024
@@ -29,16 +29,16 @@ const TOO_MANY_WATCHED = error(
 /** Carried out at once although a transaction is open. */
 const NEVER_QUEUED: ReadonlySet<string> = new Set(['discard', 'exec', 'multi', 'quit', 'reset', 'watch'])
 
-export type QueuedCommand = { readonly entry: TableEntry; readonly args: ByteString[] }
-type TakenTransaction = {
-  readonly queue: readonly QueuedCommand[]
+export type QueuedCommand<Entry> = { readonly entry: Entry; readonly args: ByteString[] }
+type TakenTransaction<Entry> = {
+  readonly queue: readonly QueuedCommand<Entry>[]
   readonly watches: readonly WatchedKey[]
   /** Something was wrong with a command that should have been queued. */
   readonly isAborted: boolean
 }
 
-export class ClientTransaction {
-  #queue: QueuedCommand[] | null = null
+export class ClientTransaction<Entry extends CatalogEntry> {
+  #queue: QueuedCommand<Entry>[] | null = null
   #queuedBytes = 0
   #isAborted = false
   readonly #watches = new Map<ByteString, number>()
@@ -62,11 +62,11 @@ export class ClientTransaction {
     this.#queue = []
   }
 
-  queues(entry: TableEntry): boolean {
+  queues(entry: Entry): boolean {
     return this.#queue !== null && !NEVER_QUEUED.has(entry.info.name)
   }
 
-  add(entry: TableEntry, args: ByteString[]): Reply {
+  add(entry: Entry, args: ByteString[]): Reply {
     assert(this.#queue !== null)
     const refusal = this.#refusal(entry, args)
     if (refusal !== null) {
@@ -86,7 +86,7 @@ export class ClientTransaction {
   }
 
   /** Ends it; what it watched is forgotten. Null when none is open. */
-  take(): TakenTransaction | null {
+  take(): TakenTransaction<Entry> | null {
     if (this.#queue === null) return null
     const watches = [...this.#watches].map(([key, revision]) => ({ key, revision }))
     const taken = { queue: this.#queue, watches, isAborted: this.#isAborted }
@@ -120,9 +120,9 @@ export class ClientTransaction {
     }
   }
 
-  #refusal(entry: TableEntry, args: readonly ByteString[]): ErrorReply | null {
+  #refusal(entry: Entry, args: readonly ByteString[]): ErrorReply | null {
     if (entry.info.flags.includes('no_multi')) return NOT_IN_TRANSACTION
-    if ((this.#queue as QueuedCommand[]).length >= TRANSACTION_COMMANDS_MAX) return TOO_MANY_COMMANDS
+    if ((this.#queue as QueuedCommand<Entry>[]).length >= TRANSACTION_COMMANDS_MAX) return TOO_MANY_COMMANDS
     for (const argument of args) this.#queuedBytes += argument.length
     return this.#queuedBytes > TRANSACTION_BYTES_MAX ? TOO_LARGE : null
   }

@@ -51,7 +51,7 @@ export const MAX_OUTPUT_BYTES_RESTRICTED = 1024
 export const REQUESTS_PER_TURN = 512
 
 export type RedisConnectionOptions = {
-  readonly session: RedisSession
+  readonly session: RedisSession<TableEntry>
   readonly server: ServerFacts
   readonly table: CommandTable
   /** Carries out what is asked of the key machine; calls `respond` exactly once, now or later. */
@@ -81,7 +81,7 @@ export type RedisConnectionOptions = {
 }
 
 export interface RedisConnection {
-  readonly session: RedisSession
+  readonly session: RedisSession<TableEntry>
   receive(chunk: Buffer): void
   /** The socket has sent what it held back. */
   drained(): void
@@ -104,7 +104,7 @@ const CROSS_PROTOCOL_NAMES: ReadonlySet<string> = new Set(['post', 'host:'])
 const CHANGES_REPLIES: ReadonlySet<string> = new Set(['client|reply', 'reset'])
 
 class Connection implements RedisConnection {
-  readonly session: RedisSession
+  readonly session: RedisSession<TableEntry>
   readonly #options: RedisConnectionOptions
   readonly #parser: RespParser
   readonly #maxPipelined: number
@@ -378,7 +378,7 @@ class Connection implements RedisConnection {
     })
   }
 
-  #joinReplies(queue: readonly QueuedCommand[], replies: readonly Reply[]): readonly Reply[] {
+  #joinReplies(queue: readonly QueuedCommand<TableEntry>[], replies: readonly Reply[]): readonly Reply[] {
     let next = 0
     const joined = queue.map(({ entry, args }): Reply => {
       if (typeof entry.run === 'function') {

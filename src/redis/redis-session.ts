@@ -1,11 +1,13 @@
 /** What a Redis connection remembers between commands. Owned by one connection; lost with it. */
+
 import type { ByteString } from '../base/bytes.ts'
 import { ClientTransaction } from './client-transaction.ts'
+import type { CatalogEntry } from './command-catalog.ts'
 import type { RespVersion } from './resp-encoder.ts'
 
 export const DEFAULT_USER = 'default'
 
-export type RedisSession = {
+export type RedisSession<Entry extends CatalogEntry = CatalogEntry> = {
   /** Counts up from 1 for the life of the process; never used twice. */
   readonly id: number
   /** `host:port` of the client, and of our end, as CLIENT LIST shows them. */
@@ -25,7 +27,7 @@ export type RedisSession = {
   readonly database: 0
   /** For CLIENT LIST: `get`, `client|info`; empty before the first command. */
   lastCommand: string
-  readonly transaction: ClientTransaction
+  readonly transaction: ClientTransaction<Entry>
   /** READONLY: reads may be answered from an old state. */
   takesOldReads: boolean
   /** CLIENT REPLY: `skip` leaves out the next reply. */
@@ -43,7 +45,9 @@ export type RedisSessionSetup = {
   readonly isAuthenticated: boolean
 }
 
-export function createRedisSession(setup: RedisSessionSetup): RedisSession {
+export function createRedisSession<Entry extends CatalogEntry>(
+  setup: RedisSessionSetup,
+): RedisSession<Entry> {
   return {
     id: setup.id,
     remoteAddress: setup.remoteAddress,

@@ -16,7 +16,7 @@ import type { SentProposals } from './forwarding/sent-proposals.ts'
 import { errorOf, type GroupHealth } from './group-contract.ts'
 import type { Failure, Responder } from './outcome.ts'
 import type { Proposer } from './proposer.ts'
-import type { Reader } from './reader.ts'
+import type { Reader } from './read/reader.ts'
 
 /** What a command that only moves logical time takes in the log, roughly. */
 const ADVANCE_TIME_BYTES = 16

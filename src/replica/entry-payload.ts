@@ -1,5 +1,5 @@
 /**
- * Encodes and decodes what command entries carry (docs/formats/entry-payload.md).
+ * Encodes and decodes what command entries carry (docs/internals/formats/entry-payload.md).
  *
  * A payload that does not decode throws `MalformedBytes`: the replica must stop applying, since
  * skipping an entry that other replicas understand would make it diverge.

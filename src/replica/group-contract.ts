@@ -69,7 +69,7 @@ export type OpenedGroup<Command, Reply> = {
   readonly advanceTime: Command | null
   readonly makesStateGrow: (command: Command) => boolean
   readonly engine: Engine
-  /** It has no engine that can be used: see renewal/renewed-state.ts. */
+  /** It has no engine that can be used: see renewal/recovered-state.ts. */
   readonly trouble?: Trouble
   /** Makes the store over the engine; the callbacks are the group's. */
   readonly makeStore: (callbacks: {

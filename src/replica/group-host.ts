@@ -20,8 +20,6 @@ import { type AnyGroup, GroupFactory, type GroupFactoryWorld } from './group-fac
 import type { GroupMachine } from './group-machine.ts'
 import { type GroupOptions, shareOf } from './group-options.ts'
 import { bestSuccessor } from './leadership.ts'
-import { type DamageOf, LogReopener } from './log-reopener.ts'
-import { explainDamage, lostGroup, tidyEngines } from './lost-groups.ts'
 import {
   createDoubtfulState,
   createGroupState,
@@ -31,9 +29,11 @@ import {
   readApplied,
   recoverGroupState,
 } from './open-group.ts'
-import type { Refill } from './renewal/refill.ts'
-import { type RenewalContext, renewReplica } from './renewal/renew-replica.ts'
-import { type Renewal, Renewer } from './renewal/renewer.ts'
+import { type DamageOf, LogReopener } from './recovery/log-reopener.ts'
+import { explainDamage, lostGroup, tidyEngines } from './recovery/lost-groups.ts'
+import { type RecoveryContext, recoverReplica } from './recovery/recover-replica.ts'
+import { RecoveryScheduler, type RecoveryStatus } from './recovery/recovery-scheduler.ts'
+import type { StateTransfer } from './recovery/state-transfer.ts'
 import { NoticeKind } from './request-kinds.ts'
 import { routeSnapshots } from './snapshot/snapshot-routes.ts'
 import { readGroupId } from './transport/read-group-id.ts'
@@ -76,10 +76,10 @@ export class GroupHost {
   /** Late messages must not make them again: no group has the number of an earlier one. */
   readonly #dropped = new Set<GroupId>()
   /** Engines that are being filled for replicas whose own are damaged. */
-  readonly #refills = new Map<GroupId, Refill>()
+  readonly #refills = new Map<GroupId, StateTransfer>()
   readonly #factory: GroupFactory
   readonly #reopener: LogReopener
-  readonly #renewer: Renewer
+  readonly #recoveryScheduler: RecoveryScheduler
   #shortage: StorageError | null = null
   #dataGroups = 1
   #unreadable = new WeakSet<AnyGroup>()
@@ -109,15 +109,15 @@ export class GroupHost {
       onReopened: (damageOf) => {
         for (const [id, group] of this.#groups) group.resumeLog(damageOf(id))
         // Replicas that begin anew could not read it back.
-        void this.#renewer.tryNow()
+        void this.#recoveryScheduler.tryNow()
       },
     })
-    this.#renewer = new Renewer(world, options.renewal, (id) =>
-      renewReplica(this.#renewalContext(), this.#groups.get(id) as AnyGroup),
+    this.#recoveryScheduler = new RecoveryScheduler(world, options.renewal, (id) =>
+      recoverReplica(this.#recoveryContext(), this.#groups.get(id) as AnyGroup),
     )
   }
 
-  #renewalContext(): RenewalContext {
+  #recoveryContext(): RecoveryContext {
     const missed = this.#reopener.watchDamage()
     return {
       ...this.#world,
@@ -189,7 +189,7 @@ export class GroupHost {
       await this.#open(found.group, (engine) => this.#recoverState(engine, found), missed).catch(
         async (error: unknown) => {
           this.#add(await this.#openDamaged(found, error), missed)
-          this.#renewer.onTrouble(found.group)
+          this.#recoveryScheduler.onTrouble(found.group)
         },
       )
     }
@@ -247,11 +247,11 @@ export class GroupHost {
     // An operator may have put the file back.
     this.#unreadable = new WeakSet()
     await this.#reopener.tryNow()
-    await this.#renewer.tryNow()
+    await this.#recoveryScheduler.tryNow()
   }
 
-  renewalOf(group: GroupId): Renewal | null {
-    return this.#renewer.renewalOf(group)
+  recoveryOf(group: GroupId): RecoveryStatus | null {
+    return this.#recoveryScheduler.recoveryOf(group)
   }
 
   /** The log may have lost all of some group: each replica that a peer asks for begins in doubt. */
@@ -291,7 +291,7 @@ export class GroupHost {
 
   async #drop(id: GroupId): Promise<void> {
     const { logger } = this.#world
-    await this.#renewer.forget(id)
+    await this.#recoveryScheduler.forget(id)
     const group = this.#groups.get(id) as AnyGroup
     this.#groups.delete(id)
     await group.stop().catch((error: unknown) => {
@@ -367,7 +367,7 @@ export class GroupHost {
     this.#isStopped = true
     this.#tickTimer?.cancel()
     await this.#reopener.stop()
-    await this.#renewer.stop()
+    await this.#recoveryScheduler.stop()
     await Promise.allSettled(this.#busy.values())
     await Promise.all([...this.#groups.values()].map((group) => group.stop()))
   }
@@ -409,7 +409,7 @@ export class GroupHost {
   #callbacksOf(id: GroupId): GroupCallbacks {
     return {
       onHealth: (health) => {
-        if (health.kind === 'unfit' && !this.#dropped.has(id)) this.#renewer.onTrouble(id)
+        if (health.kind === 'unfit' && !this.#dropped.has(id)) this.#recoveryScheduler.onTrouble(id)
       },
       onChange: () => this.#callbacks.onChange(id),
       onApplied: () => this.#callbacks.onApplied(id),

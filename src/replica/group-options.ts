@@ -1,6 +1,6 @@
 /** What every replica of a node shares: limits and timings of its groups. */
 import type { ProposerLimits } from './proposer.ts'
-import type { RenewalLimits } from './renewal/renewer.ts'
+import type { RecoveryLimits } from './recovery/recovery-scheduler.ts'
 import type { StateStoreLimits } from './state/state-store.ts'
 
 export type GroupOptions = {
@@ -24,7 +24,7 @@ export type GroupOptions = {
   readonly logBytesMax: number
   /** Kept for followers that are a little behind, so that they need no snapshot. */
   readonly logKeepBytes: number
-  readonly renewal: RenewalLimits
+  readonly renewal: RecoveryLimits
   /** Between two comparisons of the replicas' state, if anything was applied in between. */
   readonly checkIntervalMs: number
 }

@@ -11,10 +11,10 @@ import { ProposalStreams } from './forwarding/proposal-streams.ts'
 import { SentProposals } from './forwarding/sent-proposals.ts'
 import type { GroupHealth, GroupWorld, OpenedGroup } from './group-contract.ts'
 import type { GroupOptions } from './group-options.ts'
-import { LogCutter } from './log-cutter.ts'
+import { LogCompactor } from './log-compactor.ts'
 import { Persister } from './persister.ts'
 import { Proposer } from './proposer.ts'
-import { Reader } from './reader.ts'
+import { Reader } from './read/reader.ts'
 import { ReadyRunner } from './ready-runner.ts'
 import { SnapshotDispatch } from './snapshot/snapshot-dispatch.ts'
 import { SnapshotReceiver } from './snapshot/snapshot-receiver.ts'
@@ -59,7 +59,7 @@ export type GroupParts<Command, Reply> = {
   readonly receiver: SnapshotReceiver
   readonly snapshots: SnapshotDispatch
   readonly stateCheck: StateCheck
-  readonly cutter: LogCutter
+  readonly compactor: LogCompactor
   readonly runner: ReadyRunner<Command, Reply>
 }
 
@@ -125,10 +125,10 @@ export function makeGroupParts<Command, Reply>(
     onEnd: hooks.onSnapshotSent,
     onEngineFault: (error) => hooks.onError('reading the engine for a snapshot failed', error, false),
   })
-  const cutter = new LogCutter(raft, store, persister, snapshots, options, world, hooks.schedule)
+  const compactor = new LogCompactor(raft, store, persister, snapshots, options, world, hooks.schedule)
   const parts = { store, persister, proposer, sent, applier, reader, receiver, snapshots }
   const runner = new ReadyRunner(id, raft, world, parts, hooks)
-  return { ...parts, admission, stateCheck, cutter, runner }
+  return { ...parts, admission, stateCheck, compactor, runner }
 }
 
 function makeReceiver<Command, Reply>(

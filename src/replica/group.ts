@@ -27,7 +27,6 @@ import type { SentProposals } from './forwarding/sent-proposals.ts'
 import type { GroupCallbacks, GroupHealth, GroupWorld, OpenedGroup } from './group-contract.ts'
 import type { GroupOptions } from './group-options.ts'
 import { type GroupHooks, makeGroupParts } from './group-parts.ts'
-import { ImmediateReads } from './immediate-reads.ts'
 import {
   canElect,
   isOnlyMember,
@@ -38,14 +37,15 @@ import {
   quorumNeedsSnapshot,
   Succession,
 } from './leadership.ts'
-import type { LogCutter } from './log-cutter.ts'
-import { LogRepair } from './log-repair.ts'
+import type { LogCompactor } from './log-compactor.ts'
 import type { Responder } from './outcome.ts'
 import type { Persister } from './persister.ts'
 import type { Proposer } from './proposer.ts'
-import type { Reader } from './reader.ts'
+import { ImmediateReads } from './read/immediate-reads.ts'
+import type { Reader } from './read/reader.ts'
 import type { ReadyRunner } from './ready-runner.ts'
-import { copyEngine } from './renewal/copy-engine.ts'
+import { copyEngine } from './recovery/copy-engine.ts'
+import { LogRepair } from './recovery/log-repair.ts'
 import type { SnapshotDispatch } from './snapshot/snapshot-dispatch.ts'
 import type { SnapshotReceiver } from './snapshot/snapshot-receiver.ts'
 import { Stalls } from './stall.ts'
@@ -76,7 +76,7 @@ export class Group<Command, Reply> {
   readonly #immediateReads: ImmediateReads<Command, Reply>
   readonly #admission: Admission<Command, Reply>
   readonly #persister: Persister
-  readonly #cutter: LogCutter
+  readonly #compactor: LogCompactor
   readonly #stalls: Stalls
   readonly #leadership: LeadershipWatch
   readonly #succession: Succession
@@ -122,7 +122,7 @@ export class Group<Command, Reply> {
     this.#immediateReads = new ImmediateReads(raft, opened.machine, parts.store, world.clock)
     this.#admission = parts.admission
     this.#persister = parts.persister
-    this.#cutter = parts.cutter
+    this.#compactor = parts.compactor
     this.#stateCheck = parts.stateCheck
     this.#runner = parts.runner
     this.#snapshots = parts.snapshots
@@ -295,7 +295,7 @@ export class Group<Command, Reply> {
       this.#proposer.pendingCommands > 0 ||
       this.#leadership.isNews ||
       // The pause between two cuts ends without an event.
-      this.#cutter.isDue
+      this.#compactor.isDue
     )
   }
 
@@ -328,7 +328,7 @@ export class Group<Command, Reply> {
 
   /** The log's files take more room than its entries: fewer of them are kept. */
   shortenLog(): void {
-    if (this.#isFit && !this.#runner.isInstalling && !this.#persister.hasFailed) this.#cutter.shorten()
+    if (this.#isFit && !this.#runner.isInstalling && !this.#persister.hasFailed) this.#compactor.shorten()
   }
 
   recordDigest(index: LogIndex, from: ReplicaId, digest: string): void {
@@ -367,7 +367,7 @@ export class Group<Command, Reply> {
   /** The group's part of the node's memory has changed. */
   limit(options: GroupOptions): void {
     this.store.limit(options.store)
-    this.#cutter.limit(options)
+    this.#compactor.limit(options)
   }
 
   /** The log was reopened, and shows this damage of the group. */
@@ -383,7 +383,7 @@ export class Group<Command, Reply> {
    */
   async rewriteLog(): Promise<boolean> {
     const wasRunning = this.isRunning
-    if (this.raft.logBytes > REWRITE_BYTES_MAX && this.#isFit) await this.#cutter.cutNow()
+    if (this.raft.logBytes > REWRITE_BYTES_MAX && this.#isFit) await this.#compactor.cutNow()
     if (this.isRunning) this.#runner.run()
     // Another one may have read the log meanwhile, and go on from there.
     else if (wasRunning) return false
@@ -459,7 +459,7 @@ export class Group<Command, Reply> {
   async #close(): Promise<void> {
     try {
       await this.store.stop()
-      await this.#cutter.stop()
+      await this.#compactor.stop()
       await this.receiver.stop()
     } catch (error) {
       this.#world.logger.error('the state could not be flushed; the log has what is missing', {
@@ -473,12 +473,12 @@ export class Group<Command, Reply> {
   #pump(): void {
     if (this.#runner.isInstalling || !this.isRunning) return
     // Who does not lead any more tells those who wait; they must not wait for a cut, nor for the time.
-    const isHeld = this.isLeader && (this.#cutter.isFull || this.#world.transport.isTimeInDoubt)
+    const isHeld = this.isLeader && (this.#compactor.isFull || this.#world.transport.isTimeInDoubt)
     if (!isHeld) this.#proposer.proposePending()
     this.#reader.askRound()
     this.#runner.run()
     this.logRepair.afterRun()
-    if (this.#isFit) this.#cutter.consider()
+    if (this.#isFit) this.#compactor.consider()
     if (this.#leadership.takeNews()) {
       this.receiver.termChanged()
       this.#callbacks.onChange()

@@ -1,6 +1,6 @@
 /**
  * Brings one group back from disk: engine and log are put together so that what is applied, what is
- * logged and what may be voted agree (docs/formats/recovery.md).
+ * logged and what may be voted agree (docs/internals/formats/recovery.md).
  *
  * - The log starts at its base and the engine knows its applied index; the entries between them
  *   are applied again.

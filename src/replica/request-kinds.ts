@@ -1,4 +1,4 @@
-/** Numbers of the requests and notices between nodes (docs/formats/peer-frames.md); part of the wire format. */
+/** Numbers of the requests and notices between nodes (docs/internals/formats/peer-frames.md); part of the wire format. */
 export const RequestKind = {
   snapshotBegin: 1,
   snapshotChunk: 2,

@@ -3,7 +3,7 @@
  * that a full log waits for. A leader in which one does would stop everybody, so its leadership is offered to another.
  */
 import type { Applier } from './applier.ts'
-import type { LogCutter } from './log-cutter.ts'
+import type { LogCompactor } from './log-compactor.ts'
 import type { Persister } from './persister.ts'
 
 const STALL_MS = 1_000
@@ -54,7 +54,7 @@ export class StallWatch {
 export type StallParts = {
   readonly persister: Pick<Persister, 'oldestWaiting'>
   readonly applier: Pick<Applier<unknown, unknown>, 'queuedEntries' | 'progress'>
-  readonly cutter: Pick<LogCutter, 'isFull' | 'cuts'>
+  readonly compactor: Pick<LogCompactor, 'isFull' | 'cuts'>
   /** Asked of a leader: a follower has written entries that its own log has not. */
   readonly isOvertaken: () => boolean
   readonly isUnfit: () => boolean
@@ -73,7 +73,7 @@ export class Stalls {
 
   /** `onStall` is told what a leader has not done for a while. */
   constructor(
-    { persister, applier, cutter, isOvertaken, isUnfit, isShort }: StallParts,
+    { persister, applier, compactor, isOvertaken, isUnfit, isShort }: StallParts,
     tickMs: number,
     onStall: (what: string) => void,
   ) {
@@ -90,7 +90,7 @@ export class Stalls {
     )
     this.#applying = watch(() => (applier.queuedEntries > 0 ? applier.progress : null), 'nothing was applied')
     this.#cutting = watch(
-      () => (cutter.isFull ? cutter.cuts : null),
+      () => (compactor.isFull ? compactor.cuts : null),
       'the engine has not persisted what a full log waits for',
     )
     this.#unfit = watch(() => (isUnfit() ? 0 : null), 'the engine has taken no writes')

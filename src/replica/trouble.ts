@@ -1,6 +1,6 @@
 /**
  * What keeps a replica from using its engine, told from mistakes of the program
- * (docs/design/0009-storage-trouble.md).
+ * (docs/internals/design/0009-storage-trouble.md).
  */
 import { type StorageError, storageError, toStorageError } from '../base/errors.ts'
 import { EngineFault } from '../env/engine.ts'

@@ -12,7 +12,7 @@ import { isVoter } from '../raft/membership.ts'
 import { ClusterClock } from '../replica/transport/cluster-clock.ts'
 import { Transport } from '../replica/transport/transport.ts'
 import { joinCluster } from './control/join-request.ts'
-import type { NodeStatus } from './node-status.ts'
+import type { NodeStatus } from './monitoring/node-status.ts'
 
 const SEED = 1
 

@@ -3,6 +3,7 @@
  * goes through the log, in small pieces, so that every replica does the same and no client waits long.
  * How many pieces at once follows from how much there is and how long the last ones took.
  */
+import { backoff } from '../base/backoff.ts'
 import type { Clock, Timer } from '../env/clock.ts'
 import type { KvCommand, MaintenanceCommand } from '../kv/command.ts'
 import type { Reply } from '../kv/reply.ts'
@@ -57,7 +58,7 @@ export class Maintenance {
     const timer = this.#clock.setTimer(pauseMs, () => {
       this.#timers.delete(timer)
       if (this.#isStopped) return
-      this.#pausesMs.set(duty, Math.max(duty.everyMs, Math.min(pauseMs * 2, IDLE_PAUSE_MS)))
+      this.#pausesMs.set(duty, Math.max(duty.everyMs, backoff(pauseMs, IDLE_PAUSE_MS, 1)))
       for (const group of this.#groups()) if (group.isLeader) this.#look(group, duty)
       this.#schedule(duty)
     })

@@ -5,6 +5,7 @@
  * hand. Everything is already validated: a node asserts, it does not explain options. `startNode` of
  * `server/node.ts` resolves when the node serves, and rejects with a `StorageError` that says why it can not.
  */
+
 import type { NodeId } from '../base/ids.ts'
 import type { Clock } from '../env/clock.ts'
 import type { Disk } from '../env/disk.ts'
@@ -19,10 +20,11 @@ import type { BackupOptions, BackupWorld } from './backup/backup-options.ts'
 import type { CollectionViews } from './collections/collection-views.ts'
 import type { EraftServices } from './eraft/eraft-services.ts'
 import type { Machines } from './machines.ts'
-import type { Metric } from './metrics-text.ts'
 import type { MilvusService } from './milvus/milvus-service.ts'
 import type { Measurements } from './monitoring/measurements.ts'
-import type { NodeStatusSource } from './node-status.ts'
+import type { Metric } from './monitoring/metrics-text.ts'
+import type { NodeStatusSource } from './monitoring/node-status.ts'
+import type { Role } from './roles.ts'
 
 /** Everything a node needs of the world. Two nodes share nothing of it but the network. */
 export type World = {
@@ -47,9 +49,6 @@ export type World = {
   /** For the simulator: the machines of another release. */
   readonly makeMachines?: (maxValueBytes: number) => Machines
 }
-
-export const ROLES = ['control', 'data', 'gateway'] as const
-export type Role = (typeof ROLES)[number]
 
 export type NodeOptions = {
   /** null: the one in the data directory, or a new one at the first start. */

@@ -1,5 +1,5 @@
 /**
- * Who this data directory belongs to: `identity` in its root (docs/formats/identity.md).
+ * Who this data directory belongs to: `identity` in its root (docs/internals/formats/identity.md).
  *
  * Failure model: the record is replaced whole (temporary file, datasync, rename, directory sync),
  * so a crash leaves the old one or the new one. Bytes that are neither are corruption and end the

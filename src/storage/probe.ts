@@ -1,6 +1,6 @@
 /**
  * Finds out whether the data directory can be written to again: a file of its own is written, synced, read back, compared
- * and removed (docs/design/0009-storage-trouble.md). Whatever can't be removed, or was left by a crash, goes with the next
+ * and removed (docs/internals/design/0009-storage-trouble.md). Whatever can't be removed, or was left by a crash, goes with the next
  * `sweep`.
  */
 import { Buffer } from 'node:buffer'

@@ -1,5 +1,5 @@
 /**
- * The identity of a node that is made from a backup (docs/formats/backup.md).
+ * The identity of a node that is made from a backup (docs/internals/formats/backup.md).
  *
  * Failure model: `identity.restoring` is there before anything else of the node, and becomes `identity` in one
  * rename when all the rest is durable. So a directory holds a whole node or, for every start, none.

@@ -1,5 +1,5 @@
 /**
- * Rows as bytes: docs/formats/collections.md, "Rows", in code. Reading them copies nothing where the bytes are aligned:
+ * Rows as bytes: docs/internals/formats/collections.md, "Rows", in code. Reading them copies nothing where the bytes are aligned:
  * the columns are views of them.
  *
  * Bytes that are none of this throw `MalformedBytes`: they passed a checksum, so a newer build wrote them.

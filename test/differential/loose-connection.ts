@@ -2,13 +2,14 @@
  * A `RedisConnection` without a server or socket: facts are made up, turns end when the test says
  * so, and what is written is collected.
  */
+
 import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../src/base/bytes.ts'
 import { OperationLatencies } from '../../src/base/operation-latencies.ts'
 import type { Reply } from '../../src/kv/reply.ts'
 import { ClientPause } from '../../src/redis/client-pause.ts'
 import { CommandStatistics } from '../../src/redis/command-statistics.ts'
-import type { CommandTable } from '../../src/redis/command-table.ts'
+import type { CommandTable, TableEntry } from '../../src/redis/command-table.ts'
 import type { ParsedCommand, ParsedTransaction } from '../../src/redis/data-request.ts'
 import { createRedisConfiguration } from '../../src/redis/redis-configuration.ts'
 import {
@@ -116,7 +117,7 @@ export function connectLoosely(
   { transact, ...limits }: LooseOptions = {},
 ): LooseConnection {
   const id = server.open.size + server.closedIds.length + 1
-  const session = createRedisSession({
+  const session = createRedisSession<TableEntry>({
     id,
     remoteAddress: `127.0.0.1:${40_000 + id}`,
     localAddress: '127.0.0.1:6379',

@@ -256,7 +256,7 @@ async function answerTo(place: Place, bytes: string): Promise<string> {
   return received
 }
 
-/** As docs/formats/peer-frames.md has it, up to where the checksum of the frame's body begins. */
+/** As docs/internals/formats/peer-frames.md has it, up to where the checksum of the frame's body begins. */
 function frameHeader(length: number): Buffer {
   const header = Buffer.alloc(12)
   header.writeUInt32LE(length, 0)

@@ -1,9 +1,9 @@
 /** Many commands to one node, a batch at a time: each must be answered, and none with an error. */
 import { connect, type Socket } from 'node:net'
 import { storageError } from '../../base/errors.ts'
+import { showAddress } from '../../runtime/options/value-kinds.ts'
 import type { NodeTarget } from '../ask-node.ts'
 import { ReplyCounter } from '../bench/reply-counter.ts'
-import { showAddress } from '../options/value-kinds.ts'
 
 const ANSWER_TIMEOUT_MS = 60_000
 

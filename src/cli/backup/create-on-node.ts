@@ -2,15 +2,15 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { errorNameOfCode } from '../../base/error-catalogue.ts'
 import { storageError } from '../../base/errors.ts'
+import { showDuration } from '../../runtime/options/value-kinds.ts'
 import type { BackupStatus, FinishedBackup, RunningBackup } from '../../server/backup/backup-status.ts'
 import { askNode, type NodeTarget } from '../ask-node.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import type { CreateFlags } from '../commands/backup.ts'
 import type { NodeFlags } from '../commands/node-flags.ts'
 import { findNode } from '../find-node.ts'
-import { showDuration } from '../options/value-kinds.ts'
 import { reportError } from '../report-error.ts'
 import { showBytes } from '../status/render-status.ts'
+import type { CreateFlags } from './backup-flags.ts'
 
 const POLL_MS = 250
 /** A line of progress, where nobody would see it change in place. */

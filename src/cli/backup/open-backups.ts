@@ -4,14 +4,14 @@ import { createNodeClock } from '../../env-node/node-clock.ts'
 import { createNodeCompression } from '../../env-node/node-compression.ts'
 import { createNodeRandom } from '../../env-node/node-random.ts'
 import { createObjectStores } from '../../env-node/object-store/open-object-store.ts'
-import { BackupKey } from '../../storage/backup/backup-key.ts'
+import { readBackupKey } from '../../runtime/options/load-options.ts'
 import { listBackups, readManifest } from '../../storage/backup/backup-objects.ts'
 import { checkKey, type Manifest } from '../../storage/backup/manifest.ts'
 import { byCluster } from '../../storage/backup/retention.ts'
-import type { RunSource } from '../../storage/backup/run-reader.ts'
+import { BackupKey } from '../../storage/objects/backup-key.ts'
+import type { RunSource } from '../../storage/objects/run-reader.ts'
 import type { CommandContext } from '../command-context.ts'
-import type { StoreFlags } from '../commands/backup.ts'
-import { readBackupKey } from '../load-options.ts'
+import type { StoreFlags } from './backup-flags.ts'
 
 /** Runs `work` on the store and closes it, whatever comes of it. */
 export async function withBackups<Result>(

@@ -5,7 +5,7 @@ import { RecordReplay } from '../../kv/replay-records.ts'
 import { scopeOf } from '../../kv/slots/scope.ts'
 import { appliedOf, refuseNewerBackup } from '../../server/backup/saved-state.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
-import { type RunSource, readState } from '../../storage/backup/run-reader.ts'
+import { type RunSource, readState } from '../../storage/objects/run-reader.ts'
 import type { NodeTarget } from '../ask-node.ts'
 import { CommandStream } from './command-stream.ts'
 

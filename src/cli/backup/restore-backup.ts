@@ -1,15 +1,15 @@
 /** `holdfast backup restore`: fills a data directory, which must be nobody's. */
 import { storageError } from '../../base/errors.ts'
 import { isNodeId, type NodeId } from '../../base/ids.ts'
+import { showAddress } from '../../runtime/options/value-kinds.ts'
 import { restoreNode } from '../../server/backup/restore-node.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
-import type { RunSource } from '../../storage/backup/run-reader.ts'
+import type { RunSource } from '../../storage/objects/run-reader.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import type { RestoreFlags } from '../commands/backup.ts'
 import { findNode } from '../find-node.ts'
-import { showAddress } from '../options/value-kinds.ts'
 import { reportError } from '../report-error.ts'
 import { inDataDirectory } from '../start/in-data-directory.ts'
+import type { RestoreFlags } from './backup-flags.ts'
 import { newestBackup, openBackup, withBackups } from './open-backups.ts'
 
 /** A line of progress, while it takes long. */
@@ -17,7 +17,7 @@ const LINE_MS = 10_000
 
 export async function restoreBackup(flags: RestoreFlags, context: CommandContext): Promise<number> {
   try {
-    checkTogether(flags)
+    validateOptions(flags)
     const atMs = readTime(flags.at)
     const text = await withBackups(flags, context, async (source) => {
       const manifest = await openBackup(source, flags.name ?? (await newestBackup(source, atMs)))
@@ -33,7 +33,7 @@ export async function restoreBackup(flags: RestoreFlags, context: CommandContext
   }
 }
 
-function checkTogether({ name, at, dataDir, redis, prefix }: RestoreFlags): void {
+function validateOptions({ name, at, dataDir, redis, prefix }: RestoreFlags): void {
   const refuse = (message: string): never => {
     const hint = 'holdfast backup restore --help says what there is.'
     throw storageError('invalidConfiguration', { message, hint })

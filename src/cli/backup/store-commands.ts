@@ -17,13 +17,13 @@ import {
 import { JobLease } from '../../storage/backup/job-lease.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
 import { byCluster, lastGood, type StoredBackup } from '../../storage/backup/retention.ts'
-import type { RunSource } from '../../storage/backup/run-reader.ts'
 import { verifyRuns, verifyState } from '../../storage/backup/verify-backup.ts'
+import type { RunSource } from '../../storage/objects/run-reader.ts'
 import { renderColumns } from '../columns.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import type { DeleteFlags, StoreFlags } from '../commands/backup.ts'
 import { reportError } from '../report-error.ts'
 import { showBytes } from '../status/render-status.ts'
+import type { DeleteFlags, StoreFlags } from './backup-flags.ts'
 import { newestBackups, openBackup, withBackups } from './open-backups.ts'
 
 export async function showBackups(flags: StoreFlags, context: CommandContext): Promise<number> {

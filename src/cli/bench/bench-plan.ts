@@ -1,6 +1,6 @@
 /** What the flags of `holdfast bench` ask for. All that is wrong is reported at once. */
-import type { OptionProblem } from '../options/option-problem.ts'
-import { choicesKind, hostKind, integerKind, type ValueKind } from '../options/value-kinds.ts'
+import type { OptionProblem } from '../../runtime/options/option-problem.ts'
+import { choicesKind, hostKind, integerKind, type ValueKind } from '../../runtime/options/value-kinds.ts'
 import { LOAD_TESTS, type LoadTest } from './resp-requests.ts'
 
 export type BenchPlan = {

@@ -96,13 +96,13 @@ function rowOf(
   test: string,
   { requests, elapsedMs, latency, errors, ownLoad }: LoadOutcome,
 ): readonly Cell[] {
-  const inMs = (microseconds: number | null): string =>
-    microseconds === null ? '-' : (microseconds / 1_000).toFixed(3)
+  const inMs = (microseconds: number): string =>
+    latency.count === 0 ? '-' : (microseconds / 1_000).toFixed(3)
   return [
     test,
     Math.round((requests / elapsedMs) * 1_000),
-    ...[50, 99, 99.9].map((percent) => inMs(latency.percentileUs(percent))),
-    inMs(latency.maxUs),
+    ...[50, 99, 99.9].map((percent) => inMs(latency.percentile(percent))),
+    inMs(latency.max),
     errors,
     `${Math.round(ownLoad * 100)} %`,
   ]

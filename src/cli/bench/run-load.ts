@@ -10,7 +10,7 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { createConnection, type Socket } from 'node:net'
-import { LatencyHistogram } from './latency-histogram.ts'
+import { createHistogram, type Histogram } from 'node:perf_hooks'
 import type { Requests } from './requests.ts'
 
 const STALL_MS = 30_000
@@ -33,7 +33,8 @@ export type LoadPlan = {
 export type LoadOutcome = {
   readonly requests: number
   readonly elapsedMs: number
-  readonly latency: LatencyHistogram
+  /** In microseconds. */
+  readonly latency: Histogram
   readonly errors: number
   readonly firstError: string | null
   /** Replies that say that a value is not there. */
@@ -57,7 +58,7 @@ type Edge = { readonly atMs: number; readonly answered: number; readonly cpu: No
 
 class LoadLoop {
   readonly #plan: LoadPlan
-  readonly #latency = new LatencyHistogram()
+  readonly #latency = createHistogram()
   readonly #connections: Connection[] = []
   /** Requests that may still be sent. */
   #allowance: number
@@ -133,7 +134,7 @@ class LoadLoop {
   }
 
   #markBegin(): void {
-    this.#latency.clear()
+    this.#latency.reset()
     this.#plan.atEdge?.('begin')
     this.#begin = this.#edge()
   }
@@ -176,7 +177,8 @@ class LoadLoop {
       if (completed === 0) return
       this.answered += completed
       // Also after the end of the counting: those who waited then had been sent before it.
-      this.#latency.record((performance.now() - connection.sentMs) * MICROSECONDS_PER_MS, completed)
+      const latencyUs = Math.max(1, Math.round((performance.now() - connection.sentMs) * MICROSECONDS_PER_MS))
+      for (let reply = 0; reply < completed; reply++) this.#latency.record(latencyUs)
       connection.unanswered -= completed
       if (connection.unanswered > 0) return
       this.#busy -= 1

@@ -4,10 +4,16 @@ import type { GroupRecord, NodeRecord, SlotMove } from '../../cluster/catalog.ts
 import { askNode, type NodeTarget } from '../ask-node.ts'
 import { renderColumns } from '../columns.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import type { PlacementFlags } from '../commands/cluster.ts'
+import type { NodeFlags } from '../commands/node-flags.ts'
 import { findNode } from '../find-node.ts'
 import { reportError } from '../report-error.ts'
 import { showBytes, showSlots } from '../status/render-status.ts'
+
+export type PlacementFlags = NodeFlags & {
+  readonly json?: true
+  readonly wait?: true
+  readonly force?: true
+}
 
 /** As HOLDFAST.PLACEMENT answers; an earlier configuration has groups and their slots only. */
 type Placement = {

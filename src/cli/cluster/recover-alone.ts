@@ -1,12 +1,13 @@
 /** `holdfast cluster unsafe-recover`: one node of a cluster that has lost its majority for good goes on alone. */
 import { existsSync } from 'node:fs'
 import { storageError } from '../../base/errors.ts'
-import { goOnAlone, type Survivor } from '../../server/quorum-loss/go-on-alone.ts'
+import { forceNewCluster, type Survivor } from '../../server/quorum-loss/force-new-cluster.ts'
 import { renderColumns } from '../columns.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import type { SurvivorFlags } from '../commands/cluster.ts'
 import { reportError } from '../report-error.ts'
 import { inDataDirectory } from '../start/in-data-directory.ts'
+
+export type SurvivorFlags = { readonly dataDir: string; readonly cluster?: string }
 
 export async function recoverAlone(flags: SurvivorFlags, context: CommandContext): Promise<number> {
   const { dataDir, cluster } = flags
@@ -19,7 +20,7 @@ export async function recoverAlone(flags: SurvivorFlags, context: CommandContext
       })
     }
     const clusterId = await inDataDirectory(dataDir, context, (world) =>
-      goOnAlone(world, (survivor) => isMeant(survivor, flags, context)),
+      forceNewCluster(world, (survivor) => isMeant(survivor, flags, context)),
     )
     if (clusterId === null) {
       if (cluster === undefined) return EXIT_FAILED

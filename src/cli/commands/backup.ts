@@ -2,23 +2,14 @@
  * `holdfast backup`: making one needs a running node; all else works on the object store itself, also when the
  * cluster is gone.
  */
+
 import type { Command } from 'commander'
+import type { CreateFlags, DeleteFlags, RestoreFlags, StoreFlags } from '../backup/backup-flags.ts'
 import type { CommandContext } from '../command-context.ts'
 import { type NodeFlags, withNodeFlags } from './node-flags.ts'
 
 const STORE =
   'file:///folder, s3://bucket/prefix, azure://container/prefix?account=name or gs://bucket/prefix'
-
-export type StoreFlags = { readonly from?: string; readonly keyFile?: string; readonly json?: true }
-export type CreateFlags = NodeFlags & { readonly to?: string; readonly full?: true }
-export type DeleteFlags = StoreFlags & { readonly force?: true }
-export type RestoreFlags = StoreFlags &
-  NodeFlags & {
-    readonly name?: string
-    readonly at?: string
-    readonly nodeId?: string
-    readonly prefix?: string
-  }
 
 export function addBackupCommand(
   program: Command,

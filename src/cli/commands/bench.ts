@@ -1,5 +1,7 @@
 /** `holdfast bench`: how fast a server that speaks Redis' protocol answers, from here. */
+
 import type { Command } from 'commander'
+import { configurationError } from '../../runtime/options/option-problem.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 
 export type BenchFlags = {
@@ -39,7 +41,7 @@ export function addBenchCommand(
 
 export async function bench(flags: BenchFlags, context: CommandContext): Promise<number> {
   const { readBenchPlan } = await import('../bench/bench-plan.ts')
-  const { configurationError, reportError } = await import('../report-error.ts')
+  const { reportError } = await import('../report-error.ts')
   const { plan, problems } = readBenchPlan(flags)
   if (plan === null) {
     reportError(context, "can't measure", configurationError(problems))

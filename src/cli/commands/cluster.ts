@@ -1,15 +1,10 @@
 /** `holdfast cluster …`: which nodes and groups there are, which group has which slots, and how to change it. */
+
 import { type Command, InvalidArgumentError } from 'commander'
+import type { PlacementFlags } from '../cluster/change-placement.ts'
+import type { SurvivorFlags } from '../cluster/recover-alone.ts'
 import type { CommandContext } from '../command-context.ts'
-import { type NodeFlags, withNodeFlags } from './node-flags.ts'
-
-export type PlacementFlags = NodeFlags & {
-  readonly json?: true
-  readonly wait?: true
-  readonly force?: true
-}
-
-export type SurvivorFlags = { readonly dataDir: string; readonly cluster?: string }
+import { withNodeFlags } from './node-flags.ts'
 
 export function addClusterCommand(
   program: Command,

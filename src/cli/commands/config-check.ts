@@ -19,9 +19,9 @@ export function addConfigCommand(
 }
 
 export async function checkConfig(path: string, context: CommandContext): Promise<number> {
-  const { readConfigFile } = await import('../load-options.ts')
-  const { resolveOptions } = await import('../options/resolve-options.ts')
-  const { describeProblem } = await import('../options/option-problem.ts')
+  const { readConfigFile } = await import('../../runtime/options/load-options.ts')
+  const { resolveOptions } = await import('../../runtime/options/resolve-options.ts')
+  const { describeProblem } = await import('../../runtime/options/option-problem.ts')
   const { reportError } = await import('../report-error.ts')
   try {
     const file = await readConfigFile(path)

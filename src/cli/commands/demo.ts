@@ -1,5 +1,7 @@
 /** `holdfast demo`: a cluster of real processes on this machine. */
+
 import type { Command } from 'commander'
+import { configurationError } from '../../runtime/options/option-problem.ts'
 import { type CommandContext, EXIT_FAILED } from '../command-context.ts'
 
 export type DemoFlags = { readonly nodes: string; readonly dataDir: string; readonly restart?: true }
@@ -24,11 +26,11 @@ export function addDemoCommand(
 
 export async function demo(flags: DemoFlags, context: CommandContext): Promise<number> {
   const { DEMO_NODES_MAX } = await import('../demo/demo-plan.ts')
-  const { integerKind } = await import('../options/value-kinds.ts')
+  const { integerKind } = await import('../../runtime/options/value-kinds.ts')
   const kind = integerKind(1, DEMO_NODES_MAX, 'N', `a whole number, 1 to ${DEMO_NODES_MAX}`)
   const nodes = kind.parse(flags.nodes)
   if (nodes === null) {
-    const { configurationError, reportError } = await import('../report-error.ts')
+    const { reportError } = await import('../report-error.ts')
     const message = `option nodes: ${JSON.stringify(flags.nodes)} is not allowed`
     const problem = { where: '--nodes', message, allowed: `it must be ${kind.allowed}` }
     reportError(context, "the demo can't run", configurationError([problem]))

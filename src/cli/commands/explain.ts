@@ -18,7 +18,7 @@ export function addExplainCommand(
 
 export async function explain(codeOrName: string, context: CommandContext): Promise<number> {
   const { errorNames, errorRow, explainCode } = await import('../../base/error-catalogue.ts')
-  const { suggest } = await import('../options/suggest.ts')
+  const { suggest } = await import('../../runtime/options/suggest.ts')
   const names = errorNames()
   const named = names.find((name) => name.toLowerCase() === codeOrName.toLowerCase())
   const code = named === undefined ? Number(/^\d{1,9}$/.exec(codeOrName)?.[0]) : errorRow(named).code

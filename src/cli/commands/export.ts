@@ -1,14 +1,8 @@
 /** `holdfast export`: data for other programs. */
+
 import type { Command } from 'commander'
 import type { CommandContext } from '../command-context.ts'
-
-export type ExportFlags = {
-  readonly to: string
-  readonly database: string
-  readonly dataDir?: string
-  readonly milvus?: string
-  readonly passwordFile?: string
-}
+import type { ExportFlags } from '../export/export-collection.ts'
 
 export function addExportCommand(
   program: Command,

@@ -1,7 +1,7 @@
 /** `holdfast start`: a node, until it is told to stop. Its flags are the option table. */
 import { type Command, Option } from 'commander'
+import { OPTION_NAMES, type OptionName, specOf } from '../../runtime/options/option-table.ts'
 import type { CommandContext } from '../command-context.ts'
-import { OPTION_NAMES, type OptionName, specOf } from '../options/option-table.ts'
 
 export function addStartCommand(
   program: Command,

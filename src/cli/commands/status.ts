@@ -1,7 +1,9 @@
 /** `holdfast status`: nodes, groups, leaders, lag, storage. */
+
 import type { Command } from 'commander'
 import { StorageError, toStorageError } from '../../base/errors.ts'
-import type { NodeStatus } from '../../server/node-status.ts'
+import { configurationError } from '../../runtime/options/option-problem.ts'
+import type { NodeStatus } from '../../server/monitoring/node-status.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 
 const WATCH_INTERVAL_MS = 1_000
@@ -57,8 +59,7 @@ export async function showStatus(flags: StatusFlags, context: CommandContext): P
 
 /** Of the first node that answers; throws when none does. */
 export async function firstStatus(flags: Omit<StatusFlags, 'watch'>): Promise<NodeStatus> {
-  const { configurationError } = await import('../report-error.ts')
-  const { parseAddress, addressesKind } = await import('../options/value-kinds.ts')
+  const { parseAddress, addressesKind } = await import('../../runtime/options/value-kinds.ts')
   const { fetchStatus, findTargets } = await import('../status/fetch-status.ts')
   const address = flags.http === undefined ? null : parseAddress(flags.http)
   if (flags.http !== undefined && address === null) {

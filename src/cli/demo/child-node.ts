@@ -8,7 +8,7 @@ import { createInterface } from 'node:readline'
 import type { Readable } from 'node:stream'
 import { fileURLToPath } from 'node:url'
 import { type StorageError, storageError } from '../../base/errors.ts'
-import { type Endpoints, readEndpoints } from '../endpoints-file.ts'
+import { type Endpoints, readEndpoints } from '../../runtime/endpoints-file.ts'
 
 const SERVE_TIMEOUT_MS = 60_000
 const READY_PATTERN = / is serving: /

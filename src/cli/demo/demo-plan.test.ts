@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { makeNodeId } from '../../base/ids.ts'
-import { isOptionName, type OptionName } from '../options/option-table.ts'
-import { resolveOptions } from '../options/resolve-options.ts'
+import { isOptionName, type OptionName } from '../../runtime/options/option-table.ts'
+import { resolveOptions } from '../../runtime/options/resolve-options.ts'
 import { type DemoNode, findLeftOut, planDemo, rememberPorts, startFlags } from './demo-plan.ts'
 
 async function temporaryDirectory(t: TestContext): Promise<string> {

@@ -5,8 +5,8 @@
 import { readdir, readFile, rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { storageError } from '../../base/errors.ts'
-import type { Endpoints } from '../endpoints-file.ts'
-import { makeFolder } from '../make-folder.ts'
+import type { Endpoints } from '../../runtime/endpoints-file.ts'
+import { makeDirectory } from '../../runtime/make-directory.ts'
 import { takeFreePorts } from './free-ports.ts'
 
 export const DEMO_FILE = 'demo.json'
@@ -28,7 +28,7 @@ export async function planDemo(directory: string, count: number): Promise<readon
   for (let number = 1; number <= count; number++) {
     const id = `n${number}`
     const folder = join(directory, id)
-    await makeFolder(folder)
+    await makeDirectory(folder)
     nodes.push({ id, directory: folder, ports: await readPorts(join(folder, DEMO_FILE)) })
   }
   return nodes

@@ -8,11 +8,11 @@
  */
 import assert from 'node:assert/strict'
 import { storageError } from '../../base/errors.ts'
+import type { Endpoints } from '../../runtime/endpoints-file.ts'
+import { makeDirectory } from '../../runtime/make-directory.ts'
+import { showAddress } from '../../runtime/options/value-kinds.ts'
 import { renderColumns } from '../columns.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_INTERRUPTED, EXIT_OK } from '../command-context.ts'
-import type { Endpoints } from '../endpoints-file.ts'
-import { makeFolder } from '../make-folder.ts'
-import { showAddress } from '../options/value-kinds.ts'
 import { reportError } from '../report-error.ts'
 import { type StopSignals, watchStopSignals } from '../start/stop-signals.ts'
 import { type ChildNode, describeExit, startChild } from './child-node.ts'
@@ -55,7 +55,7 @@ class Demo {
 
   async run(signals: StopSignals): Promise<number> {
     const { directory, nodes: count } = this.#options
-    await makeFolder(directory)
+    await makeDirectory(directory)
     const nodes = await planDemo(directory, count)
     const leftOut = await findLeftOut(directory, count)
     if (leftOut.length > 0)

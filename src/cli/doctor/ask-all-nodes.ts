@@ -2,8 +2,8 @@
 import { connect } from 'node:net'
 import { toStorageError } from '../../base/errors.ts'
 import type { Address } from '../../env/network.ts'
-import type { NodeSummary } from '../../server/node-status.ts'
-import { showAddress } from '../options/value-kinds.ts'
+import { showAddress } from '../../runtime/options/value-kinds.ts'
+import type { NodeSummary } from '../../server/monitoring/node-status.ts'
 import { askStatus } from '../status/fetch-status.ts'
 import type { Answer, Examined } from './examine.ts'
 

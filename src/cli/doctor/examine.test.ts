@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { GROUP, STATUS } from '../../../test/node-status.ts'
 import { makeNodeId, makeReplicaId } from '../../base/ids.ts'
-import type { NodeStatus, NodeSummary } from '../../server/node-status.ts'
+import type { NodeStatus, NodeSummary } from '../../server/monitoring/node-status.ts'
 import { type Examined, examine, type Finding } from './examine.ts'
 
 const NAMES = ['n1', 'n2', 'n3'].map(makeNodeId)

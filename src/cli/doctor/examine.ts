@@ -5,7 +5,7 @@
  * know alone: who does not answer, who does not hear whom, what all of them together do not have.
  */
 import { SLOT_COUNT } from '../../base/ids.ts'
-import type { GroupStatus, NodeStatus, NodeSummary } from '../../server/node-status.ts'
+import type { GroupStatus, NodeStatus, NodeSummary } from '../../server/monitoring/node-status.ts'
 import { newestOfGroups } from '../status/all-groups.ts'
 
 export type Finding = {

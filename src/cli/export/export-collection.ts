@@ -1,5 +1,5 @@
 /**
- * Writes the rows of a collection into a folder: docs/formats/collections.md, "Export".
+ * Writes the rows of a collection into a folder: docs/internals/formats/collections.md, "Export".
  *
  * Failure model: the manifest is written last, so a folder without one is not whole. Nothing is removed after a failure.
  */
@@ -10,20 +10,27 @@ import { storageError } from '../../base/errors.ts'
 import type { Address } from '../../env/network.ts'
 import { syncFolder } from '../../env-node/sync-folder.ts'
 import { typeName } from '../../milvus/data-types.ts'
+import { readEndpoints } from '../../runtime/endpoints-file.ts'
+import { makeDirectory } from '../../runtime/make-directory.ts'
+import { readPasswordFile } from '../../runtime/options/load-options.ts'
+import { parseAddress } from '../../runtime/options/value-kinds.ts'
 import type { Rows } from '../../vector/column.ts'
 import { rowsBytes } from '../../vector/rows-codec.ts'
 import type { Schema } from '../../vector/schema.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import type { ExportFlags } from '../commands/export.ts'
-import { readEndpoints } from '../endpoints-file.ts'
-import { readPasswordFile } from '../load-options.ts'
-import { makeFolder } from '../make-folder.ts'
-import { parseAddress } from '../options/value-kinds.ts'
 import { reportError } from '../report-error.ts'
 import { findFolders } from '../status/fetch-status.ts'
 import { showBytes } from '../status/render-status.ts'
 import { encodeArrowFile } from './arrow-file.ts'
 import { type Key, type Page, RemoteCollection } from './remote-collection.ts'
+
+export type ExportFlags = {
+  readonly to: string
+  readonly database: string
+  readonly dataDir?: string
+  readonly milvus?: string
+  readonly passwordFile?: string
+}
 
 const FORMAT = 1
 const FILE_BYTES = 64 * 1024 * 1024
@@ -125,7 +132,7 @@ function textOf(key: Key): string {
 }
 
 async function makeEmptyFolder(to: string): Promise<void> {
-  await makeFolder(to)
+  await makeDirectory(to)
   if ((await readdir(to)).length > 0)
     throw storageError('invalidConfiguration', {
       message: `--to ${to} is not empty`,

@@ -5,9 +5,9 @@ import { createNodeClock } from '../../env-node/node-clock.ts'
 import { createNodeDisk } from '../../env-node/node-disk.ts'
 import { createNodeLogger } from '../../env-node/node-logger.ts'
 import { createNodeRandom } from '../../env-node/node-random.ts'
+import { acquireDataDirectory } from '../../runtime/data-directory.ts'
 import type { RestoreWorld } from '../../server/backup/restore-node.ts'
 import type { CommandContext } from '../command-context.ts'
-import { takeDirectory } from './data-directory.ts'
 
 export async function inDataDirectory<Result>(
   path: string,
@@ -15,7 +15,7 @@ export async function inDataDirectory<Result>(
   work: (world: RestoreWorld) => Promise<Result>,
 ): Promise<Result> {
   const directory = resolve(path)
-  const { lock } = await takeDirectory(directory, context.processId)
+  const { lock } = await acquireDataDirectory(directory, context.processId)
   const logger = createNodeLogger({ level: 'warning', isPretty: process.stderr.isTTY === true })
   const disk = createNodeDisk({ directory })
   try {

@@ -1,6 +1,6 @@
 /** The one line that says that a node serves, and where. Scripts may wait for `is serving`. */
-import type { Endpoints } from '../endpoints-file.ts'
-import { showAddress } from '../options/value-kinds.ts'
+import type { Endpoints } from '../../runtime/endpoints-file.ts'
+import { showAddress } from '../../runtime/options/value-kinds.ts'
 
 export function readyLine(endpoints: Endpoints, directory: string): string {
   const { nodeId, pid, redis, milvus, http, peer, eraft } = endpoints

@@ -1,5 +1,5 @@
 /** A node knows of the groups that it has a replica of; of the others their own nodes tell. */
-import type { GroupStatus, NodeStatus } from '../../server/node-status.ts'
+import type { GroupStatus, NodeStatus } from '../../server/monitoring/node-status.ts'
 import { askStatus } from './fetch-status.ts'
 
 /** With the groups that the answering node has nothing of, as far as others answer. */

@@ -4,9 +4,9 @@ import { join } from 'node:path'
 import { type StorageError, storageError, toStorageError } from '../../base/errors.ts'
 import type { Address } from '../../env/network.ts'
 import { findHolder, isAlive } from '../../env-node/directory-lock.ts'
-import type { NodeStatus } from '../../server/node-status.ts'
-import { type Endpoints, readEndpoints } from '../endpoints-file.ts'
-import { showAddress } from '../options/value-kinds.ts'
+import { type Endpoints, readEndpoints } from '../../runtime/endpoints-file.ts'
+import { showAddress } from '../../runtime/options/value-kinds.ts'
+import type { NodeStatus } from '../../server/monitoring/node-status.ts'
 
 const ANSWER_TIMEOUT_MS = 5_000
 const ANSWER_BYTES_MAX = 64 * 1_048_576

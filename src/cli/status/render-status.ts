@@ -1,7 +1,13 @@
 /** What `holdfast status` prints. Pure. */
-import type { GroupStatus, NodeStatus, NodeSummary, ReplicaStatus } from '../../server/node-status.ts'
+
+import { showAddress } from '../../runtime/options/value-kinds.ts'
+import type {
+  GroupStatus,
+  NodeStatus,
+  NodeSummary,
+  ReplicaStatus,
+} from '../../server/monitoring/node-status.ts'
 import { type Cell, renderColumns } from '../columns.ts'
-import { showAddress } from '../options/value-kinds.ts'
 
 export function renderStatus(status: NodeStatus): string {
   const { clusterId, nodeId, version, uptimeMs, nodes, groups, groupsElsewhere } = status

@@ -10,8 +10,13 @@ import type { HttpResponse } from '../../env/http.ts'
 import type { Logger } from '../../env/logger.ts'
 import { LOCK_HOLDER_FILE } from '../../env-node/directory-lock.ts'
 import { listenHttp } from '../../env-node/http-server.ts'
-import type { NodeStatus, NodeSummary } from '../../server/node-status.ts'
-import { type Endpoints, readEndpoints, removeEndpoints, writeEndpoints } from '../endpoints-file.ts'
+import {
+  type Endpoints,
+  readEndpoints,
+  removeEndpoints,
+  writeEndpoints,
+} from '../../runtime/endpoints-file.ts'
+import type { NodeStatus, NodeSummary } from '../../server/monitoring/node-status.ts'
 import { withAllGroups } from './all-groups.ts'
 import { fetchStatus, findTargets } from './fetch-status.ts'
 import { renderStatus, showBytes, showSlots, showUptime } from './render-status.ts'

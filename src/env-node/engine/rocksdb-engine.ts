@@ -1,5 +1,5 @@
 /**
- * The engine on disk: RocksDB, by `rocksdb-native`. Why this one: `docs/design/0001-storage-engine.md`.
+ * The engine on disk: RocksDB, by `rocksdb-native`. Why this one: `docs/internals/design/0001-storage-engine.md`.
  *
  * Durability. Writes go to RocksDB's write-ahead log without sync: a killed process loses nothing, a
  * power failure keeps a prefix (the log is replayed up to the first damaged record, and not beyond).
@@ -14,11 +14,13 @@
  * Failure. The first failed write or flush is final: RocksDB may heal from a full disk by itself, and
  * a later batch would then survive an earlier one that failed. Only a new `open` ends it.
  */
+
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { join } from 'node:path'
 import type RocksDB from 'rocksdb-native'
 import type { RocksWriteBatch } from 'rocksdb-native'
+import { backoff } from '../../base/backoff.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { KeyRange, KeyValue } from '../../base/machine.ts'
 import {
@@ -253,7 +255,7 @@ export class RocksEngine implements Engine {
       const isNew = (file: string) => !this.#witness.tables.has(file)
       const look = async () => {
         const hasNew = (await listFiles(this.#options.folder, '.sst')).some(isNew)
-        this.#watchPauseMs = hasNew ? WATCH_MS_MIN : Math.min(this.#watchPauseMs * 2, WATCH_MS_MAX)
+        this.#watchPauseMs = hasNew ? WATCH_MS_MIN : backoff(this.#watchPauseMs, WATCH_MS_MAX, 1)
         if (hasNew) await this.#testify()
       }
       // Nothing depends on it: the next flush does the same, and its failure counts.

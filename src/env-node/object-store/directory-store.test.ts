@@ -9,13 +9,13 @@ import { promisify } from 'node:util'
 import { describeObjectStore, named } from '../../../test/conformance/object-store-suite.ts'
 import { createDirectoryStore, INCOMING_FOLDER } from './directory-store.ts'
 
-async function makeFolder(): Promise<{ directory: string; dispose: () => Promise<void> }> {
+async function makeDirectory(): Promise<{ directory: string; dispose: () => Promise<void> }> {
   const directory = await mkdtemp(join(tmpdir(), 'holdfast-objects-'))
   return { directory, dispose: () => rm(directory, { recursive: true, force: true }) }
 }
 
 describeObjectStore('folder', async () => {
-  const { directory, dispose } = await makeFolder()
+  const { directory, dispose } = await makeDirectory()
   const store = createDirectoryStore(directory)
   const other = createDirectoryStore(directory)
   return {
@@ -29,7 +29,7 @@ describeObjectStore('folder', async () => {
 })
 
 async function withFolder(run: (directory: string) => Promise<void>): Promise<void> {
-  const { directory, dispose } = await makeFolder()
+  const { directory, dispose } = await makeDirectory()
   try {
     await run(directory)
   } finally {

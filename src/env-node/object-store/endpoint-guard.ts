@@ -5,8 +5,9 @@
  *
  * Shares grow from attempt to attempt: a packet that got lost costs little, and a service that is merely
  * slow is still waited for in the end. A call that meets an open breaker waits for it when its deadline allows,
- * and fails at once when it doesn't. The reasons for the numbers are in docs/design/0011-object-stores.md.
+ * and fails at once when it doesn't. The reasons for the numbers are in docs/internals/design/0011-object-stores.md.
  */
+import { backoff } from '../../base/backoff.ts'
 import { retriesExhausted, type StorageError, storageError, toStorageError } from '../../base/errors.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Random } from '../../env/random.ts'
@@ -225,7 +226,7 @@ export class EndpointGuard {
   ): Promise<void> {
     const { clock, random, onEvent } = this.#world
     const { attemptsMax, firstPauseMs, pauseMsMax } = this.#settings
-    const drawnMs = random.next() * Math.min(pauseMsMax, firstPauseMs * 2 ** (attempt - 1))
+    const drawnMs = random.next() * backoff(firstPauseMs, pauseMsMax, attempt - 1)
     const pauseMs = Math.max(0, drawnMs - (clock.monotonicMs() - attemptStartedMs))
     if (attempt >= attemptsMax || clock.monotonicMs() + pauseMs >= endMs)
       throw retriesExhausted(cause, attempt)

@@ -1,6 +1,6 @@
 /** FLUSHALL [ASYNC | SYNC] */
 import type { KvCommandSpec } from '../command-spec.ts'
-import { flush } from '../generic.ts'
+import { flush } from '../types/generic/generic.ts'
 
 export const flushallCommand: KvCommandSpec = {
   info: {

@@ -1,6 +1,6 @@
 /** FLUSHDB [ASYNC | SYNC] */
 import type { KvCommandSpec } from '../command-spec.ts'
-import { flush } from '../generic.ts'
+import { flush } from '../types/generic/generic.ts'
 
 export const flushdbCommand: KvCommandSpec = {
   info: {

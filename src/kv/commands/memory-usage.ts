@@ -1,6 +1,6 @@
 /** MEMORY USAGE key [SAMPLES count] */
 import type { KvCommandSpec } from '../command-spec.ts'
-import { memoryUsage } from '../memory-usage.ts'
+import { memoryUsage } from '../types/generic/memory-usage.ts'
 
 export const memoryUsageCommand: KvCommandSpec = {
   info: {

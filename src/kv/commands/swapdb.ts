@@ -1,8 +1,8 @@
 /** SWAPDB index1 index2: there is one database to swap with itself */
 import type { ByteString } from '../../base/bytes.ts'
 import type { KvCommandSpec } from '../command-spec.ts'
-import { checkDatabase, NO_SUCH_DATABASE } from '../databases.ts'
 import { error, OK } from '../reply.ts'
+import { checkDatabase, NO_SUCH_DATABASE } from '../types/generic/databases.ts'
 
 const BAD_FIRST = error('ERR invalid first DB index')
 const BAD_SECOND = error('ERR invalid second DB index')

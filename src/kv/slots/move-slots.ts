@@ -1,4 +1,4 @@
-/** The steps of a move, but for the records themselves (import-records.ts): docs/formats/moving-slots.md, "The steps". */
+/** The steps of a move, but for the records themselves (import-records.ts): docs/internals/formats/moving-slots.md, "The steps". */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import { META_PARTITION } from '../../base/machine.ts'

@@ -1,7 +1,7 @@
 /**
  * Which slots a group has, and what is happening to them: the machine's scope (base/machine.ts), so that it is at hand
  * for every command. Empty until the first slot moves: then the group has what it was founded with, and need not look.
- * States and their order: docs/formats/moving-slots.md.
+ * States and their order: docs/internals/formats/moving-slots.md.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'

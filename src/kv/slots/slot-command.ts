@@ -1,4 +1,4 @@
-/** The steps by which a range of slots moves: docs/formats/moving-slots.md. Proposed by leaders, never by clients. */
+/** The steps by which a range of slots moves: docs/internals/formats/moving-slots.md. Proposed by leaders, never by clients. */
 import type { ByteString } from '../../base/bytes.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { Found } from '../../base/machine.ts'

@@ -1,6 +1,7 @@
 /** SELECT 0: there is one database. */
-import { checkDatabase } from '../../kv/databases.ts'
+
 import { OK } from '../../kv/reply.ts'
+import { checkDatabase } from '../../kv/types/generic/databases.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 
 export const SELECT: RedisCommandSpec = {

@@ -1,6 +1,6 @@
 /**
  * Whether this replica follows its leader so closely that its own log soon tells what became of what its gateway
- * sent there (docs/design/0008-writes-through-followers.md).
+ * sent there (docs/internals/design/0008-writes-through-followers.md).
  */
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Raft } from '../../raft/raft.ts'

@@ -1,6 +1,6 @@
 /**
  * Marks tell in a log entry which of its commands another node's gateway sent, so that this gateway, applying
- * the entry, knows its own again (docs/design/0008-writes-through-followers.md, docs/formats/entry-payload.md).
+ * the entry, knows its own again (docs/internals/design/0008-writes-through-followers.md, docs/internals/formats/entry-payload.md).
  */
 import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'

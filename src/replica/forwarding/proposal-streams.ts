@@ -1,6 +1,6 @@
 /**
  * A leader's memory of what gateways on other nodes have sent it: each place of a stream is taken once
- * (docs/design/0008-writes-through-followers.md). A stream is of one term, so what a process forgot when it ended
+ * (docs/internals/design/0008-writes-through-followers.md). A stream is of one term, so what a process forgot when it ended
  * is never asked for again.
  */
 import type { ReplicaId } from '../../base/ids.ts'

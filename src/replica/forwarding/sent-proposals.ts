@@ -1,6 +1,6 @@
 /**
  * What this replica's gateway sent to the leader, until the log tells what became of it: the gateway's side of
- * docs/design/0008-writes-through-followers.md.
+ * docs/internals/design/0008-writes-through-followers.md.
  *
  * The log decides, never the leader's word, with one exception: a leader that closes a stream takes nothing of it
  * any more.

@@ -1,4 +1,4 @@
-/** Gateway and leader of docs/design/0008-writes-through-followers.md, with everything in between in the test's hands. */
+/** Gateway and leader of docs/internals/design/0008-writes-through-followers.md, with everything in between in the test's hands. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'

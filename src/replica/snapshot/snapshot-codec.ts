@@ -1,5 +1,5 @@
 /**
- * The three requests that carry a snapshot (docs/formats/snapshot-stream.md).
+ * The three requests that carry a snapshot (docs/internals/formats/snapshot-stream.md).
  */
 import assert from 'node:assert/strict'
 import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'

@@ -1,6 +1,6 @@
 /**
  * Takes in a snapshot chunk by chunk, under an epoch that nothing reads yet, and offers it to
- * consensus when it is whole (docs/formats/snapshot-stream.md).
+ * consensus when it is whole (docs/internals/formats/snapshot-stream.md).
  *
  * One at a time per group; a newer one replaces an older one, and one of an earlier term is given up: its
  * sender has been deposed and will not finish it. What is given up is removed from the engine at once; a crash

@@ -1,6 +1,6 @@
 /**
  * Streams one group's state to a replica that is too far behind for the log
- * (docs/formats/snapshot-stream.md).
+ * (docs/internals/formats/snapshot-stream.md).
  *
  * The state is a frozen view of the engine, so the group goes on meanwhile. A broken connection, or
  * one on which no answer comes, is resumed; after `ATTEMPTS_MAX` attempts in a row without a chunk

@@ -1,4 +1,4 @@
-/** Keys and codecs of a group's engine records (docs/formats/engine-records.md). */
+/** Keys and codecs of a group's engine records (docs/internals/formats/engine-records.md). */
 import assert from 'node:assert/strict'
 import { ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'

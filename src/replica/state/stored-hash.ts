@@ -1,6 +1,6 @@
 /**
  * The state hash as a group's engine holds it: 64 partitions a record, so that a batch rewrites
- * only what changed (docs/formats/engine-records.md).
+ * only what changed (docs/internals/formats/engine-records.md).
  */
 import { ByteReader } from '../../base/byte-reader.ts'
 import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'

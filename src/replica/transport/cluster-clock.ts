@@ -1,5 +1,5 @@
 /**
- * The wall clock of a node, kept near that of the majority of its cluster (docs/design/0020-the-time-of-a-cluster.md): what a
+ * The wall clock of a node, kept near that of the majority of its cluster (docs/internals/design/0020-the-time-of-a-cluster.md): what a
  * leader stamps can't be taken back, so one wrong clock must not decide it. Timers and monotonic time are the machine's.
  */
 import { storageError } from '../../base/errors.ts'

@@ -1,4 +1,4 @@
-/** Cuts a byte stream into checked frames and builds them (docs/formats/peer-frames.md). */
+/** Cuts a byte stream into checked frames and builds them (docs/internals/formats/peer-frames.md). */
 import { Buffer } from 'node:buffer'
 import { ByteReader } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'

@@ -1,6 +1,6 @@
 /**
  * Which process of each peer is the newest that this one has met, told by the incarnation in its identity:
- * raised at every start, durable before the process says a word (docs/formats/identity.md).
+ * raised at every start, durable before the process says a word (docs/internals/formats/identity.md).
  *
  * Nothing that a peer sent before it was started again may be heard after what it says now: its disk may have
  * lost what it acknowledged then. TCP keeps the order within a connection only, and what a dead process sent

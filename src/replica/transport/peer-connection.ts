@@ -11,7 +11,9 @@ import { isNodeId, makeReplicaId, type NodeId, type ReplicaId } from '../../base
 import type { Address, Connection } from '../../env/network.ts'
 import type { ClockReading, ClusterClock } from './cluster-clock.ts'
 import { FRAME_BYTES_MAX, FrameError, FrameSplitter, FrameType, HELLO_BYTES_MAX, makeFrame } from './frame.ts'
-import type { OnResponse } from './transport.ts'
+
+/** `body: null`: refused, or the connection closed before an answer came. */
+export type OnResponse = (body: ByteReader | null) => void
 
 export const PROTOCOL_VERSION = 7
 /** Shorter parts are complete before anybody misses what waits behind them. */

@@ -1,10 +1,23 @@
 /** Keeps one outgoing connection to one peer alive: connects, connects again with growing pauses, drops what it can't send. */
+import { backoff } from '../../base/backoff.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Timer } from '../../env/clock.ts'
-import type { Address } from '../../env/network.ts'
-import type { Hello, PeerConnection } from './peer-connection.ts'
-import type { OnResponse, TransportWorld } from './transport.ts'
+import type { Logger } from '../../env/logger.ts'
+import type { Address, Network } from '../../env/network.ts'
+import type { Random } from '../../env/random.ts'
+import type { ClusterClock } from './cluster-clock.ts'
+import type { Hello, OnResponse, PeerConnection } from './peer-connection.ts'
+
+export type TransportWorld = {
+  readonly network: Network
+  /** Taken instead, where there is one of its own for this. */
+  readonly peerNetwork?: Network
+  /** It is told what the peers' clocks show. */
+  readonly clock: ClusterClock
+  readonly random: Random
+  readonly logger: Logger
+}
 
 /** First pause before connecting again; doubles to the maximum, with full jitter. */
 const RECONNECT_MS_MIN = 20
@@ -147,7 +160,7 @@ export class PeerLink {
     this.#connection = null
     this.#pingTimer?.cancel()
     if (this.#isStopped) return
-    const ceilingMs = Math.min(RECONNECT_MS_MAX, RECONNECT_MS_MIN * 2 ** Math.min(this.#failures, 10))
+    const ceilingMs = backoff(RECONNECT_MS_MIN, RECONNECT_MS_MAX, this.#failures)
     this.#failures += 1
     this.#timer = this.#world.clock.setTimer(this.#world.random.next() * ceilingMs, () => this.#connect())
     if (wasUp) this.#callbacks.onClosed()

@@ -5,17 +5,17 @@
  * slowly, is dropped and reported (`onUnreachable`). Requests fail at once or when their connection
  * closes, so none hangs longer than a connection does; deadlines are the caller's.
  */
+
 import assert from 'node:assert/strict'
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import type { GroupId, NodeId, ReplicaId } from '../../base/ids.ts'
-import type { Logger } from '../../env/logger.ts'
 import type { Address, Connection, Listener, Network } from '../../env/network.ts'
-import type { Random } from '../../env/random.ts'
-import type { ClusterClock } from './cluster-clock.ts'
 import { FrameType, makeFrame } from './frame.ts'
 import { Incarnations } from './incarnations.ts'
+import type { OnResponse } from './peer-connection.ts'
 import { type Hello, PeerConnection, type PeerConnectionCallbacks, type Speaker } from './peer-connection.ts'
+import type { TransportWorld } from './peer-link.ts'
 import { PeerLink } from './peer-link.ts'
 import { readGroupId } from './read-group-id.ts'
 
@@ -33,8 +33,6 @@ export type TransportIdentity = {
 export type RequestHandler = (from: ReplicaId | null, body: ByteReader, respond: Respond) => void
 /** `write: null` refuses. */
 export type Respond = (write: ((writer: ByteWriter) => void) | null) => void
-/** `body: null`: refused, or the connection closed before an answer came. */
-export type OnResponse = (body: ByteReader | null) => void
 
 export type TransportCallbacks = {
   readonly onRaftMessages: (group: GroupId, from: ReplicaId, messages: readonly Uint8Array[]) => void
@@ -47,16 +45,6 @@ export type TransportCallbacks = {
   /** A large frame of the peer is coming in: it is alive. Now and then, as long as that takes. */
   readonly onReceiving: (peer: ReplicaId) => void
   readonly onPeerAddress: (peer: ReplicaId, nodeId: NodeId, address: Address) => void
-}
-
-export type TransportWorld = {
-  readonly network: Network
-  /** Taken instead, where there is one of its own for this. */
-  readonly peerNetwork?: Network
-  /** It is told what the peers' clocks show. */
-  readonly clock: ClusterClock
-  readonly random: Random
-  readonly logger: Logger
 }
 
 export class Transport {

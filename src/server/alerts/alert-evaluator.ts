@@ -7,7 +7,7 @@
  * `clearsAt`. A series that is missing, or is no number, has no alert: what is not known is not alarming by
  * itself, and what was alarming about it is gone with it.
  */
-import type { Labels, Metric } from '../metrics-text.ts'
+import type { Labels, Metric } from '../monitoring/metrics-text.ts'
 import { type AlertRule, type AlertValue, isBeyond } from './alert-rule.ts'
 
 /** After a longer pause (a frozen process) nobody knows whether a condition held all the time. */

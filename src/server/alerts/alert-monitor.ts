@@ -5,7 +5,7 @@
 import { isoTime } from '../../base/iso-time.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
-import type { Labels, Metric } from '../metrics-text.ts'
+import type { Labels, Metric } from '../monitoring/metrics-text.ts'
 import { type AlertChange, AlertEvaluator } from './alert-evaluator.ts'
 import type { AlertSeverity } from './alert-rule.ts'
 import { ALERT_RULES } from './alert-rules.ts'

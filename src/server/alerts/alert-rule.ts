@@ -2,7 +2,7 @@
  * What a rule of the table says (alert-rules.ts). Small enough that the evaluator here and Prometheus can both
  * carry it out and come to the same result; a test compares them.
  */
-import type { Labels } from '../metrics-text.ts'
+import type { Labels } from '../monitoring/metrics-text.ts'
 
 export type AlertSeverity = 'warning' | 'critical'
 

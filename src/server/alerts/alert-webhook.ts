@@ -5,6 +5,7 @@
  * Failure model: the receiver may be down, slow or wrong; the node never waits for it. Of each alert only the
  * latest news is kept, and it is sent again, ever more slowly, until it is taken or too old to matter.
  */
+import { backoff } from '../../base/backoff.ts'
 import { storageError } from '../../base/errors.ts'
 import { isoTime } from '../../base/iso-time.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
@@ -97,7 +98,7 @@ export class AlertWebhook {
     // Once: the alerts are in the log too, and each attempt would count as an error of its own.
     if (this.#failures === 0)
       this.#world.logger.warning('the alert webhook takes nothing; trying again', { error })
-    const pauseMs = Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN * 2 ** Math.min(this.#failures, 10))
+    const pauseMs = backoff(PAUSE_MS_MIN, PAUSE_MS_MAX, this.#failures)
     this.#failures += 1
     this.#timer = this.#world.clock.setTimer(pauseMs * (0.5 + this.#world.random.next() / 2), () => {
       this.#timer = null

@@ -1,8 +1,8 @@
 /** What a node is given so that it can make backups. */
 import type { Compression } from '../../env/compression.ts'
 import type { ObjectStores } from '../../env/object-store.ts'
-import type { BackupKey } from '../../storage/backup/backup-key.ts'
 import type { Verification } from '../../storage/backup/manifest.ts'
+import type { BackupKey } from '../../storage/objects/backup-key.ts'
 
 /** What a backup needs of the world besides what every node has. */
 export type BackupWorld = { readonly stores: ObjectStores; readonly compression: Compression }

@@ -1,6 +1,6 @@
 /**
  * Makes the data directory of a new node out of a backup: the founder of a new cluster with the state of the old
- * one (docs/formats/backup.md). Other nodes then join it.
+ * one (docs/internals/formats/backup.md). Other nodes then join it.
  *
  * Failure model: until the last step the directory is one that no node starts on, and that a second restore
  * takes over.
@@ -19,11 +19,11 @@ import type { Random } from '../../env/random.ts'
 import { groupEngineName } from '../../replica/open-group.ts'
 import { restoreGroup } from '../../replica/restore-group.ts'
 import type { GroupBackup, Manifest } from '../../storage/backup/manifest.ts'
-import { type RunSource, readState } from '../../storage/backup/run-reader.ts'
 import { checkState, verifyState } from '../../storage/backup/verify-backup.ts'
 import type { Identity } from '../../storage/identity.ts'
 import { LOG_DIRECTORY, openSharedLog } from '../../storage/log/open-shared-log.ts'
 import type { LogRecord, SharedLog } from '../../storage/log/shared-log.ts'
+import { type RunSource, readState } from '../../storage/objects/run-reader.ts'
 import { beginRestoredIdentity, finishRestoredIdentity } from '../../storage/restored-identity.ts'
 import { makeMachines } from '../machines.ts'
 import { appliedOf, refuseNewerBackup } from './saved-state.ts'

@@ -2,12 +2,14 @@
  * Lets another node read the state of a group that is here, for a backup that it makes (state-codec.ts). A state that nobody
  * asks for any more is closed after a while: whoever wanted it is gone.
  */
+
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import { storageError, toStorageError } from '../../base/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { KeyValue } from '../../base/machine.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
+import { startPeriodicTask } from '../../env/periodic-task.ts'
 import type { Random } from '../../env/random.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { Respond } from '../../replica/transport/transport.ts'
@@ -17,7 +19,7 @@ import { Step, writeDone, writeError, writePage } from './state-codec.ts'
 
 /** Its reader says something every 30 seconds. */
 const IDLE_MS_MAX = 300_000
-const LOOK_MS = 30_000
+const POLL_MS = 30_000
 const LENT_MAX = 256
 const PIECE_BYTES = 4 * 1024 * 1024
 
@@ -111,10 +113,12 @@ export class StateLender {
   }
 
   #watch(): Timer {
-    return this.#clock.setTimer(LOOK_MS, () => {
+    return startPeriodicTask(this.#clock, POLL_MS, () => {
       const sinceMs = this.#clock.monotonicMs() - IDLE_MS_MAX
       for (const [number, { usedMs }] of this.#lent) if (usedMs < sinceMs) void this.#close(number)
-      this.#timer = this.#lent.size === 0 ? null : this.#watch()
+      if (this.#lent.size > 0) return
+      this.#timer?.cancel()
+      this.#timer = null
     })
   }
 }

@@ -5,15 +5,17 @@
  *
  * Failure model: files that could not be removed are found again at the next look.
  */
+
 import type { ByteString } from '../../base/bytes.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
+import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { type Collections, collectionWithId } from '../../vector/catalog/collections.ts'
 import { parseShardId } from '../../vector/shard/shard-records.ts'
 import type { CollectionViews } from './collection-views.ts'
 
-const LOOK_MS = 5_000
+const POLL_MS = 5_000
 
 export type AbandonedIndexSources = {
   readonly clock: Clock
@@ -29,7 +31,6 @@ export type AbandonedIndexSources = {
 export class AbandonedIndexes {
   readonly #sources: AbandonedIndexSources
   #timer: Timer | null = null
-  #isStopped = false
 
   constructor(sources: AbandonedIndexSources) {
     this.#sources = sources
@@ -37,20 +38,14 @@ export class AbandonedIndexes {
 
   start(): void {
     const { clock, logger, views } = this.#sources
-    this.#timer = clock.setTimer(LOOK_MS, () => {
+    this.#timer = startPeriodicTask(clock, POLL_MS, () =>
       views
         .removeIndexes((shard) => this.#isAbandoned(shard))
-        .catch((error: unknown) =>
-          logger.warning('indexes that nobody needs any more could not be removed yet', { error }),
-        )
-        .finally(() => {
-          if (!this.#isStopped) this.start()
-        })
-    })
+        .catch((error: unknown) => logger.warning('removing unused index files failed; retrying', { error })),
+    )
   }
 
   stop(): void {
-    this.#isStopped = true
     this.#timer?.cancel()
   }
 

@@ -14,8 +14,8 @@ import { AbandonedIndexes } from './abandoned-indexes.ts'
 import { CollectionCatalog } from './collection-catalog.ts'
 import type { CollectionViews } from './collection-views.ts'
 import { CollectionWriter } from './collection-writer.ts'
+import { CompactionScheduler } from './compaction/compaction-scheduler.ts'
 import { DroppedCollections } from './dropped-collections.ts'
-import { MergeKeeper } from './merge-keeper.ts'
 import { ShardFeeds } from './shard-feeds.ts'
 import { ShardReader } from './shard-reader.ts'
 import { ShardRouter } from './shard-router.ts'
@@ -47,7 +47,7 @@ export class CollectionService {
   readonly feeds: ShardFeeds
   readonly reader: ShardReader
   readonly #dropped: DroppedCollections
-  readonly #merges: MergeKeeper
+  readonly #merges: CompactionScheduler
   readonly #abandoned: AbandonedIndexes
 
   constructor(sources: CollectionServiceSources) {
@@ -92,7 +92,7 @@ export class CollectionService {
       },
     })
     const { router, feeds, catalog } = this
-    this.#merges = new MergeKeeper({ clock, logger, views, router, feeds, catalog })
+    this.#merges = new CompactionScheduler({ clock, logger, views, router, feeds, catalog })
     this.#abandoned = new AbandonedIndexes({
       clock,
       logger,

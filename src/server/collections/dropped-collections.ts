@@ -2,14 +2,16 @@
  * Removes the rows of collections that were dropped, bit by bit, and then the last word of them from the catalog. The node that
  * leads the control group does it; whoever leads next goes on.
  */
+
 import { type Clock, sleep, type Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
+import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { parseDropped, ShardStep } from '../../vector/shard/execute-shard.ts'
 import { shardId } from '../../vector/shard/shard-records.ts'
 import type { CollectionCatalog } from './collection-catalog.ts'
 import type { ShardRouter } from './shard-router.ts'
 
-const LOOK_MS = 1_000
+const POLL_MS = 1_000
 /** Pieces of one step: each is read before it is removed. */
 const STEP_PIECES = 32
 /** Others write meanwhile. */
@@ -33,24 +35,17 @@ export class DroppedCollections {
   }
 
   start(): void {
-    this.#timer = this.#sources.clock.setTimer(LOOK_MS, () => {
-      this.#clear().then(
-        () => this.#again(),
-        (error: unknown) => {
-          this.#sources.logger.warning('the rows of a dropped collection could not be removed yet', { error })
-          this.#again()
-        },
-      )
-    })
+    const { clock, logger } = this.#sources
+    this.#timer = startPeriodicTask(clock, POLL_MS, () =>
+      this.#clear().catch((error: unknown) =>
+        logger.warning('removing the rows of a dropped collection failed; retrying', { error }),
+      ),
+    )
   }
 
   stop(): void {
     this.#isStopped = true
     this.#timer?.cancel()
-  }
-
-  #again(): void {
-    if (!this.#isStopped) this.start()
   }
 
   async #clear(): Promise<void> {

@@ -6,7 +6,7 @@
  */
 import { type StorageError, storageError } from '../../base/errors.ts'
 
-/** For requests under way (storage-watch.ts keeps 64 MiB for them), and for rows on their way from disk to memory. */
+/** For requests under way (storage-monitor.ts keeps 64 MiB for them), and for rows on their way from disk to memory. */
 const KEPT_BYTES = 96 * 1024 * 1024
 /** What a byte that was read takes in memory, with its index and what is not collected yet. */
 const MEMORY_FACTOR = 2

@@ -1,6 +1,6 @@
 /**
  * Brings the pieces of one shard from this node's replica of its group into memory: those that are there, then each new one
- * the moment it is applied, as it was first written. Records that were merged (docs/formats/collections.md) are only read at the beginning, all
+ * the moment it is applied, as it was first written. Records that were merged (docs/internals/formats/collections.md) are only read at the beginning, all
  * from one frozen state: what is in memory stays the same when they change.
  *
  * Failure model: a state that can't be read is tried again after a while. When another state takes the place of the replica's, or the
@@ -31,8 +31,8 @@ import {
   u64Bytes,
 } from '../../vector/shard/shard-records.ts'
 import type { CollectionViews } from './collection-views.ts'
+import { SmallRecordCounter } from './compaction/small-record-counter.ts'
 import { LoadingRoom } from './loading-room.ts'
-import { LooseRecords } from './loose-records.ts'
 import type { ShardDefinition } from './view-messages.ts'
 
 const PAGE_PIECES = 64
@@ -59,7 +59,7 @@ export class ShardFeed {
   readonly shard: ByteString
   readonly group: AnyGroup
   /** Small records, which are worth merging when there are many. */
-  readonly loose: LooseRecords = new LooseRecords()
+  readonly loose: SmallRecordCounter = new SmallRecordCounter()
   readonly #world: FeedWorld
   readonly #prefix: ByteString
   readonly #unwatch: () => void

@@ -2,10 +2,12 @@
  * Keeps in memory what should be there: the shards of loaded collections whose groups have a replica on this node. Looked at
  * again and again, since collections, groups and slots come and go.
  */
+
 import type { ByteString } from '../../base/bytes.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { Timer } from '../../env/clock.ts'
 import { INDEX_METRICS } from '../../env/nearest-index.ts'
+import { startPeriodicTask } from '../../env/periodic-task.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { Collection, Collections } from '../../vector/catalog/collections.ts'
 import { metricOf, searchKindOf } from '../../vector/catalog/index-types.ts'
@@ -14,7 +16,7 @@ import { shardId } from '../../vector/shard/shard-records.ts'
 import { type FeedWorld, ShardFeed } from './shard-feed.ts'
 import type { Graph, ShardDefinition } from './view-messages.ts'
 
-const LOOK_MS = 100
+const POLL_MS = 100
 
 export type FeedSources = FeedWorld & {
   readonly collections: () => Collections
@@ -39,11 +41,7 @@ export class ShardFeeds {
   }
 
   start(): void {
-    this.#timer = this.#sources.clock.setTimer(LOOK_MS, () => {
-      if (this.#isStopped) return
-      this.keep()
-      this.start()
-    })
+    this.#timer = startPeriodicTask(this.#sources.clock, POLL_MS, () => this.keep())
   }
 
   /** Null: it is not in memory here, and will not be. */

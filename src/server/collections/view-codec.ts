@@ -1,5 +1,5 @@
 /**
- * Requests about a shard and their answers between nodes (docs/formats/peer-messages.md): JSON for what is small, bytes for
+ * Requests about a shard and their answers between nodes (docs/internals/formats/peer-messages.md): JSON for what is small, bytes for
  * vectors and rows.
  */
 import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'

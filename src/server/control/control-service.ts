@@ -20,10 +20,10 @@ import type { Respond, Transport } from '../../replica/transport/transport.ts'
 import { CatalogWatcher } from './catalog-watcher.ts'
 import { checkFacts } from './check-facts.ts'
 import type { ControlRouter } from './control-machine.ts'
-import { GroupKeeper } from './group-keeper.ts'
+import { GroupReconciler } from './group-reconciler.ts'
 import { KnownPeers } from './known-peers.ts'
 import { LeadershipBalance } from './leadership-balance.ts'
-import { keepMembership } from './membership-keeper.ts'
+import { keepMembership } from './membership-reconciler.ts'
 
 const KEEP_MS = 100
 /**
@@ -65,7 +65,7 @@ export class ControlService {
   /** The catalog that was seen last. */
   #before: Catalog | null = null
   readonly #balance: LeadershipBalance
-  readonly #groups: GroupKeeper
+  readonly #groups: GroupReconciler
   #timer: Timer | null = null
   #isAnnounced = false
   #isAnnouncing = false
@@ -76,7 +76,7 @@ export class ControlService {
     this.#options = options
     this.#balance = new LeadershipBalance(options.self)
     this.#knownPeers = new KnownPeers(options)
-    this.#groups = new GroupKeeper({ ...options, tell: (command) => this.#tell(command) })
+    this.#groups = new GroupReconciler({ ...options, tell: (command) => this.#tell(command) })
     this.#watcher = new CatalogWatcher(
       options.self,
       (catalog) => this.#onCatalog(catalog),

@@ -2,6 +2,7 @@
  * How a new node becomes a member: it asks any node it was told of, which carries the request to
  * the control group's leader (request kind `join`; both bodies are JSON).
  */
+import { backoff } from '../../base/backoff.ts'
 import type { ByteReader } from '../../base/byte-reader.ts'
 import { storageError } from '../../base/errors.ts'
 import type { ReplicaId } from '../../base/ids.ts'
@@ -49,7 +50,7 @@ export async function joinCluster(
     }
     if (round % ROUNDS_PER_WARNING === FIRST_WARNING_ROUND)
       world.logger.warning(`${reason}; asking again`, { addresses, rounds: round + 1 })
-    await sleep(world.clock, Math.min(PAUSE_MS_MAX, PAUSE_MS_MIN * 2 ** Math.min(round, 5)))
+    await sleep(world.clock, backoff(PAUSE_MS_MIN, PAUSE_MS_MAX, round))
   }
   throw storageError('cancelled', { message: 'the node was stopped before it could join' })
 }

@@ -8,7 +8,7 @@
  */
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
-import { isCaughtUp } from './membership-keeper.ts'
+import { isCaughtUp } from './membership-reconciler.ts'
 
 /** Between two offers of one node, and before the first: a start or a failure is over by then. */
 const PAUSE_MS = 2_000

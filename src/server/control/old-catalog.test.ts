@@ -10,7 +10,7 @@ import { CONTROL_GROUP, type GroupId, makeGroupId, makeReplicaId, type ReplicaId
 import { type Catalog, type NodeRecord, STAYING_GROUP } from '../../cluster/catalog.ts'
 import type { Address } from '../../env/network.ts'
 import { ControlService, type ControlServiceOptions } from './control-service.ts'
-import { GroupKeeper } from './group-keeper.ts'
+import { GroupReconciler } from './group-reconciler.ts'
 import { KnownCluster } from './known-cluster.ts'
 
 const SELF = makeReplicaId(3)
@@ -84,7 +84,7 @@ test('a group is made only by a catalog that is current: it may have been made, 
   control.start(catalog, null)
   await scheduler.run({ untilMs: 1_000 })
   assert.deepEqual(seen.founded, [])
-  new GroupKeeper({ ...options, tell: async () => {} }).keep(catalog, true, 0)
+  new GroupReconciler({ ...options, tell: async () => {} }).keep(catalog, true, 0)
   assert.deepEqual(seen.founded, [GROUP])
 })
 

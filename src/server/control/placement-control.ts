@@ -15,7 +15,7 @@ import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { MoveService } from '../moves/move-service.ts'
 import { failureError } from '../routing/failure-error.ts'
 import type { ControlRouter } from './control-machine.ts'
-import { isCaughtUp } from './membership-keeper.ts'
+import { isCaughtUp } from './membership-reconciler.ts'
 
 const COMMAND_BYTES = 64
 const GROUP_MAX = 0xffff_ffff

@@ -1,6 +1,6 @@
 /**
  * eRaft's ShardKVService: PUT, APPEND and GET of texts. Its clients repeat a command, at whichever server, until they are
- * answered; their client and command ids are a session here, so that it takes effect once (docs/formats/keyspace.md, "Sessions").
+ * answered; their client and command ids are a session here, so that it takes effect once (docs/internals/formats/keyspace.md, "Sessions").
  */
 import { Buffer } from 'node:buffer'
 import { type ByteString, bufferToBytes, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'

@@ -54,7 +54,7 @@ export function databaseOf({ database }: Call, { db_name }: OfDatabase): string 
 
 /**
  * As the control group has it now. The name may have been given to another collection a moment ago, through another node: what
- * is written into the one that had it before is lost with that (docs/design/0019-names-of-collections.md).
+ * is written into the one that had it before is lost with that (docs/internals/design/0019-names-of-collections.md).
  */
 export async function describedCollection(call: Call, request: OfCollection): Promise<Collection> {
   return find(await call.catalog.read(), call, request)

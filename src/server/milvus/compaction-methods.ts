@@ -1,5 +1,5 @@
 /**
- * Milvus' compaction: here each shard merges its records by itself (docs/formats/collections.md, "Compaction"), and may be asked to go through all
+ * Milvus' compaction: here each shard merges its records by itself (docs/internals/formats/collections.md, "Compaction"), and may be asked to go through all
  * of them now. The number of a compaction is that of its collection, so that every node knows how far it is.
  */
 import { MilvusError } from '../../milvus/status.ts'

@@ -2,18 +2,20 @@
  * What a node says about itself beyond its status: metrics, the health of its parts, alerts. It looks every few
  * seconds, from the first moment in which the node knows who it is: a node that waits for its peers has alerts too.
  */
+
 import assert from 'node:assert/strict'
 import type { Clock, Timer } from '../../env/clock.ts'
+import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { AlertMonitor, type AlertStatus } from '../alerts/alert-monitor.ts'
 import { AlertWebhook } from '../alerts/alert-webhook.ts'
-import { type DatedHealth, HealthHistory, healthOf } from '../health.ts'
-import type { Metric } from '../metrics-text.ts'
-import { latencyMetric, measuredMetrics, nodeMetrics } from '../node-metrics.ts'
 import type { NodeOptions, World } from '../node-options.ts'
-import type { NodeStatus } from '../node-status.ts'
+import { HealthHistory, healthOf } from './health.ts'
 import type { Measurements } from './measurements.ts'
+import type { Metric } from './metrics-text.ts'
+import { latencyMetric, measuredMetrics, nodeMetrics } from './node-metrics.ts'
+import type { DatedHealth, NodeStatus } from './node-status.ts'
 
-export const LOOK_MS = 5_000
+export const POLL_MS = 5_000
 
 export type MonitorOptions = Pick<NodeOptions, 'processMetrics' | 'alertWebhook'>
 
@@ -42,11 +44,10 @@ export class NodeMonitor {
   }
 
   start(): void {
-    this.#timer = this.#clock.setTimer(LOOK_MS, () => {
+    this.#timer = startPeriodicTask(this.#clock, POLL_MS, () => {
       const status = this.#status()
       this.#health.date(healthOf(status))
       this.#alerts.look(this.#readings(status))
-      this.start()
     })
   }
 

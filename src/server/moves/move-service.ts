@@ -6,6 +6,7 @@ import type { Catalog, SlotMove } from '../../cluster/catalog.ts'
 import type { ClusterCommand, ClusterReply } from '../../cluster/cluster-machine.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
+import { startPeriodicTask } from '../../env/periodic-task.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import type { Reply } from '../../kv/reply.ts'
 import { rangeOfSlot, scopeOf } from '../../kv/slots/scope.ts'
@@ -14,7 +15,7 @@ import type { GroupRouter } from '../routing/group-router.ts'
 import { WriteLanes } from '../routing/write-lane.ts'
 import { isPastFreeze, type MoveSource, SlotMover } from './slot-mover.ts'
 
-const LOOK_MS = 100
+const POLL_MS = 100
 /** After a failure, or when one of the groups was not ready. */
 const PAUSE_MS = 200
 /**
@@ -49,13 +50,13 @@ export class MoveService {
   readonly #pausedUntilMs = new Map<number, number>()
   /** By number of the move: how often this node let another one lead for its sake. */
   readonly #handOvers = new Map<number, number>()
-  #timer: Timer | null = null
+  readonly #timer: Timer
   #epochs = 0
   #isStopped = false
 
   constructor(options: MoveServiceOptions) {
     this.#options = options
-    this.#schedule()
+    this.#timer = startPeriodicTask(options.clock, POLL_MS, () => this.#look())
   }
 
   /** Those that this node drives. */
@@ -65,14 +66,7 @@ export class MoveService {
 
   stop(): void {
     this.#isStopped = true
-    this.#timer?.cancel()
-  }
-
-  #schedule(): void {
-    this.#timer = this.#options.clock.setTimer(LOOK_MS, () => {
-      this.#look()
-      this.#schedule()
-    })
+    this.#timer.cancel()
   }
 
   #look(): void {
@@ -157,7 +151,7 @@ export class MoveService {
     const insist = (): void => {
       if (this.#isStopped || !keepsClientsWaiting() || !source.isLeader || source.raft.term !== term) return
       if (source.raft.isTransferring || !source.resign()) {
-        timer = clock.setTimer(LOOK_MS, insist)
+        timer = clock.setTimer(POLL_MS, insist)
         return
       }
       logger.info('slots that move still wait, and no other node took over: leadership is given up', {
@@ -167,14 +161,14 @@ export class MoveService {
     const offer = (): void => {
       if (this.#isStopped || !keepsClientsWaiting() || !source.isLeader) return
       if (!source.handOver()) {
-        timer = clock.setTimer(LOOK_MS, offer)
+        timer = clock.setTimer(POLL_MS, offer)
         return
       }
       this.#handOvers.set(number, handOvers + 1)
       logger.info('slots that move wait for a group that does not answer here: another node is to lead', {
         move: number,
       })
-      timer = clock.setTimer(LOOK_MS, insist)
+      timer = clock.setTimer(POLL_MS, insist)
     }
     let timer = clock.setTimer(HAND_OVER_MS * 2 ** handOvers, offer)
     return answer.finally(() => timer.cancel())

@@ -1,5 +1,5 @@
 /**
- * Drives one move of slots, on the node that leads the group which has them (docs/formats/moving-slots.md).
+ * Drives one move of slots, on the node that leads the group which has them (docs/internals/formats/moving-slots.md).
  *
  * Failure model: whatever fails, the move is begun again by whoever leads then; what was copied counts. From `freeze` on
  * there is no way back without the other group, so it is taken only when that group answers, and little is left to send.

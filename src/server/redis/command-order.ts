@@ -11,7 +11,14 @@ import { isAboutAllKeys } from '../../kv/slots/command-slots.ts'
 import { isOutOfScope } from '../../kv/slots/out-of-scope.ts'
 import type { DataRequest } from '../../redis/data-request.ts'
 import type { OperationFailure, OperationResponder } from '../routing/operation.ts'
-import type { MovedCommands } from './moved-commands.ts'
+
+/** Resubmits the commands that a group refused because their slots had moved (moved-commands.ts). */
+export interface RedirectQueue {
+  readonly isBusy: boolean
+  take(command: OrderedCommand, refusal: ErrorReply, marked: KvCommand | undefined): void
+  begin(openCommands: number): void
+  answered(command: OrderedCommand): void
+}
 
 /** One command of a connection, from when it was read until it is answered: one object for all of its way. */
 export class OrderedCommand implements OperationResponder<Reply> {
@@ -64,14 +71,14 @@ export class OrderedCommand implements OperationResponder<Reply> {
 export type CommandOrderOptions = {
   readonly submit: (command: OrderedCommand) => void
   readonly refusal: (failure: OperationFailure) => Reply
-  readonly moved: MovedCommands
+  readonly moved: RedirectQueue
   /** Rises whenever slots belong to another group. */
   readonly configuration: () => number
 }
 
 export class CommandOrder {
   readonly refusal: (failure: OperationFailure) => Reply
-  readonly #moved: MovedCommands
+  readonly #moved: RedirectQueue
   readonly #configuration: () => number
   readonly #submit: (command: OrderedCommand) => void
   #held: OrderedCommand[] = []

@@ -5,12 +5,13 @@
  * They are not sent again before all else that was under way is answered. Where the slots stay after all, a write that
  * came after a refused one may have been carried out: the refused one must not come behind it, and its client is told.
  */
+import { backoff } from '../../base/backoff.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import type { ErrorReply } from '../../kv/reply.ts'
 import { peerOfRefusal } from '../../kv/slots/out-of-scope.ts'
-import type { OrderedCommand } from './command-order.ts'
+import type { OrderedCommand, RedirectQueue } from './command-order.ts'
 import { slotsOf } from './request-route.ts'
 
 /** Between two attempts: for a few milliseconds nobody serves slots that move. */
@@ -43,7 +44,7 @@ export type MovedCommandsOptions = {
   readonly giveUp: (marked: KvCommand) => void
 }
 
-export class MovedCommands {
+export class MovedCommands implements RedirectQueue {
   readonly #options: MovedCommandsOptions
   /** In the order of the connection. */
   #commands: Moved[] = []
@@ -72,7 +73,7 @@ export class MovedCommands {
     // Each names the other while the slots are between them.
     first.to = { peer: first.to.peer === null ? peer : null, marked }
     first.refusal = refusal
-    first.pauseMs = Math.min(PAUSE_MS_MAX, Math.max(PAUSE_MS_MIN, first.pauseMs * 2))
+    first.pauseMs = Math.max(PAUSE_MS_MIN, backoff(first.pauseMs, PAUSE_MS_MAX, 1))
     if (clock.monotonicMs() >= first.untilMs) this.#giveUp(first)
     else this.#sendFirst()
   }

@@ -11,7 +11,7 @@ import {
   type ServerFacts,
   type ServerIdentity,
 } from '../../redis/server-facts.ts'
-import type { NodeStatus } from '../node-status.ts'
+import type { NodeStatus } from '../monitoring/node-status.ts'
 import type { RedisService } from './redis-service.ts'
 
 export type RedisFactsOptions = {

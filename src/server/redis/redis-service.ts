@@ -2,6 +2,7 @@
  * The Redis port: one protocol machine per client connection, its data commands routed to the
  * group that owns their slot.
  */
+
 import type { ByteString } from '../../base/bytes.ts'
 import { redisErrorLine } from '../../base/error-edges.ts'
 import { type StorageError, storageError } from '../../base/errors.ts'
@@ -13,7 +14,7 @@ import type { Random } from '../../env/random.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import type { CommandInfo } from '../../kv/command-info.ts'
 import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
-import type { CommandTable } from '../../redis/command-table.ts'
+import type { CommandTable, TableEntry } from '../../redis/command-table.ts'
 import type { DataRequest } from '../../redis/data-request.ts'
 import type { ImmediateReads } from '../../redis/immediate-answers.ts'
 import { createRedisConnection, type RedisConnection } from '../../redis/redis-connection.ts'
@@ -43,7 +44,7 @@ export type RedisServiceOptions = {
 }
 
 type Client = {
-  readonly session: RedisSession
+  readonly session: RedisSession<TableEntry>
   readonly connection: Connection
   readonly protocol: RedisConnection
 }
@@ -151,7 +152,7 @@ export class RedisService {
     }
     facts.counters.connectionsReceived += 1
     this.#lastId += 1
-    const session = createRedisSession({
+    const session = createRedisSession<TableEntry>({
       id: this.#lastId,
       remoteAddress: `${connection.remote.host}:${connection.remote.port}`,
       localAddress: `${this.address.host}:${this.address.port}`,
@@ -176,7 +177,7 @@ export class RedisService {
     })
   }
 
-  #makeProtocol(connection: Connection, session: RedisSession): RedisConnection {
+  #makeProtocol(connection: Connection, session: RedisSession<TableEntry>): RedisConnection {
     const { facts, table, clock } = this.#options
     const lanes = new WriteLanes()
     const order = new CommandOrder({

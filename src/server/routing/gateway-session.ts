@@ -1,6 +1,6 @@
 /**
  * The session under which this node forwards writes, so that sending one twice executes it once
- * (docs/formats/keyspace.md, "Sessions"). A new one is drawn after `RENEW_MS`; a write keeps the
+ * (docs/internals/formats/keyspace.md, "Sessions"). A new one is drawn after `RENEW_MS`; a write keeps the
  * session it was first sent under, however often it is sent.
  */
 import assert from 'node:assert/strict'

@@ -13,15 +13,17 @@
  * One retry layer: nothing below repeats anything. What was proposed here without a mark is never
  * repeated unless it is known that it did not happen.
  */
+
 import assert from 'node:assert/strict'
+import { backoff } from '../../base/backoff.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { unreachable } from '../../base/unreachable.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Random } from '../../env/random.ts'
 import type { Group } from '../../replica/group.ts'
 import { errorOf } from '../../replica/group-contract.ts'
-import type { ImmediateReads } from '../../replica/immediate-reads.ts'
 import type { Failure, Responder } from '../../replica/outcome.ts'
+import type { ImmediateReads } from '../../replica/read/immediate-reads.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 import type { Forwarder } from './forwarder.ts'
 import { OpenOperations } from './open-operations.ts'
@@ -397,7 +399,7 @@ export class GroupRouter<Command, Reply> {
     const { clock, random } = this.#options
     const { lane } = operation
     const isParked = this.#isLeaderless(operation.group)
-    const ceilingMs = Math.min(RETRY_MS_MAX, RETRY_MS_MIN * 2 ** Math.min(operation.attempt, 8))
+    const ceilingMs = backoff(RETRY_MS_MIN, RETRY_MS_MAX, operation.attempt)
     const nowMs = clock.monotonicMs()
     const retryAtMs = nowMs + (isParked ? PARKED_MS : random.next() * ceilingMs)
     operation.retryAtMs = retryAtMs

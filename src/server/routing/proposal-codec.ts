@@ -1,6 +1,6 @@
 /**
  * Writes that a gateway sends to a leader and follows in its own log (request kind `propose`,
- * docs/design/0008-writes-through-followers.md).
+ * docs/internals/design/0008-writes-through-followers.md).
  *
  *   request  = group varint, term varint, incarnation varint, stream varint, first varint,
  *              count varint, count × (0 | 1, command in the machine's encoding); 0: the place is empty

@@ -15,7 +15,7 @@ import {
 import { SentProposals } from '../../replica/forwarding/sent-proposals.ts'
 import type { Group } from '../../replica/group.ts'
 import type { Failure } from '../../replica/outcome.ts'
-import type { OnResponse } from '../../replica/transport/transport.ts'
+import type { OnResponse } from '../../replica/transport/peer-connection.ts'
 import type { Operation } from './operation.ts'
 import { ProposalSender } from './proposal-sender.ts'
 

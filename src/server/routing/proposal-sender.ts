@@ -1,6 +1,6 @@
 /**
  * Sends writes to a leader that this node's own replica follows, and takes what other nodes send so. What came of
- * a write its sender learns from its own log: docs/design/0008-writes-through-followers.md.
+ * a write its sender learns from its own log: docs/internals/design/0008-writes-through-followers.md.
  *
  * What goes to one leader in one turn travels in one request. What the leader has not said it took, because a
  * connection broke or nothing was heard for a while, is sent again for as long as it leads in the same term; places

@@ -3,10 +3,10 @@ import { storageError } from '../../base/errors.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { GroupHost } from '../../replica/group-host.ts'
-import { scrubLog } from '../../replica/scrub-log.ts'
+import { scrubLog } from '../../replica/recovery/scrub-log.ts'
 import { type Identity, repairIdentity } from '../../storage/identity.ts'
 import type { Pace, SharedLog } from '../../storage/log/shared-log.ts'
-import type { ScrubFinding } from '../node-status.ts'
+import type { ScrubFinding } from '../monitoring/node-status.ts'
 
 export type FoundDamage = Pick<ScrubFinding, 'what' | 'fate'>
 

@@ -1,6 +1,6 @@
 /**
  * Reads everything again that a node depends on, now and then, so that damage is found and repaired before it is needed
- * (docs/design/0014-scrubbing.md).
+ * (docs/internals/design/0014-scrubbing.md).
  *
  * Each part (identity, log, each engine) is due so long after it was read last, also across restarts. One is read at a
  * time.
@@ -11,7 +11,7 @@ import { type StorageError, storageError, toStorageError } from '../../base/erro
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
-import type { ScrubFinding, ScrubStatus } from '../node-status.ts'
+import type { ScrubFinding, ScrubStatus } from '../monitoring/node-status.ts'
 import { ScrubPace } from './scrub-pace.ts'
 import type { ScrubPart } from './scrub-parts.ts'
 import { readScrubTimes, writeScrubTimes } from './scrub-record.ts'

@@ -6,7 +6,7 @@
 import type { Buffer } from 'node:buffer'
 import { StorageError } from '../../base/errors.ts'
 import type { ListPage, ObjectStore } from '../../env/object-store.ts'
-import { backupError } from './backup-error.ts'
+import { backupError } from '../objects/backup-error.ts'
 import { isBackupName, timeOfName } from './backup-name.ts'
 import { decodeManifest, type Manifest } from './manifest.ts'
 import type { StoredBackup } from './retention.ts'

@@ -1,6 +1,6 @@
 /**
  * Makes a backup: writes runs, reads them back, and only then the manifest that makes it exist
- * (docs/formats/backup.md). Afterwards removes what is too old, and what no backup needs.
+ * (docs/internals/formats/backup.md). Afterwards removes what is too old, and what no backup needs.
  *
  * Failure model: whatever fails, or crashes, before the manifest is written leaves the backups there were as
  * they were; the next attempt goes on with the pieces of this one. What fails afterwards is returned as a
@@ -13,6 +13,9 @@ import type { Clock } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { ObjectStore } from '../../env/object-store.ts'
 import type { Random } from '../../env/random.ts'
+import type { ChunkCodec } from '../objects/chunk.ts'
+import type { Run } from '../objects/run-records.ts'
+import { RunWriter } from '../objects/run-writer.ts'
 import { makeBackupName, makeRunId } from './backup-name.ts'
 import {
   listBackups,
@@ -32,10 +35,8 @@ import {
   removeOtherKeyFiles,
   writeLastBackup,
 } from './last-backup.ts'
-import { encodeManifest, type GroupBackup, type Manifest, type Run, type Verification } from './manifest.ts'
-import type { PieceCodec } from './piece.ts'
+import { encodeManifest, type GroupBackup, type Manifest, type Verification } from './manifest.ts'
 import { chooseExpired, mayExtend, type StoredBackup } from './retention.ts'
-import { RunWriter } from './run-writer.ts'
 import { verifyRuns } from './verify-backup.ts'
 import { type StateSource, writeGroup } from './write-group.ts'
 
@@ -47,7 +48,7 @@ export type BackupWorld = {
   readonly disk: Disk
   readonly clock: Clock
   readonly random: Random
-  readonly codec: PieceCodec
+  readonly codec: ChunkCodec
   readonly pieceBytes?: number
 }
 

@@ -1,6 +1,6 @@
 /**
  * The object `job` of a backup location: one at a time makes backups there, or removes them
- * (docs/formats/backup.md).
+ * (docs/internals/formats/backup.md).
  *
  * Whoever holds it must renew it, and stops when that fails: somebody else may have taken over. The store
  * decides between two who try at once, by the version they replace.

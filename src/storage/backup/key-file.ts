@@ -1,6 +1,6 @@
 /**
  * Every key of a group's state and a fingerprint of its value, as the last backup from this node holds them
- * (docs/formats/backup.md): what the next backup compares with.
+ * (docs/internals/formats/backup.md): what the next backup compares with.
  *
  * It saves work and is never needed. Whatever a crash or a bad disk leaves of it is recognised by checksums and
  * lengths: `KeyFileUnusable` means that a full backup has to be made.

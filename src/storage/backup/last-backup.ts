@@ -1,12 +1,13 @@
 /**
  * `backup/last` in the data directory: which backup this node made last, and where the keys it holds are listed
- * (docs/formats/backup.md). Replaced whole. Nothing depends on it: what can't be read means a full backup.
+ * (docs/internals/formats/backup.md). Replaced whole. Nothing depends on it: what can't be read means a full backup.
  */
 import { Buffer } from 'node:buffer'
 import { crc32 } from '../../base/checksum.ts'
 import type { Disk } from '../../env/disk.ts'
+import type { Run } from '../objects/run-records.ts'
 import type { KeyFile } from './key-file.ts'
-import { MANIFEST_BYTES_MAX, type Manifest, type Run } from './manifest.ts'
+import { MANIFEST_BYTES_MAX, type Manifest } from './manifest.ts'
 
 export const BACKUP_DIRECTORY = 'backup'
 const LAST = `${BACKUP_DIRECTORY}/last`

@@ -1,13 +1,15 @@
 /**
  * The manifest: the one object that makes a backup exist, and names all that belongs to it
- * (docs/formats/backup.md). What can't be read back exactly is damage.
+ * (docs/internals/formats/backup.md). What can't be read back exactly is damage.
  */
+
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { sha256Hex } from '../../base/checksum.ts'
 import { storageError } from '../../base/errors.ts'
-import { backupError } from './backup-error.ts'
-import type { BackupKey } from './backup-key.ts'
+import { backupError } from '../objects/backup-error.ts'
+import type { BackupKey } from '../objects/backup-key.ts'
+import type { Run } from '../objects/run-records.ts'
 
 export const MANIFEST_FORMAT = 1
 /** Of 256 groups with 24 runs each, twice over. */
@@ -19,16 +21,6 @@ const FRAME = /^(\{[^\n]*\}\n)sha256 ([0-9a-f]{64})\n(?:hmac ([0-9a-f]{64})\n)?$
 export const VERIFICATIONS = ['new', 'all', 'none'] as const
 /** Which pieces were read back before the manifest was written. */
 export type Verification = (typeof VERIFICATIONS)[number]
-
-export type Run = {
-  readonly id: string
-  /** Hash of the list of its pieces. */
-  readonly list: string
-  readonly pieces: number
-  readonly records: number
-  readonly plainBytes: number
-  readonly storedBytes: number
-}
 
 export type GroupBackup = {
   readonly group: number

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimRandom } from '../../../sim/world/random.ts'
-import type { Manifest, Run, Verification } from './manifest.ts'
+import type { Run } from '../objects/run-records.ts'
+import type { Manifest, Verification } from './manifest.ts'
 import { chooseExpired, lastGood, mayExtend, type StoredBackup } from './retention.ts'
 
 function run(id: string, storedBytes = 100): Run {

@@ -4,7 +4,9 @@
  * Whatever their age, the newest verified backup stays, and the newest verified one that shares no
  * object with it: no damaged object and no bad disk sector takes both.
  */
-import type { Manifest, Run } from './manifest.ts'
+
+import type { Run } from '../objects/run-records.ts'
+import type { Manifest } from './manifest.ts'
 
 /** Runs of one state, the full one included: reading them back opens all of them. */
 const RUNS_MAX = 24

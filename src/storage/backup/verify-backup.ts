@@ -2,11 +2,12 @@
 
 import type { ByteString } from '../../base/bytes.ts'
 import { StateHash } from '../../base/hash64.ts'
-import { backupError } from './backup-error.ts'
+import { backupError } from '../objects/backup-error.ts'
+import { fetchChunk } from '../objects/chunk.ts'
+import { type RunSource, readList, readState } from '../objects/run-reader.ts'
+import type { Run } from '../objects/run-records.ts'
 import { manifestObject } from './backup-objects.ts'
-import type { GroupBackup, Manifest, Run } from './manifest.ts'
-import { fetchPiece } from './piece.ts'
-import { type RunSource, readList, readState } from './run-reader.ts'
+import type { GroupBackup, Manifest } from './manifest.ts'
 
 const READS_AT_ONCE = 4
 
@@ -20,7 +21,7 @@ export async function verifyRuns(
     const pieces = await readList(source, run)
     for (let at = 0; at < pieces.length; at += READS_AT_ONCE) {
       const some = pieces.slice(at, at + READS_AT_ONCE)
-      const found = await Promise.all(some.map((piece) => fetchPiece(source.store, run.id, piece)))
+      const found = await Promise.all(some.map((piece) => fetchChunk(source.store, run.id, piece)))
       await afterPiece(found.reduce((sum, bytes) => sum + bytes.length, 0))
     }
   }

@@ -6,8 +6,8 @@ import type { ByteString } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors.ts'
 import { recordLanes, StateHash } from '../../base/hash64.ts'
 import type { KeyValue } from '../../base/machine.ts'
+import type { RunWriter } from '../objects/run-writer.ts'
 import { fingerprintOf, type KeyFileReader, type KeyFileWriter } from './key-file.ts'
-import type { RunWriter } from './run-writer.ts'
 
 /** A lane with which a record ends no piece before it is full. */
 const CUTS_NOWHERE = 0xffff_ffff

@@ -9,7 +9,6 @@ import { Buffer } from 'node:buffer'
 import { crc32OfRange } from '../../base/checksum.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { Entry, HardState, LogPosition } from '../../base/log-entry.ts'
-import type { Cause } from './group-replay.ts'
 import type { SegmentIdentity } from './log-format.ts'
 import {
   displacedStart,
@@ -25,7 +24,7 @@ import {
   SECTOR_BYTES,
   sectorsFor,
 } from './log-format.ts'
-import type { LogDamage } from './shared-log.ts'
+import type { Cause, LogDamage } from './shared-log.ts'
 
 const INITIAL_BYTES = 16 * 1024
 /** A buffer that grew beyond this for one large batch is given back. */

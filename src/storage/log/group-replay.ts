@@ -1,6 +1,6 @@
 /**
  * Rebuilds one group from its records, in order, and decides whether what is there can be all that
- * there was (docs/formats/log.md, "Torn or rotten").
+ * there was (docs/internals/formats/log.md, "Torn or rotten").
  *
  * Nothing is believed because it came later: entries join only where the entry before them is at
  * hand with the right term (two logs that agree there agree on all before). What does not join is
@@ -8,6 +8,7 @@
  * a later base record then shows that an island is all there is. A group is whole when one island
  * is left, begins at the base, and no loss since leaves it in doubt.
  */
+
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import type { GroupId } from '../../base/ids.ts'
@@ -15,10 +16,10 @@ import type { Entry, HardState, LogIndex, LogPosition } from '../../base/log-ent
 import { INDEX_ZERO, TERM_ZERO } from '../../base/log-entry.ts'
 import { GroupIndex } from './group-index.ts'
 import type { GroupRecord } from './record-reader.ts'
+import type { Cause } from './shared-log.ts'
 import { type LogDamage, type RecoveredGroup, UNKNOWN_PLACE } from './shared-log.ts'
 
 export type Place = { readonly path: string; readonly segment: number; readonly offset: number }
-export type Cause = { readonly path: string; readonly offset: number; readonly detail: string }
 
 type Record<Kind extends GroupRecord['kind']> = Extract<GroupRecord, { kind: Kind }>
 

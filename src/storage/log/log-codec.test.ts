@@ -199,7 +199,7 @@ test('a frame belongs to its segment and its number', () => {
   }
 })
 
-test('the worked example of docs/formats/log.md', () => {
+test('the worked example of docs/internals/formats/log.md', () => {
   const identity = { number: 1, low: 0x11223344, high: 0x55667788 }
   const header = Buffer.alloc(SECTOR_BYTES)
   const crc = encodeSegmentHeader(header, identity)

@@ -88,7 +88,7 @@ describe('a sector', () => {
     const zeroed = sim.fork(createSimRandom(1))
     zeroed.zeroSector(path, lastSector)
     const cut = (await openLogOn(zeroed)).takeRecovered()[0]
-    // The one gap that the format knows of: see docs/formats/log.md.
+    // The one gap that the format knows of: see docs/internals/formats/log.md.
     assert.equal(cut?.damage, null)
     assert.equal(cut?.entries.length, 1)
   })

@@ -1,5 +1,5 @@
 /**
- * The bytes of a log segment: names, header, frame header, tags (docs/formats/log.md).
+ * The bytes of a log segment: names, header, frame header, tags (docs/internals/formats/log.md).
  *
  * Failure model: everything read is checked before it is believed. A decoder answers null for
  * bytes that are not what they should be; what that means (torn, rotten) is decided by

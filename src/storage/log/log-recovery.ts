@@ -1,6 +1,6 @@
 /**
  * Reads the log folder at start: which segments count, in what order, and what each group's state
- * was (docs/formats/recovery.md, "Log"). Reads only; what follows from it is written by the new
+ * was (docs/internals/formats/recovery.md, "Log"). Reads only; what follows from it is written by the new
  * segment that `open-shared-log.ts` starts.
  *
  * Failure model: whatever can't be read or doesn't join becomes damage of the groups concerned, or
@@ -13,14 +13,14 @@ import type { GroupId } from '../../base/ids.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { SegmentStart } from './frame-writer.ts'
-import type { Cause, Place } from './group-replay.ts'
+import type { Place } from './group-replay.ts'
 import { GroupReplay } from './group-replay.ts'
 import { SECTOR_BYTES, segmentName, segmentNumber } from './log-format.ts'
 import type { GroupRecord, StoredRecord } from './record-reader.ts'
 import { isGroupRecord, readRecords } from './record-reader.ts'
 import type { FramePiece, ReadErrors, RottenPiece, SegmentOpening, SegmentPiece } from './segment-scan.ts'
 import { isUnusedForSure, readOpening, SegmentBytes, scanSegment } from './segment-scan.ts'
-import type { LogDamage } from './shared-log.ts'
+import type { Cause, LogDamage } from './shared-log.ts'
 
 /** Where a segment ended: what its successor's `start` says about it. */
 export type SegmentLink = Omit<SegmentStart, 'floor'>

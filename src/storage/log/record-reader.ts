@@ -8,9 +8,8 @@ import { ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { Entry, EntryKind, HardState, LogIndex, LogPosition, Term } from '../../base/log-entry.ts'
 import type { SegmentStart } from './frame-writer.ts'
-import type { Cause } from './group-replay.ts'
 import { RecordTag } from './log-format.ts'
-import type { LogDamage } from './shared-log.ts'
+import type { Cause, LogDamage } from './shared-log.ts'
 
 /** What is about the files, not about a group. */
 export type FileRecord =

@@ -1,6 +1,6 @@
 /**
- * The node's one write-ahead log, shared by all its groups (docs/formats/log.md,
- * docs/formats/recovery.md).
+ * The node's one write-ahead log, shared by all its groups (docs/internals/formats/log.md,
+ * docs/internals/formats/recovery.md).
  *
  * Callers append records at any time; all that is waiting is written and synced together (group
  * commit), and each append is told when its records are durable, in the order of the appends.
@@ -13,6 +13,8 @@
  */
 import type { GroupId } from '../../base/ids.ts'
 import type { Entry, HardState, LogIndex, LogPosition } from '../../base/log-entry.ts'
+
+export type Cause = { readonly path: string; readonly offset: number; readonly detail: string }
 
 export type LogRecord =
   /** Replaces whatever the group had from `entries[0].index` on; indexes are consecutive. */

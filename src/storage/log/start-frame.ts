@@ -1,6 +1,6 @@
 /**
  * The first frame of a segment: where the log goes on from, and all that the next open must know and might not
- * find out again (docs/formats/log.md, "Records").
+ * find out again (docs/internals/formats/log.md, "Records").
  */
 import { FrameWriter, type SegmentStart } from './frame-writer.ts'
 import type { LogContents } from './log-recovery.ts'

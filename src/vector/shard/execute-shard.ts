@@ -1,5 +1,5 @@
 /**
- * The steps of a shard (docs/formats/collections.md): the part of collections that every replica carries out. It orders
+ * The steps of a shard (docs/internals/formats/collections.md): the part of collections that every replica carries out. It orders
  * writes and keeps them; what they amount to is computed by whoever reads (view/shard-view.ts).
  *
  * Pure. A step that comes too late, because the collection is gone, is answered so; nothing else can be refused here.

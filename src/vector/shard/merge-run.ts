@@ -1,5 +1,5 @@
 /**
- * What takes the place of consecutive records when their living rows are put together: docs/formats/collections.md, "Compaction",
+ * What takes the place of consecutive records when their living rows are put together: docs/internals/formats/collections.md, "Compaction",
  * in code. Every replica computes it from the same records and the same word about which rows live.
  *
  * Pure. Each record of the result stands for whole records side by side and takes the last one's place: a row's record never gets a

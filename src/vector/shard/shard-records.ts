@@ -1,4 +1,4 @@
-/** Names and records of shards: docs/formats/collections.md in code. */
+/** Names and records of shards: docs/internals/formats/collections.md in code. */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import { SHARD_ID_BYTES } from '../../base/shard.ts'

@@ -7,8 +7,8 @@ import { Buffer } from 'node:buffer'
 import { type Column, hasValue } from '../column.ts'
 import { gatherRows } from '../gather-rows.ts'
 import type { Field } from '../schema.ts'
-import { allowedIn, type SearchRequest, type SearchResult } from './search.ts'
-import type { Proposer } from './search-segment.ts'
+import { allowedIn, type SearchResult } from './search.ts'
+import type { Proposer, SearchRequest } from './search-segment.ts'
 import type { ShardView } from './shard-view.ts'
 
 /** `isStrict`: groups are filled before others count; otherwise `limit` groups may have fewer hits. */

@@ -5,13 +5,28 @@
  * What an index proposes are the nearest of all rows, so those among them that may be returned are the nearest of these.
  */
 import { countBits, setBits } from '../bitmap.ts'
-import type { Hits, Metric } from '../distance/metric.ts'
+import type { Bounds, Hits, Metric } from '../distance/metric.ts'
 import { isLargerCloser } from '../distance/metric.ts'
 import type { RowOrder } from '../distance/ranking.ts'
 import type { VectorTable } from '../distance/vector-table.ts'
 import type { Field } from '../schema.ts'
-import type { SearchRequest } from './search.ts'
+import type { Choice } from './choice.ts'
 import type { Segment } from './segment.ts'
+
+export type SearchRequest = Choice & {
+  readonly field: Field
+  readonly metric: Metric
+  /** One behind the other, as in a column of vectors. */
+  readonly queries: Uint8Array
+  readonly queryCount: number
+  /** Hits of each query. */
+  readonly limit: number
+  /** Candidates that an index looks at: more for a better recall. */
+  readonly expansion: number
+  readonly bounds: Bounds | null
+  /** What is wanted of each hit. */
+  readonly fields: readonly Field[]
+}
 
 /** What an index knows of a segment: rows near a vector, out of the first `covered`. */
 export type Proposal = { readonly rows: Uint32Array; readonly covered: number }

@@ -2,33 +2,20 @@
  * The nearest rows of a shard: each segment's own, merged. Exact, unless the caller brings an index that proposes
  * candidates; even then their scores are exact, and rows that the index does not know yet are scanned.
  */
+
 import assert from 'node:assert/strict'
 import { intersect } from '../bitmap.ts'
 import type { Column, Rows } from '../column.ts'
-import { type Bounds, type Hits, isLargerCloser, type Metric } from '../distance/metric.ts'
+import { type Hits, isLargerCloser } from '../distance/metric.ts'
 import type { RowOrder } from '../distance/ranking.ts'
 import type { Field } from '../schema.ts'
 import { bytesPerRow, checkRoom } from './answer-room.ts'
-import { type Choice, chosenBits } from './choice.ts'
+import { chosenBits } from './choice.ts'
 import { compareKeys, compareKeysOf } from './key-order.ts'
 import { gatherPlaces, placeOf } from './row-places.ts'
+import type { SearchRequest } from './search-segment.ts'
 import { type Proposer, type SearchedSegment, searchSegment } from './search-segment.ts'
 import type { Segment } from './segment.ts'
-
-export type SearchRequest = Choice & {
-  readonly field: Field
-  readonly metric: Metric
-  /** One behind the other, as in a column of vectors. */
-  readonly queries: Uint8Array
-  readonly queryCount: number
-  /** Hits of each query. */
-  readonly limit: number
-  /** Candidates that an index looks at: more for a better recall. */
-  readonly expansion: number
-  readonly bounds: Bounds | null
-  /** What is wanted of each hit. */
-  readonly fields: readonly Field[]
-}
 
 /** The hits of the first query, best first, then those of the second; of equal scores the lower key first. */
 export type SearchResult = {

@@ -1,5 +1,5 @@
 /**
- * The state of a shard in memory, for whoever asks: its pieces applied in their order (docs/formats/collections.md). Derived: it
+ * The state of a shard in memory, for whoever asks: its pieces applied in their order (docs/internals/formats/collections.md). Derived: it
  * is made anew from the records at each start.
  *
  * Pure and synchronous. A query sees every piece that was applied before it, and nothing of the next.
@@ -20,8 +20,8 @@ import { createKeyIndex, type KeyIndex, NO_ROW } from './key-index.ts'
 import { lowestKeys } from './key-order.ts'
 import { RowOrigins } from './row-origins.ts'
 import { gatherPlaces, placeOf, rowOf, SEGMENTS_MAX, segmentOf } from './row-places.ts'
-import { type SearchRequest, type SearchResult, searchSegments } from './search.ts'
-import type { Proposer } from './search-segment.ts'
+import { type SearchResult, searchSegments } from './search.ts'
+import type { Proposer, SearchRequest } from './search-segment.ts'
 import { Segment } from './segment.ts'
 
 export type QueryRequest = Choice & {

@@ -38,7 +38,7 @@ const WEIGHTS: Readonly<Record<FileKind, number>> = {
   advice: 1,
 }
 const BLOCK_BYTES = 4096
-/** Younger tables may have no sum yet: what rots in them is noticed when it is read (docs/design/0014-scrubbing.md). */
+/** Younger tables may have no sum yet: what rots in them is noticed when it is read (docs/internals/design/0014-scrubbing.md). */
 const SUMMED_MS = 3_000
 const WINDOW_BYTES = 1024 * 1024
 

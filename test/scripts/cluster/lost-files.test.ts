@@ -1,6 +1,6 @@
 /**
  * What a node does when files of its data directory are gone, damaged or of another time
- * (docs/formats/recovery.md): it comes back with everything, or waits for its peers, or refuses and
+ * (docs/internals/formats/recovery.md): it comes back with everything, or waits for its peers, or refuses and
  * says why; never a vote that forgets, never a second cluster. Refusals are repeated: a service
  * manager starts a node again and again.
  */

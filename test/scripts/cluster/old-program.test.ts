@@ -15,7 +15,7 @@ import { toStorageError } from '../../../src/base/errors.ts'
 import { CONTROL_GROUP, type GroupId, makeGroupId } from '../../../src/base/ids.ts'
 import { DEFAULT_GROUP_OPTIONS, type GroupOptions } from '../../../src/replica/group-options.ts'
 import { startNode } from '../../../src/server/node.ts'
-import { goOnAlone } from '../../../src/server/quorum-loss/go-on-alone.ts'
+import { forceNewCluster } from '../../../src/server/quorum-loss/force-new-cluster.ts'
 
 const KEYS = makeGroupId(1)
 const PATIENCE_MS = 30_000
@@ -126,7 +126,7 @@ test('an old program does not go on alone with what a newer one left, in an engi
     await raise(upgrade, group)
     old.crash('reset', true)
     old.start(async (world, options) => {
-      await goOnAlone(world, () => true, options.logSegmentBytes)
+      await forceNewCluster(world, () => true, options.logSegmentBytes)
       return startNode(world, options)
     })
     await cluster.runUntil('it refuses', () => old.startFailure !== null, PATIENCE_MS)

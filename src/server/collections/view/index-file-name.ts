@@ -1,4 +1,4 @@
-/** The name of an index's file says of which rows it was made: docs/formats/collections.md, "Indexes". */
+/** The name of an index's file says of which rows it was made: docs/internals/formats/collections.md, "Indexes". */
 import { Buffer } from 'node:buffer'
 import { type ByteString, bufferToBytes, bytesToBuffer } from '../../../base/bytes.ts'
 import { INDEX_METRICS, type IndexMetric } from '../../../env/nearest-index.ts'

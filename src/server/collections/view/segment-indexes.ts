@@ -9,7 +9,9 @@
  * Failure model: an index that can't be built or read is done without. The next one is begun after a pause, a longer one each time: to
  * build costs a processor, and writes as much as the index has.
  */
+
 import assert from 'node:assert/strict'
+import { backoff } from '../../../base/backoff.ts'
 import type { ByteString } from '../../../base/bytes.ts'
 import { isCorruption } from '../../../base/errors.ts'
 import type { Logger } from '../../../env/logger.ts'
@@ -278,7 +280,7 @@ export class SegmentIndexes {
       })
       .catch((error: unknown) => {
         if (!isThere()) return
-        this.#pauseLooks = Math.min(PAUSE_LOOKS_MAX, PAUSE_LOOKS * 2 ** this.#failures)
+        this.#pauseLooks = backoff(PAUSE_LOOKS, PAUSE_LOOKS_MAX, this.#failures)
         this.#failures += 1
         this.#logger.warning(
           'an index could not be built; searches compare the vectors it lacks, and it is tried again',

@@ -1,0 +1,16 @@
+/** The parsed flags of the `holdfast backup` subcommands. */
+import type { NodeFlags } from '../commands/node-flags.ts'
+
+export type StoreFlags = { readonly from?: string; readonly keyFile?: string; readonly json?: true }
+
+export type CreateFlags = NodeFlags & { readonly to?: string; readonly full?: true }
+
+export type DeleteFlags = StoreFlags & { readonly force?: true }
+
+export type RestoreFlags = StoreFlags &
+  NodeFlags & {
+    readonly name?: string
+    readonly at?: string
+    readonly nodeId?: string
+    readonly prefix?: string
+  }

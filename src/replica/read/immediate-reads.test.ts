@@ -1,0 +1,61 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { fakeRaft } from '../../../test/fake-raft.ts'
+import { freshStore, HandClock } from '../../../test/replica-parts.ts'
+import { createTinyMachine, partitionOf, type TinyCommand } from '../../../test/tiny-machine.ts'
+import { type LogIndex, makeLogIndex, makeTerm } from '../../base/log-entry.ts'
+import { createMemoryEngineStore } from '../../storage/memory-engine.ts'
+import { ImmediateReads } from './immediate-reads.ts'
+
+async function makeWorld() {
+  const world = { granted: makeLogIndex(1) as LogIndex | null, clock: new HandClock() }
+  const store = freshStore(await createMemoryEngineStore().open('e'))
+  const fetched = await store.fetch(['a'], [])
+  store.write([{ partition: partitionOf('a'), key: 'a', value: 'v' }], false, fetched, 1)
+  store.finishEntry({ term: makeTerm(1), index: makeLogIndex(1) }, 1, 1, Uint8Array.of(1))
+  const raft = fakeRaft({ soleReadIndex: () => world.granted })
+  const reads = new ImmediateReads<TinyCommand, string>(raft, createTinyMachine(), store, world.clock)
+  return Object.assign(world, { reads })
+}
+
+const GET: TinyCommand = { kind: 'get', key: 'a' }
+
+test('answers what memory knows, once all that is committed is applied', async () => {
+  const { reads } = await makeWorld()
+  assert(reads.begin())
+  assert.equal(reads.read(GET), 'v')
+})
+
+test('none where others have a say, or where the applying is behind', async () => {
+  const world = await makeWorld()
+  world.granted = null
+  assert.equal(world.reads.begin(), false)
+  world.granted = makeLogIndex(2)
+  assert.equal(world.reads.begin(), false)
+})
+
+test('what memory does not know, must wait for time, takes long or throws is not answered', async () => {
+  const { reads, clock } = await makeWorld()
+  clock.wall = 5_000
+  assert(reads.begin())
+  assert.equal(reads.read({ kind: 'get', key: 'cold' }), undefined)
+  assert.equal(reads.read({ kind: 'after', timeMs: 4_000 }), undefined)
+  assert.equal(reads.read({ kind: 'tour', prefix: 'a', timeMs: 0 }), undefined)
+  assert.equal(reads.read({ kind: 'throw' }), undefined)
+})
+
+test('those of one turn take only so long; the next turn begins anew', async () => {
+  const { reads, clock } = await makeWorld()
+  clock.stepMs = 3
+  assert(reads.begin())
+  let answered = 0
+  while (reads.read(GET) !== undefined) {
+    answered += 1
+    assert(answered < 1_000)
+  }
+  assert(answered > 100)
+  assert.equal(reads.begin(), false)
+  clock.endTurn()
+  assert(reads.begin())
+  assert.equal(reads.read(GET), 'v')
+})

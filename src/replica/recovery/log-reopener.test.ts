@@ -1,0 +1,98 @@
+import assert from 'node:assert/strict'
+import { spawnSync } from 'node:child_process'
+import { test } from 'node:test'
+import { createSimClock } from '../../../sim/world/clock.ts'
+import { createScheduler } from '../../../sim/world/scheduler.ts'
+import { recordingLogger } from '../../../test/replica-parts.ts'
+import { type GroupId, makeGroupId } from '../../base/ids.ts'
+import type { LogDamage, RecoveredGroup, SharedLog } from '../../storage/log/shared-log.ts'
+import { type DamageOf, LogReopener } from './log-reopener.ts'
+
+const [whole, torn, gone] = [0, 1, 2].map(makeGroupId) as [GroupId, GroupId, GroupId]
+const damage: LogDamage = { path: 'p', offset: 0, lastSyncedIndex: null, isVoteLost: true, detail: 'rotten' }
+const loss: LogDamage = { ...damage, detail: 'no readable header' }
+
+/** What the groups are told after a log failed, and showed this of them when it read itself again. */
+async function reopened(losses: readonly LogDamage[]): Promise<DamageOf> {
+  const scheduler = createScheduler()
+  const recovered = [
+    { group: whole, damage: null },
+    { group: torn, damage },
+  ] as unknown as readonly RecoveredGroup[]
+  const log = {
+    status: { kind: 'failed' },
+    losses,
+    reopen: () => Promise.resolve(),
+    takeRecovered: () => recovered,
+  } as unknown as SharedLog
+  let told: DamageOf | null = null
+  const reopener = new LogReopener(
+    { clock: createSimClock(scheduler), logger: recordingLogger([]), log },
+    1_000,
+    {
+      onLogHealth: () => {},
+      onReopened: (damageOf) => {
+        told = damageOf
+      },
+    },
+  )
+  reopener.onFailure(new Error('EIO'))
+  await scheduler.run({ until: () => told !== null, untilMs: 1_000 })
+  assert(told !== null)
+  return told
+}
+
+test('a group that the log does not show any more has lost everything, if anything was lost', async () => {
+  const damageOf = await reopened([loss])
+  assert.deepEqual(damageOf(whole), null, 'later records prove it')
+  assert.deepEqual(damageOf(torn), damage)
+  assert.deepEqual(damageOf(gone), loss)
+})
+
+test('and had written nothing, if nothing was lost', async () => {
+  const damageOf = await reopened([])
+  assert.deepEqual(damageOf(torn), damage)
+  assert.deepEqual(damageOf(gone), null)
+})
+
+test('two operators who ask at once make one attempt', async () => {
+  const scheduler = createScheduler()
+  let status: { readonly kind: string } = { kind: 'failed' }
+  let attempts = 0
+  const log = {
+    get status() {
+      return status
+    },
+    losses: [],
+    reopen: async () => {
+      attempts += 1
+      await Promise.resolve()
+      status = { kind: 'running' }
+    },
+    takeRecovered: () => [],
+  } as unknown as SharedLog
+  const told: string[] = []
+  const reopener = new LogReopener(
+    { clock: createSimClock(scheduler), logger: recordingLogger([]), log },
+    1_000,
+    { onLogHealth: (error) => told.push(error === null ? 'well' : 'failed'), onReopened: () => {} },
+  )
+  reopener.onFailure(new Error('EIO'))
+  await Promise.all([reopener.tryNow(), reopener.tryNow()])
+  await scheduler.run({ untilMs: 10_000 })
+  assert.deepEqual([attempts, told], [1, ['failed', 'well']])
+})
+
+test('what a group throws when it is told ends the process, also when an operator waits for the attempt', () => {
+  const script = `
+    import { LogReopener } from '${import.meta.resolve('./log-reopener.ts')}'
+    const clock = { setTimer: () => ({ cancel() {} }) }
+    const world = { clock, logger: { warning() {}, error() {} }, log: { status: { kind: 'running' } } }
+    const onReopened = () => { throw new Error('entry 4 does not follow') }
+    const reopener = new LogReopener(world, 1000, { onLogHealth() {}, onReopened })
+    reopener.onFailure(new Error('EIO'))
+    await reopener.tryNow().catch(() => {})`
+  const { status, stderr } = spawnSync(process.execPath, ['--input-type=module', '--eval', script])
+  assert.equal(status, 1)
+  assert.match(String(stderr), /^Error: entry 4 does not follow/m)
+})

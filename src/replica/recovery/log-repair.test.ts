@@ -1,0 +1,120 @@
+/** A second loss amid a repair can uncover older records: the log is long enough then, and still not what the replica wrote. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createSimDisk } from '../../../sim/disk/disk.ts'
+import { append, openLogOn } from '../../../sim/log/log-damage.ts'
+import { SILENT_LOGGER, STILL_CLOCK } from '../../../sim/log/log-workload.ts'
+import { segmentsOf, usedBytes } from '../../../sim/log/segment-files.ts'
+import { createSimRandom } from '../../../sim/world/random.ts'
+import { makeGroupId, makeReplicaId } from '../../base/ids.ts'
+import { type Entry, EntryKind, INDEX_ZERO, makeLogIndex, makeTerm } from '../../base/log-entry.ts'
+import { encodeMembership } from '../../raft/membership-codec.ts'
+import type { Raft, WrittenState } from '../../raft/raft.ts'
+import { SECTOR_BYTES } from '../../storage/log/log-format.ts'
+import { type LogRecord, type RecoveredGroup, UNKNOWN_PLACE } from '../../storage/log/shared-log.ts'
+import { Persister } from '../persister.ts'
+import { LogRepair } from './log-repair.ts'
+
+const group = makeGroupId(1)
+const VOTERS = { voters: [1, 2, 3].map(makeReplicaId), votersOutgoing: [], learners: [], learnersNext: [] }
+const membership = encodeMembership(VOTERS)
+const hardState = { term: makeTerm(2), vote: null, commit: INDEX_ZERO }
+const START = { index: INDEX_ZERO, term: makeTerm(0) }
+const DAMAGED: LogRecord = {
+  kind: 'damaged',
+  group,
+  damage: { ...UNKNOWN_PLACE, lastSyncedIndex: null, isVoteLost: true, detail: 'the first loss' },
+}
+
+function entriesOf(terms: readonly number[]): Entry[] {
+  return terms.map((term, at) => ({
+    index: makeLogIndex(at + 1),
+    term: makeTerm(term),
+    kind: EntryKind.empty,
+    payload: new Uint8Array(0),
+  }))
+}
+
+function begin(position: WrittenState['base']): LogRecord[] {
+  return [
+    { kind: 'base', group, position, membership, discardsTail: true },
+    { kind: 'hardState', group, hardState },
+    DAMAGED,
+  ]
+}
+
+/** A replica under repair that holds `entries`; the frame `lost` has gone bad, and its log shows `older`. */
+async function afterSecondLoss(older: LogRecord[], lost: LogRecord[], entries: readonly Entry[]) {
+  const sim = createSimDisk({ random: createSimRandom('uncovered') })
+  const before = await openLogOn(sim)
+  await append(before, older)
+  await append(before, lost)
+  const [path = ''] = segmentsOf(sim)
+  const sector = Math.ceil(usedBytes(sim, path) / SECTOR_BYTES) - 1
+  await before.close()
+  sim.breakSector(path, sector)
+
+  const log = await openLogOn(sim)
+  const [shown] = log.takeRecovered()
+  assert(shown !== undefined && shown.base.index + shown.entries.length >= entries.length)
+  const raft = {
+    isRepairing: true,
+    appliedIndex: INDEX_ZERO,
+    status: () => ({ persistedIndex: entries.length }),
+    termAt: (index: number) => entries[index - 1]?.term ?? null,
+    written: (): WrittenState => ({ base: START, membership: VOTERS, entries, hardState }),
+  }
+  const world = { clock: STILL_CLOCK, logger: SILENT_LOGGER, log }
+  const persister = new Persister(group, log, (error) => assert.fail(error))
+  const repair = new LogRepair(group, raft as unknown as Raft, persister, world)
+  /** The replica goes on and ends its repair. Returns what the next start finds. */
+  const finish = async (): Promise<RecoveredGroup> => {
+    repair.resume(shown.damage)
+    raft.isRepairing = false
+    repair.afterRun()
+    await append(log, [])
+    await log.close()
+    return (await openLogOn(sim)).takeRecovered()[0] as RecoveredGroup
+  }
+  return { loss: repair.lossIn(shown), finish }
+}
+
+/** The lost frame had put entries of these terms in the place of three of term 1. */
+function afterLostReplacement(terms: readonly number[]) {
+  const entries = entriesOf(terms)
+  return afterSecondLoss(
+    [...begin(START), { kind: 'entries', group, entries: entriesOf([1, 1, 1]) }],
+    [{ kind: 'entries', group, entries }],
+    entries,
+  )
+}
+
+test('entries that were replaced do not come back as part of a repaired log', async () => {
+  const found = await (await afterLostReplacement([1, 2, 2])).finish()
+  assert.deepEqual([found.entries.map(({ term }) => term), found.damage], [[1, 2, 2], null])
+})
+
+test('nor does the base of a replica that has begun anew since', async () => {
+  const entries = entriesOf([1, 1, 2])
+  const { finish } = await afterSecondLoss(
+    begin({ index: makeLogIndex(400), term: makeTerm(2) }),
+    [{ kind: 'dropGroup', group }, ...begin(START), { kind: 'entries', group, entries }],
+    entries,
+  )
+  const found = await finish()
+  assert.deepEqual([found.base, found.entries.length, found.damage], [START, 3, null])
+})
+
+test('a replica does not begin anew on a log that shows other entries than it has acknowledged', async () => {
+  assert.match(
+    String((await afterLostReplacement([1, 2, 2])).loss),
+    /the log lost what this replica had written/,
+  )
+  assert.equal((await afterLostReplacement([1, 1, 1])).loss, null, 'the damage alone is no reason')
+})
+
+test('nor on the base of its earlier life (seed 615984)', async () => {
+  const earlier = begin({ index: makeLogIndex(400), term: makeTerm(2) })
+  const { loss } = await afterSecondLoss(earlier, [{ kind: 'dropGroup', group }, ...begin(START)], [])
+  assert.match(String(loss), /the log lost what this replica had written/)
+})

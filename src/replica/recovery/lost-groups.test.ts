@@ -1,0 +1,15 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createMemoryEngineStore } from '../../storage/memory-engine.ts'
+import { tidyEngines } from './lost-groups.ts'
+
+const LOSS = { path: 'log/2', offset: 0, lastSyncedIndex: null, isVoteLost: true, detail: 'missing' }
+
+test('a crash amid the making of a replica, after a loss in the log, stops only a node that is alone', async () => {
+  const engines = createMemoryEngineStore()
+  await (await engines.open('group-5')).close()
+  await assert.rejects(tidyEngines(engines, new Set(), [LOSS], true), /lost everything of group 5/)
+  assert.deepEqual(await engines.list(), ['group-5'])
+  await tidyEngines(engines, new Set(), [LOSS], false)
+  assert.deepEqual(await engines.list(), [])
+})

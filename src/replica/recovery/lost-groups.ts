@@ -1,0 +1,93 @@
+/**
+ * What a start makes of groups that log and engines do not agree about: engines that nobody promised anything
+ * for are removed; where a promise may be forgotten the node refuses to start (docs/internals/formats/recovery.md).
+ */
+import { type StorageError, storageError } from '../../base/errors.ts'
+import type { GroupId } from '../../base/ids.ts'
+import { EngineFault, type EngineStore } from '../../env/engine.ts'
+import type { LogDamage } from '../../storage/log/shared-log.ts'
+import { groupEngineName, groupOfEngine, groupOfSuccessor, isRefill } from '../open-group.ts'
+import { APPLIED_KEY } from '../state/engine-records.ts'
+
+/** Answers where the old engine is. May be called again after a failure. */
+export async function replaceEngine(
+  engines: EngineStore,
+  group: GroupId,
+  successor: string,
+  why: string,
+): Promise<string> {
+  const name = groupEngineName(group)
+  const evidence = await engines.quarantine(name, why)
+  await engines.rename(successor, name)
+  return evidence
+}
+
+/**
+ * Before anything is opened. Copies of damaged engines that were whole when the process died take their places: nobody else may
+ * have what they hold.
+ *
+ * Engines of which the log knows nothing, and in which nothing was applied, are left from a creation that a crash cut short, if
+ * the log is whole: nothing was ever promised in their name. If it is not, a vote or an acknowledgement may be forgotten: peers
+ * make the replica again, and it begins in doubt. On a node that `isAlone` nobody would.
+ */
+export async function tidyEngines(
+  engines: EngineStore,
+  known: ReadonlySet<GroupId>,
+  losses: readonly LogDamage[],
+  isAlone: boolean,
+): Promise<void> {
+  for (const name of await engines.list()) {
+    if (isRefill(name)) await engines.destroy(name)
+    const place = groupOfSuccessor(name)
+    if (place !== null && known.has(place))
+      await replaceEngine(engines, place, name, 'the process died while it was replaced')
+    else if (place !== null) await engines.destroy(name)
+    const group = groupOfEngine(name)
+    if (group === null || known.has(group)) continue
+    const isBlank = (losses.length === 0 || !isAlone) && !(await hasAppliedRecord(engines, name))
+    if (!isBlank) throw lostGroup(group, losses)
+    await engines.destroy(name)
+  }
+}
+
+async function hasAppliedRecord(engines: EngineStore, name: string): Promise<boolean> {
+  const engine = await engines.open(name)
+  try {
+    const [applied] = await engine.getMany([APPLIED_KEY])
+    return applied !== null && applied !== undefined
+  } finally {
+    await engine.close()
+  }
+}
+
+/**
+ * The log and the peers could replace a damaged engine; whether they have all of it is not for the node to
+ * guess: what it takes for damage on every machine at once must not be thrown away on every machine at once.
+ */
+export function explainDamage(group: GroupId, error: unknown): unknown {
+  if (!(error instanceof EngineFault) || error.kind !== 'corruption') return error
+  const directory = `engines/${groupEngineName(group)}`
+  return storageError('engineDamaged', {
+    message: `the engine of group ${group} is damaged: ${error.message}`,
+    cause: error,
+    healsByItself: false,
+    hint: `Nothing was changed. Move ${directory} out of the data directory, keep it as evidence, and start again: its content comes from the log, or from a peer. A node without peers whose log does not go back far enough refuses again: then put ${directory} back, or restore a backup.`,
+  })
+}
+
+/** A replica whose process lives on: its peers count on what it has forgotten. */
+export function lostLog(detail: string): StorageError {
+  return storageError('logDamaged', {
+    message: `the log lost what this replica had written: ${detail}`,
+    hint: 'Restart the node: the replica then asks its peers before it votes again.',
+  })
+}
+
+export function lostGroup(group: GroupId, losses: readonly LogDamage[]): Error {
+  const what = losses.map(({ path, offset, detail }) => `${path} at ${offset}: ${detail}`).join('; ')
+  return storageError('logDamaged', {
+    message: `the log has lost everything of group ${group}, of which this node is a replica (${what || 'no trace of it is left'})`,
+    healsByItself: false,
+    hint: 'This node may have forgotten a vote, so it must not come back under its old identity: start it on an empty data directory with --join, and remove the old node from the cluster. Keep the old directory until that is done.',
+  })
+}

@@ -1,0 +1,475 @@
+/** Replicas whose engines fail, in simulated time: what goes on meanwhile, and that they come back by themselves. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { append, full, isHealthy, rotten, SMALL } from '../../../test/ill-engines.ts'
+import {
+  CLUSTER_GROUP,
+  type ClusterNode,
+  groupOf,
+  propose,
+  query,
+  ReplicaCluster,
+} from '../../../test/replica-cluster.ts'
+import { storageError } from '../../base/errors.ts'
+import { type EngineFault } from '../../env/engine.ts'
+import type { EngineCall } from '../../storage/memory-engine.ts'
+
+const isWriting = (call: EngineCall): boolean => call === 'write' || call === 'persist'
+
+function fail(node: ClusterNode, ofCalls: (call: EngineCall) => boolean, fault: () => EngineFault): void {
+  node.engineFaults = (call, name) => (name === 'group-0' && ofCalls(call) ? fault() : null)
+}
+
+test('a sole replica whose engine is full: reads go on, writes are refused, and it goes on by itself', () => {
+  const cluster = new ReplicaCluster(31, SMALL)
+  return cluster.run(async () => {
+    await cluster.found(1)
+    const [node] = cluster.nodes as [ClusterNode]
+    await append(cluster, 60)
+    fail(node, isWriting, full)
+    node.disk.setCapacity(0)
+    const outcomes: string[] = []
+    for (let at = 0; at < 20; at++) outcomes.push(await propose(node, { kind: 'count' }))
+    const done = outcomes.filter((outcome) => !outcome.startsWith('!')).length
+    assert.deepEqual(outcomes.slice(done), Array(20 - done).fill('!unhealthy'))
+    assert(done > 0 && done < 20, 'what was committed before the failure is answered')
+    await cluster.wait(20_000)
+    assert.equal(await query(node, { kind: 'get', key: 'k3' }), '53 '.padEnd(100, '.'))
+    const { health } = groupOf(node) ?? assert.fail()
+    assert.equal(health.kind, 'unfit')
+    // Time stands still with the writes: to ask again would not help.
+    assert.equal(await query(node, { kind: 'after', timeMs: node.clock.wallMs() }), '!unhealthy')
+    node.engineFaults = null
+    await cluster.wait(6_000)
+    assert.equal(groupOf(node)?.health.kind, 'unfit', 'the engine would take writes, the probe says no')
+    node.disk.setCapacity(Number.POSITIVE_INFINITY)
+    await cluster.until('it is well', () => isHealthy(node), 5_500)
+    assert.equal(await cluster.execute({ kind: 'count' }), String(done + 1))
+  })
+})
+
+test('reads of a sole replica go on also when more was committed than memory may hold for the engine', () => {
+  const cluster = new ReplicaCluster(39, { ...SMALL, store: { ...SMALL.store, overlayBytesMax: 2_000 } })
+  return cluster.run(async () => {
+    await cluster.found(1)
+    const [node] = cluster.nodes as [ClusterNode]
+    await append(cluster, 60)
+    node.engineDelayMs = 1_000
+    const writes: Promise<string>[] = []
+    for (let at = 0; at < 100; at++) {
+      writes.push(propose(node, { kind: 'set', key: `k${at % 50}`, value: `new ${at}`.padEnd(100, '.') }))
+      await cluster.wait(2)
+    }
+    fail(node, isWriting, full)
+    node.disk.setCapacity(0)
+    await cluster.until('it is found', () => !isHealthy(node))
+    node.engineDelayMs = 0
+    const answers = Promise.all([...writes, query(node, { kind: 'get', key: 'k3' })])
+    const all = await Promise.race([answers, cluster.wait(5_000)])
+    assert(all !== undefined, 'everybody is answered')
+    assert.equal(all[3], 'set')
+    assert.match(all.at(-1) ?? '', /^new 3\./)
+    assert(all.includes('!unknown'), 'memory was full')
+  })
+})
+
+test('a sole replica whose engine fails before it has applied its log again answers no reads of the old state', () => {
+  const store = { ...SMALL.store, overlayBytesMax: 2_000 }
+  const cluster = new ReplicaCluster(41, { ...SMALL, store, logBytesMax: 1_000_000 })
+  return cluster.run(async () => {
+    await cluster.found(1)
+    const [node] = cluster.nodes as [ClusterNode]
+    await append(cluster, 200)
+    // The engine has persisted nothing yet: all comes from the log, bit by bit.
+    cluster.crash(node)
+    node.engineDelayMs = 100
+    await cluster.start(node)
+    await cluster.until('it leads', () => groupOf(node)?.raft.role === 'leader')
+    fail(node, isWriting, full)
+    node.disk.setCapacity(0)
+    await cluster.until('it is found', () => !isHealthy(node))
+    node.engineDelayMs = 0
+    const answer = query(node, { kind: 'get', key: 'k49' })
+    await cluster.wait(3_000)
+    node.engineFaults = null
+    node.disk.setCapacity(Number.POSITIVE_INFINITY)
+    await cluster.until('it is well', () => isHealthy(node), 5_500)
+    const newest = '199 '.padEnd(100, '.')
+    assert.ok(['!notLeader', '!unhealthy', newest].includes(await answer), await answer)
+    await cluster.execute({ kind: 'count' })
+    assert.equal(await query(node, { kind: 'get', key: 'k49' }), newest)
+  })
+})
+
+test('a log that fails when the only replica begins anew is opened again all the same', () => {
+  const cluster = new ReplicaCluster(40, SMALL)
+  return cluster.run(async () => {
+    await cluster.found(1)
+    const [node] = cluster.nodes as [ClusterNode]
+    await append(cluster, 60)
+    fail(node, isWriting, full)
+    while (isHealthy(node)) await propose(node, { kind: 'set', key: 'x', value: 'y' })
+    node.engineFaults = null
+    // The replica is closed by then, and hears of nothing.
+    node.disk.setFaults(({ operation, path }) =>
+      operation === 'write' && path.startsWith('log/') && groupOf(node)?.isRunning === false
+        ? { kind: 'error', errno: 'EDQUOT' }
+        : null,
+    )
+    await cluster.wait(10_000)
+    assert.equal(groupOf(node)?.health.kind, 'failed')
+    node.disk.setFaults(null)
+    await cluster.until('it is well', () => isHealthy(node), 5_500)
+    await append(cluster, 10)
+  })
+})
+
+test('a leader whose engine takes no writes hands over, and the group goes on', () => {
+  const cluster = new ReplicaCluster(32, SMALL)
+  return cluster.run(async () => {
+    await cluster.found(3)
+    await append(cluster, 60)
+    const leader = await cluster.leader()
+    const rest = cluster.nodes.filter((node) => node !== leader)
+    fail(leader, isWriting, full)
+    leader.disk.setCapacity(0)
+    const startMs = cluster.scheduler.nowMs
+    while (isHealthy(leader)) await propose(await cluster.leader(), { kind: 'set', key: 'x', value: 'y' })
+    await append(cluster, 30, rest)
+    assert(cluster.scheduler.nowMs - startMs < 1_000, 'no election timeout was waited for')
+    leader.engineFaults = null
+    leader.disk.setCapacity(Number.POSITIVE_INFINITY)
+    await cluster.until('it is well', () => isHealthy(leader), 5_500)
+    await append(cluster, 10)
+    await cluster.until('all agree', () => agree(cluster))
+  })
+})
+
+for (const role of ['leader', 'follower'] as const) {
+  test(`a ${role} with a rotten block gets another engine, and votes all the time`, () => {
+    const cluster = new ReplicaCluster(33, SMALL)
+    return cluster.run(async () => {
+      await cluster.found(3)
+      await append(cluster, 120)
+      const leader = await cluster.leader()
+      const victim =
+        role === 'leader' ? leader : (cluster.nodes.find((node) => node !== leader) as ClusterNode)
+      const before = groupOf(victim)
+      fail(victim, (call) => call === 'getMany', rotten)
+      for (let at = 0; isHealthy(victim); at++) await query(victim, { kind: 'get', key: `k${at % 50}` })
+      // Without its vote and its log there is no majority.
+      const other = cluster.nodes.find((node) => node !== victim && !groupOf(node)?.isLeader) as ClusterNode
+      const rest = cluster.nodes.filter((node) => node !== other)
+      cluster.crash(other, false)
+      await cluster.until('it does not lead', () =>
+        rest.some((node) => node !== victim && groupOf(node)?.isLeader),
+      )
+      await append(cluster, 10, rest)
+      victim.engineFaults = null
+      await cluster.until(
+        'it has another engine',
+        () => groupOf(victim) !== before && isHealthy(victim),
+        10_000,
+      )
+      await cluster.start(other)
+      await append(cluster, 10)
+      await cluster.until('all agree', () => agree(cluster))
+      const told = cluster.log.lines.filter(({ message }) =>
+        message.startsWith('a damaged engine was replaced'),
+      )
+      assert.equal(told.length, 1)
+    })
+  })
+}
+
+test('an engine that is damaged when the process starts is replaced as well, and the log counts meanwhile', () => {
+  const cluster = new ReplicaCluster(35, SMALL)
+  return cluster.run(async () => {
+    await cluster.found(3)
+    await append(cluster, 60)
+    const leader = await cluster.leader()
+    const [victim, other] = cluster.nodes.filter((node) => node !== leader) as [ClusterNode, ClusterNode]
+    cluster.crash(victim)
+    let isFound = false
+    fail(
+      victim,
+      (call) => call === 'open' && !isFound,
+      () => {
+        isFound = true
+        return rotten()
+      },
+    )
+    await cluster.start(victim)
+    cluster.crash(other)
+    await append(cluster, 5, [leader, victim])
+    await cluster.start(other)
+    await cluster.until('it has another engine', () => isHealthy(victim), 10_000)
+    await append(cluster, 5)
+    await cluster.until('all agree', () => agree(cluster))
+  })
+})
+
+test('a leader whose damage shows when it sends its state leaves that to the third', () => {
+  const cluster = new ReplicaCluster(38, SMALL)
+  return cluster.run(async () => {
+    await cluster.found(3)
+    await append(cluster, 120)
+    const leader = await cluster.leader()
+    // The one that is asked first to take over.
+    const victim = cluster.nodes[leader.id % 3] as ClusterNode
+    const before = [leader, victim].map(groupOf)
+    for (const node of [leader, victim]) {
+      let isFirst = true
+      node.engineFaults = (call, name) => {
+        if (call === 'quarantine') isFirst = false
+        return isFirst && name === 'group-0' && (call === 'range' || call === 'verify') ? rotten() : null
+      }
+    }
+    await groupOf(victim)?.verifyEngine(() => undefined)
+    const isAnew = (node: ClusterNode, at: number): boolean => groupOf(node) !== before[at] && isHealthy(node)
+    await cluster.until('both have another engine', () => [leader, victim].every(isAnew), 20_000)
+    await append(cluster, 10)
+    await cluster.until('all agree', () => agree(cluster))
+  })
+})
+
+test('an engine that can not be opened again yet, though the disk takes writes: its replica votes meanwhile', () => {
+  const cluster = new ReplicaCluster(40, SMALL)
+  return cluster.run(async () => {
+    await cluster.found(3)
+    await append(cluster, 60)
+    const leader = await cluster.leader()
+    const [victim, other] = cluster.nodes.filter((node) => node !== leader) as [ClusterNode, ClusterNode]
+    fail(victim, (call) => isWriting(call) || call === 'open', full)
+    await append(cluster, 20)
+    await cluster.until(
+      'an attempt failed',
+      () => (victim.groups.recoveryOf(CLUSTER_GROUP)?.attempts ?? 0) > 0,
+    )
+    cluster.crash(other)
+    await Promise.race([
+      append(cluster, 20, [leader, victim]),
+      cluster.wait(10_000).then(() => assert.fail('no majority')),
+    ])
+    await cluster.start(other)
+    victim.engineFaults = null
+    await cluster.until('it is well', () => isHealthy(victim))
+    await append(cluster, 10)
+    await cluster.until('all agree', () => agree(cluster))
+  })
+})
+
+test('a replica that can not lead does not hold up those who can when the leader falls silent', () => {
+  const cluster = new ReplicaCluster(50, SMALL)
+  return cluster.run(async () => {
+    await cluster.found(3)
+    await append(cluster, 10)
+    const leader = await cluster.leader()
+    const [unfit, fit] = cluster.nodes.filter((node) => node !== leader) as [ClusterNode, ClusterNode]
+    fail(unfit, (call) => isWriting(call) || call === 'open', full)
+    await append(cluster, 20)
+    // Attempts to begin anew, in which it forgets its leader, are seldom by now.
+    await cluster.wait(20_000)
+    leader.isUp = false
+    leader.clock.kill()
+    cluster.network.kill(leader.host, 'nothing')
+    await cluster.until('another leads', () => groupOf(fit)?.isLeader === true, 350)
+  })
+})
+
+test('a replica that has nothing yet, and whose disk is full when it is sent the state, gets it when there is room', () => {
+  const cluster = new ReplicaCluster(37, SMALL)
+  return cluster.run(async () => {
+    await cluster.found(3)
+    await append(cluster, 60)
+    const leader = await cluster.leader()
+    const victim = cluster.nodes.find((node) => node !== leader) as ClusterNode
+    cluster.crash(victim)
+    await victim.engines.destroy('group-0')
+    await cluster.start(victim)
+    // As on a disk: an engine that refused a write takes none until it is opened again.
+    let isFull = true
+    let isStuck = false
+    victim.engineFaults = (call) => {
+      if (call === 'open') isStuck = isFull
+      isStuck ||= isFull && isWriting(call)
+      return isStuck && isWriting(call) ? full() : null
+    }
+    victim.disk.setCapacity(0)
+    await cluster.wait(3_000)
+    isFull = false
+    victim.disk.setCapacity(Number.POSITIVE_INFINITY)
+    await cluster.until(
+      'it has its vote',
+      () => isHealthy(victim) && groupOf(victim)?.raft.isRepairing === false,
+    )
+    await append(cluster, 10)
+    await cluster.until('all agree', () => agree(cluster))
+  })
+})
+
+test('another engine is filled only while the disk has room, and takes none when it is given up', () => {
+  const cluster = new ReplicaCluster(38, SMALL)
+  return cluster.run(async () => {
+    await cluster.found(3)
+    await append(cluster, 120)
+    const leader = await cluster.leader()
+    const victim = cluster.nodes.find((node) => node !== leader) as ClusterNode
+    let isRotten = true
+    let written = 0
+    victim.engineFaults = (call, name) => {
+      // It gets short while the state comes in.
+      if (name === 'refill-0' && call === 'write' && ++written === 1)
+        victim.groups.setShortage(storageError('diskFull'))
+      return isRotten && call === 'getMany' && name === 'group-0' ? rotten() : null
+    }
+    for (let at = 0; isHealthy(victim); at++) await query(victim, { kind: 'get', key: `k${at % 50}` })
+    isRotten = false
+    victim.engineDelayMs = 100
+    await cluster.until('the state comes in', () => written > 0)
+    await cluster.wait(10_000)
+    assert(written <= 2 && !isHealthy(victim), `${written} writes`)
+    assert.deepEqual(await victim.engines.list(), ['group-0'])
+    victim.engineDelayMs = 0
+    victim.groups.setShortage(null)
+    await cluster.until('it is well', () => isHealthy(victim))
+  })
+})
+
+test('a copy that could not be written says nothing about what was copied: it is tried again', () => {
+  const cluster = new ReplicaCluster(49, SMALL)
+  return cluster.run(async () => {
+    await cluster.found(1)
+    const [node] = cluster.nodes as [ClusterNode]
+    await append(cluster, 120)
+    let isRotten = true
+    let isFull = true
+    node.engineFaults = (call, name) => {
+      if (isRotten && call === 'getMany') return rotten()
+      return isFull && name === 'refill-0' && isWriting(call) ? full() : null
+    }
+    for (let at = 0; isHealthy(node); at++) await query(node, { kind: 'get', key: `k${at % 50}` })
+    isRotten = false
+    await cluster.wait(2_000)
+    assert.equal(isHealthy(node), false)
+    isFull = false
+    await cluster.until('it is well', () => isHealthy(node), 5_500)
+    await cluster.leader()
+    assert.equal(await query(node, { kind: 'get', key: 'k1' }), '101 '.padEnd(100, '.'))
+  })
+})
+
+test('the damaged engine of a sole replica is opened again when it could not be replaced', () => {
+  const cluster = new ReplicaCluster(51, SMALL)
+  return cluster.run(async () => {
+    await cluster.found(1)
+    const [node] = cluster.nodes as [ClusterNode]
+    await append(cluster, 120)
+    let isRotten = true
+    let failures = 2
+    node.engineFaults = (call) => {
+      if (isRotten && call === 'getMany') return rotten()
+      return call === 'quarantine' && failures-- > 0 ? full() : null
+    }
+    for (let at = 0; isHealthy(node); at++) await query(node, { kind: 'get', key: `k${at % 50}` })
+    isRotten = false
+    await cluster.until('it is well', () => isHealthy(node), 5_500)
+    await cluster.leader()
+    assert.equal(await query(node, { kind: 'get', key: 'k1' }), '101 '.padEnd(100, '.'))
+    assert.equal(await cluster.execute({ kind: 'count' }), '1')
+  })
+})
+
+for (const dies of [true, false]) {
+  const what = dies ? 'the process dies' : 'the disk fails for a while'
+  test(`${what} before the copy of the only engine has its place: it is found again`, () => {
+    const cluster = new ReplicaCluster(52, SMALL)
+    return cluster.run(async () => {
+      await cluster.found(1)
+      const [node] = cluster.nodes as [ClusterNode]
+      await append(cluster, 120)
+      let isRotten = true
+      let failures = 0
+      node.engineFaults = (call, name) => {
+        if (isRotten && call === 'getMany') return rotten()
+        return call === 'rename' && name === 'next-0' && ++failures < 4 ? full() : null
+      }
+      for (let at = 0; isHealthy(node); at++) await query(node, { kind: 'get', key: `k${at % 50}` })
+      isRotten = false
+      await cluster.until('it failed', () => failures > 0, 5_500)
+      assert.deepEqual(await node.engines.list(), ['next-0'])
+      if (dies) {
+        cluster.crash(node)
+        node.engineFaults = null
+        await cluster.start(node)
+      }
+      await cluster.until('it is well', () => isHealthy(node), 10_000)
+      await cluster.leader()
+      assert.equal(await query(node, { kind: 'get', key: 'k1' }), '101 '.padEnd(100, '.'))
+      assert.equal(await cluster.execute({ kind: 'count' }), '1')
+      assert.deepEqual(await node.engines.list(), ['group-0'])
+    })
+  })
+}
+
+test('a sole replica whose log has everything makes its state again from that', () => {
+  const cluster = new ReplicaCluster(37)
+  return cluster.run(async () => {
+    await cluster.found(1)
+    const [node] = cluster.nodes as [ClusterNode]
+    await append(cluster, 60)
+    // For good, of this engine.
+    let isFirst = true
+    node.engineFaults = (call, name) => {
+      if (call === 'quarantine') isFirst = false
+      return isFirst && name === 'group-0' && (call === 'range' || call === 'verify') ? rotten() : null
+    }
+    await groupOf(node)?.verifyEngine(() => undefined)
+    assert.equal(isHealthy(node), false)
+    await cluster.until('it is well', () => isHealthy(node), 2_000)
+    await cluster.leader()
+    for (let at = 0; at < 50; at++) {
+      const value = `${at < 10 ? at + 50 : at} `.padEnd(100, '.')
+      assert.equal(await query(node, { kind: 'get', key: `k${at}` }), value)
+    }
+    assert.equal(await cluster.execute({ kind: 'count' }), '1')
+  })
+})
+
+for (const canBeCopied of [false, true]) {
+  const what = canBeCopied ? 'it heals by a copy of itself, when all can be read' : 'the rest says why'
+  test(`a rotten block of the only replica: what can be read is read, ${what}`, () =>
+    onlyReplica(canBeCopied))
+}
+
+function onlyReplica(canBeCopied: boolean): Promise<void> {
+  const cluster = new ReplicaCluster(36, SMALL)
+  return cluster.run(async () => {
+    await cluster.found(1)
+    const [node] = cluster.nodes as [ClusterNode]
+    await append(cluster, 120)
+    let isRotten = true
+    node.engineFaults = (call) => {
+      const isHit = (call === 'getMany' && isRotten) || (call === 'range' && !canBeCopied)
+      return isHit ? rotten() : null
+    }
+    const answers: string[] = []
+    for (let at = 0; at < 50; at++) answers.push(await query(node, { kind: 'get', key: `k${at}` }))
+    assert(answers.includes('!unhealthy'))
+    assert(
+      answers.some((answer) => !answer.startsWith('!')),
+      'what memory knows is answered',
+    )
+    isRotten = false
+    assert.equal(await query(node, { kind: 'get', key: 'k1' }), '101 '.padEnd(100, '.'))
+    await cluster.wait(10_000)
+    assert.equal(await propose(node, { kind: 'count' }), canBeCopied ? '1' : '!unhealthy')
+    assert.equal(await query(node, { kind: 'get', key: 'k2' }), '102 '.padEnd(100, '.'))
+  })
+}
+
+function agree(cluster: ReplicaCluster): boolean {
+  const stores = cluster.nodes.map((node) => groupOf(node)?.store)
+  const indexes = new Set(stores.map((store) => store?.applied.position.index))
+  return indexes.size === 1 && new Set(stores.map((store) => store?.digest())).size === 1
+}

@@ -1,0 +1,212 @@
+/** Logs that rot under living replicas, in simulated time: what memory still has is on disk again before it is needed. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createSimRandom, type SimRandom } from '../../../sim/world/random.ts'
+import {
+  CLUSTER_GROUP,
+  type ClusterNode,
+  groupOf,
+  propose,
+  query,
+  ReplicaCluster,
+} from '../../../test/replica-cluster.ts'
+import { makeGroupId } from '../../base/ids.ts'
+import { EngineFault } from '../../env/engine.ts'
+import { scrubLog } from './scrub-log.ts'
+
+const FIRST_SEGMENT = 'log/0000000001.segment'
+/** The log is cut every few entries, and grows over several segments. */
+const SMALL = {
+  logBytesMax: 20_000,
+  logKeepBytes: 5_000,
+  checkIntervalMs: 100,
+  store: { flushRecords: 5, flushBytes: 1_000, overlayBytesMax: 100_000, cacheBytes: 1_000 },
+}
+
+const isHealthy = (node: ClusterNode): boolean =>
+  groupOf(node)?.health.kind === 'healthy' && groupOf(node)?.raft.isRepairing === false
+
+async function append(cluster: ReplicaCluster, count: number, at = 0): Promise<void> {
+  for (let key = at; key < at + count; key++)
+    await cluster.execute({ kind: 'set', key: `k${key % 50}`, value: `${key} `.padEnd(200, '.') })
+}
+
+/** One bit of what the log has written in one of its files. */
+function rot({ disk }: ClusterNode, random: SimRandom): string {
+  const path = random.pick(disk.paths().filter((one) => /^log\/\d+\.segment$/.test(one)))
+  const used = disk.bytes(path).findLastIndex((byte) => byte !== 0) + 1
+  const offset = random.below(used)
+  disk.flipBit(path, offset, random.below(8))
+  return `${path} at ${offset}`
+}
+
+/** The engine of the first group refuses writes until its replica has noticed: that will begin anew. */
+async function failEngine(node: ClusterNode): Promise<void> {
+  const fault = new EngineFault('io', 'group-0', 'no room', { errno: 'ENOSPC' })
+  node.engineFaults = (call, name) =>
+    name === 'group-0' && (call === 'write' || call === 'persist') ? fault : null
+  while (isHealthy(node)) await propose(node, { kind: 'count' })
+  node.engineFaults = null
+}
+
+/** The kinds of what is appended to its log from now on. */
+function noteRecords({ log }: ClusterNode): readonly string[] {
+  const kinds: string[] = []
+  const append = log.append.bind(log)
+  log.append = (records, onDurable) => {
+    kinds.push(...records.map(({ kind }) => kind))
+    append(records, onDurable)
+  }
+  return kinds
+}
+
+const scrub = (node: ClusterNode) => scrubLog(node.log, node.groups.groups, () => undefined)
+
+for (const size of [1, 3]) {
+  test(`${size} of ${size} replicas: a rotten log is whole again before the power fails everywhere`, () => {
+    const cluster = new ReplicaCluster(60 + size, SMALL)
+    const random = createSimRandom(size)
+    return cluster.run(async () => {
+      await cluster.found(size)
+      await append(cluster, 60)
+      let found = 0
+      for (let round = 0; round < 25; round++) {
+        const places = cluster.nodes.map((node) => rot(node, random))
+        // Writes go on while the log is read and written again.
+        const writing = append(cluster, 10, round * 10)
+        for (const node of cluster.nodes) {
+          const { rotten, waiting } = await scrub(node)
+          assert.deepEqual(waiting, [])
+          if (rotten.length > 0) found += 1
+          // What hit the frame under way is found by the next one.
+          if ((await scrub(node)).rotten.length > 0) assert.deepEqual((await scrub(node)).rotten, [])
+        }
+        await writing
+        const last = await cluster.execute({ kind: 'count' })
+        for (const node of cluster.nodes) cluster.crash(node)
+        for (const node of cluster.nodes) await cluster.start(node)
+        for (const node of cluster.nodes) assert(isHealthy(node), `${node.host} after ${places.join(', ')}`)
+        assert.equal(await cluster.execute({ kind: 'count' }), String(Number(last) + 1))
+      }
+      assert(found > 10 * size, `${found} found`)
+    })
+  })
+}
+
+test('a log that lost something when it is opened again after a failure gets it from memory', () => {
+  const cluster = new ReplicaCluster(71, SMALL)
+  const random = createSimRandom(71)
+  return cluster.run(async () => {
+    await cluster.found(1)
+    const [node] = cluster.nodes as [ClusterNode]
+    await append(cluster, 60)
+    let restored = 0
+    for (let round = 0; round < 15; round++) {
+      const place = rot(node, random)
+      node.disk.setFaults((call) => (call.operation === 'write' ? { kind: 'error', errno: 'EIO' } : null))
+      assert.match(await propose(node, { kind: 'count' }), /^!(unknown|unhealthy)$/)
+      node.disk.setFaults(null)
+      await cluster.until('the log writes again', () => node.log.status.kind === 'running')
+      assert(isHealthy(node), place)
+      await append(cluster, 5, round)
+      const told = cluster.log.lines.filter(({ message }) => message.startsWith('what the log lost'))
+      restored = told.length
+      cluster.crash(node)
+      await cluster.start(node)
+      assert(isHealthy(node), `${place}, after a power cut`)
+      await cluster.leader()
+      assert.equal(await query(node, { kind: 'get', key: `k${round}` }), `${round} `.padEnd(200, '.'))
+    }
+    assert(restored > 3, `${restored} restored`)
+  })
+})
+
+for (const where of ['in the engine', 'on its way into the engine']) {
+  test(`a log that lost something is written again although a snapshot is ${where} (seed 550944)`, () => {
+    const cluster = new ReplicaCluster(75, SMALL)
+    return cluster.run(async () => {
+      await cluster.found(3)
+      const leader = await cluster.leader()
+      const node = cluster.nodes.find((one) => one !== leader) as ClusterNode
+      await append(cluster, 5)
+      cluster.network.block(leader.host, node.host)
+      await append(cluster, 200)
+      cluster.network.reset(leader.host, node.host)
+      node.disk.setFaults((call) => (call.operation === 'write' ? { kind: 'error', errno: 'EIO' } : null))
+      // As another group would: this one has nothing to write yet.
+      node.log.append([{ kind: 'repaired', group: CLUSTER_GROUP }], () => undefined)
+      if (where !== 'in the engine') node.engineDelayMs = 300
+      cluster.network.unblock(leader.host, node.host)
+      const { raft } = groupOf(node) ?? assert.fail()
+      await cluster.until('it takes a snapshot', () => raft.status().firstIndex > 100)
+      if (where === 'in the engine') await cluster.until('that is installed', () => raft.appliedIndex > 100)
+
+      node.disk.zeroSector(FIRST_SEGMENT, 2)
+      node.disk.setFaults(null)
+      await node.groups.resume()
+      assert.equal(raft.appliedIndex > 100, where === 'in the engine')
+      const kinds = noteRecords(node)
+      node.engineDelayMs = 0
+      await append(cluster, 1)
+      await cluster.until('it has caught up', () => raft.appliedIndex === groupOf(leader)?.raft.lastIndex)
+      if (where !== 'in the engine') assert.equal(kinds[0], 'whole', 'nothing is appended before it')
+      cluster.crash(node)
+      await cluster.start(node)
+      assert(isHealthy(node), 'after a power cut')
+    })
+  })
+}
+
+test('a replica whose engine refuses writes begins anew although its log rotted meanwhile', () => {
+  const cluster = new ReplicaCluster(72, SMALL)
+  const random = createSimRandom(72)
+  return cluster.run(async () => {
+    await cluster.found(1)
+    const [node] = cluster.nodes as [ClusterNode]
+    for (let round = 0; round < 10; round++) {
+      await append(cluster, 20, round)
+      await failEngine(node)
+      const place = rot(node, random)
+      await cluster.until(`it is well after ${place}`, () => isHealthy(node), 10_000)
+    }
+  })
+})
+
+test('when a replica that begins anew finds its log rotten, the others of its node write theirs again too', () => {
+  const cluster = new ReplicaCluster(73, SMALL)
+  const other = makeGroupId(1)
+  return cluster.run(async () => {
+    await cluster.found(1)
+    const node = await cluster.leader()
+    await node.groups.found(other, (groupOf(node) ?? assert.fail()).raft.status().membership)
+    await failEngine(node)
+    for (const sector of [0, 1]) node.disk.zeroSector(FIRST_SEGMENT, sector)
+    await cluster.until('it is well', () => isHealthy(node))
+    cluster.crash(node)
+    await cluster.start(node)
+    assert.equal(node.groups.groups.get(other)?.raft.isRepairing, false)
+  })
+})
+
+for (const failing of [1, 2, 3, 4]) {
+  test(`a replica begins anew on a rotten log although write ${failing} of that fails`, () => {
+    const cluster = new ReplicaCluster(74, SMALL)
+    return cluster.run(async () => {
+      await cluster.found(1)
+      const node = await cluster.leader()
+      await append(cluster, 5)
+      await failEngine(node)
+      for (const sector of [4, 5, 6, 7]) node.disk.zeroSector(FIRST_SEGMENT, sector)
+      let writes = 0
+      node.disk.setFaults(({ operation, path }) => {
+        const isFailing = operation === 'write' && path.endsWith('.segment') && ++writes === failing
+        return isFailing ? { kind: 'error', errno: 'EIO' } : null
+      })
+      await cluster.until('it is well', () => isHealthy(node))
+      assert(writes > failing)
+      cluster.crash(node)
+      await cluster.start(node)
+      assert.equal(await query(await cluster.leader(), { kind: 'get', key: 'k4' }), '4 '.padEnd(200, '.'))
+    })
+  })
+}

@@ -1,0 +1,149 @@
+/**
+ * Fetches the state of a group from its leader into a new engine, while the replica whose own engine is damaged goes
+ * on taking part in consensus: no vote and no copy of the log is missing meanwhile.
+ *
+ * The leader sends it as it sends snapshots (docs/internals/formats/snapshot-stream.md), and repeats what did not get through. A
+ * state that ends before the replica's log begins is refused; a new leader is asked anew. A replica that takes no part in
+ * consensus any more hears of none: then the members are asked in turn.
+ */
+import type { ByteString } from '../../base/bytes.ts'
+import { type StorageError, storageError } from '../../base/errors.ts'
+import type { GroupId, ReplicaId } from '../../base/ids.ts'
+import type { LogPosition } from '../../base/log-entry.ts'
+import { type Clock, sleep } from '../../env/clock.ts'
+import type { Engine } from '../../env/engine.ts'
+import type { Logger } from '../../env/logger.ts'
+import { allMembers } from '../../raft/membership.ts'
+import type { Raft } from '../../raft/raft.ts'
+import type { GroupHealth } from '../group-contract.ts'
+import { emptyApplied } from '../open-group.ts'
+import { RequestKind } from '../request-kinds.ts'
+import { SnapshotReceiver } from '../snapshot/snapshot-receiver.ts'
+import { StateStore, type StateStoreLimits } from '../state/state-store.ts'
+import { StoredHash } from '../state/stored-hash.ts'
+import type { Transport } from '../transport/transport.ts'
+
+const LOOK_MS = 50
+/** When nothing has come for so long the leader is asked again. */
+const QUIET_MS = 5_000
+/** Of the one word whether it sends. */
+const ANSWER_TIMEOUT_MS = 1_000
+/** When nothing has come for so long there is nobody to fetch it from. */
+const GIVE_UP_MS = 20_000
+
+export type StateTransferWorld = {
+  readonly clock: Clock
+  readonly logger: Logger
+  readonly transport: Pick<Transport, 'request'>
+}
+
+export type StateTransferTarget = {
+  readonly group: GroupId
+  readonly raft: Raft
+  readonly engine: Engine
+  readonly limits: StateStoreLimits
+  readonly partitionOf: (key: ByteString) => number
+  readonly requireVersion: (machineVersion: number) => void
+  /** Why it has to end before it is full; null: it may go on. */
+  readonly obstacle: () => StorageError | null
+}
+
+export class StateTransfer {
+  /** Snapshots are routed to what is healthy. */
+  readonly health: GroupHealth = { kind: 'healthy' }
+  readonly receiver: SnapshotReceiver
+  readonly #world: StateTransferWorld
+  readonly #target: StateTransferTarget
+  readonly #store: StateStore
+  #accepted: LogPosition | null = null
+
+  constructor(world: StateTransferWorld, target: StateTransferTarget) {
+    const { raft, engine, limits, partitionOf, requireVersion } = target
+    this.#world = world
+    this.#target = target
+    const found = { applied: emptyApplied(new Uint8Array(0)), hash: new StoredHash() }
+    this.#store = new StateStore(engine, found, limits, { onFlushed: () => {}, onFailure: () => {} })
+    this.receiver = new SnapshotReceiver({
+      store: this.#store,
+      partitionOf,
+      requireVersion,
+      logger: world.logger,
+      term: () => raft.term,
+      offer: (position) => this.#offer(position),
+    })
+  }
+
+  /** Resolves when the engine holds the leader's state, durably; the caller closes the engine in any case. */
+  async run(): Promise<void> {
+    const accepted = await this.#receive()
+    const { applied, hash } = this.receiver.take(accepted)
+    await this.#store.install(applied, hash)
+    await this.receiver.stop()
+    await this.#store.stop()
+  }
+
+  async #receive(): Promise<LogPosition> {
+    const { clock } = this.#world
+    const { group, raft, obstacle } = this.#target
+    let askedMs = Number.NEGATIVE_INFINITY
+    let heard: ReplicaId | null = null
+    let isAgreed = false
+    let refusals = 0
+    let newsMs = clock.monotonicMs()
+    let chunks = 0
+    while (this.#accepted === null) {
+      const reason = obstacle() ?? this.#store.failure
+      if (reason !== null) throw reason
+      const nowMs = clock.monotonicMs()
+      const { leader } = raft
+      if (this.receiver.chunksTaken !== chunks) newsMs = nowMs
+      chunks = this.receiver.chunksTaken
+      if (nowMs - newsMs > GIVE_UP_MS) {
+        throw storageError('noLeader', {
+          message: `nobody sends the state of group ${group} to this replica, whose engine is damaged`,
+        })
+      }
+      if (leader !== heard) {
+        heard = leader
+        isAgreed = false
+        refusals = 0
+      }
+      if (!isAgreed || nowMs - Math.max(askedMs, newsMs) > QUIET_MS) {
+        askedMs = nowMs
+        isAgreed = await this.#ask(refusals)
+        if (!isAgreed) refusals += 1
+      }
+      await sleep(clock, LOOK_MS)
+    }
+    return this.#accepted
+  }
+
+  #offer(position: LogPosition): boolean {
+    const isUseful = this.#accepted === null && position.index >= this.#target.raft.status().firstIndex - 1
+    if (isUseful) this.#accepted = position
+    return isUseful
+  }
+
+  /** Whoever leads as far as this replica knows, then all others; true when one of them sends. */
+  async #ask(refusals: number): Promise<boolean> {
+    const { group, raft } = this.#target
+    const others = allMembers(raft.membershipAt(raft.lastIndex)).filter((member) => member !== raft.id)
+    const known = others.filter((member) => member === raft.leader)
+    const inTurn = [...known, ...others]
+    const member = inTurn[refusals % inTurn.length]
+    if (member === undefined) return false
+    const { clock, transport } = this.#world
+    return new Promise((resolve) => {
+      const timer = clock.setTimer(ANSWER_TIMEOUT_MS, () => resolve(false))
+      transport.request(
+        RequestKind.sendState,
+        member,
+        (writer) => writer.varint(group),
+        (answer) => {
+          timer.cancel()
+          resolve(answer !== null)
+        },
+      )
+    })
+  }
+}

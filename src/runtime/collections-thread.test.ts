@@ -1,0 +1,112 @@
+import assert from 'node:assert/strict'
+import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { test } from 'node:test'
+import { createSimLog } from '../../sim/world/logger.ts'
+import { createScheduler } from '../../sim/world/scheduler.ts'
+import { makeColumn, makeField } from '../../test/vector/arbitrary-rows.ts'
+import { joinHits } from '../server/collections/merge-replies.ts'
+import { formatIndexFile, hexOfShard } from '../server/collections/view/index-file-name.ts'
+import type { Hits } from '../server/collections/view-messages.ts'
+import { encodePiece, takeOutPiece } from '../vector/piece.ts'
+import { DataType } from '../vector/schema.ts'
+import { parseShardId, shardId, u64Bytes } from '../vector/shard/shard-records.ts'
+import { ThreadViews } from './collections-thread.ts'
+
+function nameOf(collection: number): string {
+  const shard = hexOfShard(shardId({ collection, number: 0 }))
+  const rows = { segment: 0, field: 101, metric: 'L2', rows: 10, count: 10 } as const
+  return formatIndexFile({ ...rows, shard, time: 1n, fingerprint: '0123456789abcdef' })
+}
+
+test('the indexes of abandoned shards are removed though no collection is in memory', async () => {
+  const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-indexes-'))
+  try {
+    const indexes = path.join(directory, 'indexes')
+    const views = new ThreadViews(indexes, createSimLog(createScheduler()).logger('node'))
+    await views.removeIndexes(() => true)
+    await mkdir(indexes)
+    for (const name of [nameOf(5), nameOf(6), 'empty.usearch']) await writeFile(path.join(indexes, name), '')
+    await views.removeIndexes((shard) => parseShardId(shard).collection === 5)
+    assert.deepEqual((await readdir(indexes)).toSorted(), [nameOf(6), 'empty.usearch'])
+    await views.end()
+  } finally {
+    await rm(directory, { recursive: true })
+  }
+})
+
+test('a search for many vectors finds what searches for each of them find', async () => {
+  const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-indexes-'))
+  const views = new ThreadViews(directory, createSimLog(createScheduler()).logger('node'))
+  try {
+    const key = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
+    const place = makeField(101, 'place', DataType.floatVector, { dimension: 1 })
+    const shard = shardId({ collection: 5, number: 0 })
+    views.open(shard, { schema: { fields: [key, place] }, graphs: [], lifeSeconds: null })
+    const ids = Array.from({ length: 50 }, (_, at) => BigInt(at))
+    const queries = new Uint8Array(Float32Array.from(ids, Number).buffer)
+    const vectorOf = (at: number): Uint8Array => queries.slice(at * 4, at * 4 + 4)
+    const places = ids.map((_, at) => Buffer.from(vectorOf(at)).toString('latin1'))
+    const columns = new Map([
+      [key.id, makeColumn(key, ids)],
+      [place.id, makeColumn(place, places)],
+    ])
+    const piece = encodePiece({ kind: 'rows', partition: 1, rows: { count: ids.length, columns } })
+    views.apply(shard, [takeOutPiece(1, u64Bytes(1n) + piece)])
+    const search = {
+      kind: 'search',
+      choice: { expression: '', values: new Map(), partitions: null },
+      field: place.id,
+      metric: 'L2',
+      limit: 3,
+      expansion: 64,
+      bounds: null,
+      groupBy: null,
+      fields: [],
+    } as const
+    const all = await views.ask(shard, { ...search, queries, queryCount: ids.length }, 0)
+    const alone = await Promise.all(
+      ids.map((_, at) => views.ask(shard, { ...search, queries: vectorOf(at), queryCount: 1 }, 0)),
+    )
+    assert.deepEqual(all, { kind: 'hits', ...joinHits(alone as readonly Hits[]) })
+    assert(all.kind === 'hits' && all.counts.length === ids.length && all.rows.count === 3 * ids.length)
+  } finally {
+    await views.end()
+    await rm(directory, { recursive: true })
+  }
+})
+
+test('a question that fails leaves the rows where they are', async () => {
+  const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-indexes-'))
+  const views = new ThreadViews(directory, createSimLog(createScheduler()).logger('node'))
+  try {
+    const key = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
+    const shard = shardId({ collection: 5, number: 0 })
+    views.open(shard, { schema: { fields: [key] }, graphs: [], lifeSeconds: null })
+    const rows = { count: 2, columns: new Map([[key.id, makeColumn(key, [1n, 2n])]]) }
+    views.apply(shard, [takeOutPiece(1, u64Bytes(1n) + encodePiece({ kind: 'rows', partition: 1, rows }))])
+    const choice = { expression: '', values: new Map(), partitions: null }
+    const question = {
+      metric: 'L2',
+      queries: new Uint8Array(8),
+      queryCount: 1,
+      limit: 1,
+      expansion: 1,
+    } as const
+    const unknown = {
+      ...question,
+      kind: 'search',
+      choice,
+      field: 999,
+      bounds: null,
+      groupBy: null,
+      fields: [],
+    } as const
+    await assert.rejects(views.ask(shard, unknown, 0), /falsy/)
+    assert.deepEqual(await views.ask(shard, { kind: 'count', choice }, 0), { kind: 'count', count: 2 })
+  } finally {
+    await views.end()
+    await rm(directory, { recursive: true })
+  }
+})

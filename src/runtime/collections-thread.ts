@@ -1,0 +1,176 @@
+/**
+ * Rows of collections in a thread of their own, so that a search never holds up the node. The thread begins with the first
+ * collection that is loaded.
+ *
+ * What is asked in one turn of the event loop travels together, and so do the answers: waking the other side costs as much as a fifth of
+ * a search.
+ *
+ * Failure model: when the thread dies, requests on their way reject as temporary, and whoever fed it is told to do so again.
+ */
+import { existsSync } from 'node:fs'
+import { readdir, rm } from 'node:fs/promises'
+import path from 'node:path'
+import { Worker } from 'node:worker_threads'
+import type { ByteString } from '../base/bytes.ts'
+import { storageError } from '../base/errors.ts'
+import type { Logger } from '../env/logger.ts'
+import { workerUrl } from '../env-node/worker-url.ts'
+import type { CollectionViews } from '../server/collections/collection-views.ts'
+import { isLongSearch, searchInSlices } from '../server/collections/search-in-slices.ts'
+import { shardOfIndexFile } from '../server/collections/view/index-file-name.ts'
+import type { ShardStatus } from '../server/collections/view/view-host.ts'
+import type { ShardDefinition, ViewReply, ViewRequest } from '../server/collections/view-messages.ts'
+
+/** On their way to the thread or in it; more would only wait longer. */
+const QUESTIONS_MAX = 4_096
+
+export type CollectionsThreadData = { readonly directory: string }
+
+type OfShard = { readonly shard: ByteString; readonly number: number }
+export type ToCollectionsThread =
+  | (OfShard & { readonly call: 'open' | 'change'; readonly definition: ShardDefinition })
+  | (OfShard & { readonly call: 'apply'; readonly pieces: readonly Uint8Array<ArrayBuffer>[] })
+  | (OfShard & { readonly call: 'close' })
+  | (OfShard & { readonly call: 'ask'; readonly request: ViewRequest; readonly sinceSeconds: number })
+  | { readonly call: 'status' | 'settled'; readonly number: number }
+/** `error`: there is no value. */
+export type FromCollectionsThread = {
+  readonly number: number
+  readonly value: unknown
+  readonly error?: unknown
+}
+
+type Open = { readonly resolve: (value: never) => void; readonly reject: (error: unknown) => void }
+/** As `Omit`, for each of them. */
+type Unnumbered<Message> = Message extends unknown ? Omit<Message, 'number'> : never
+
+export class ThreadViews implements CollectionViews {
+  readonly #data: CollectionsThreadData
+  readonly #logger: Logger
+  #worker: Worker | null = null
+  readonly #open = new Map<number, Open>()
+  #last = 0
+  /** Of this turn. */
+  #messages: ToCollectionsThread[] = []
+  #transfers: ArrayBuffer[] = []
+  #isClosing = false
+  #onLost: () => void = () => {}
+
+  /** `directory`: for indexes, which can be built again. */
+  constructor(directory: string, logger: Logger) {
+    this.#data = { directory }
+    this.#logger = logger
+  }
+
+  onLost(listener: () => void): void {
+    this.#onLost = listener
+  }
+
+  open(shard: ByteString, definition: ShardDefinition): void {
+    this.#post({ call: 'open', shard, definition })
+  }
+
+  change(shard: ByteString, definition: ShardDefinition): void {
+    this.#post({ call: 'change', shard, definition })
+  }
+
+  apply(shard: ByteString, pieces: readonly Uint8Array<ArrayBuffer>[]): void {
+    this.#post(
+      { call: 'apply', shard, pieces },
+      pieces.map(({ buffer }) => buffer),
+    )
+  }
+
+  close(shard: ByteString): void {
+    if (this.#worker !== null) this.#post({ call: 'close', shard })
+  }
+
+  ask(shard: ByteString, request: ViewRequest, sinceSeconds: number): Promise<ViewReply> {
+    if (this.#open.size >= QUESTIONS_MAX)
+      return Promise.reject(
+        storageError('overloaded', {
+          message: `${QUESTIONS_MAX} searches and queries of collections wait already`,
+        }),
+      )
+    const askOnce = (one: ViewRequest): Promise<ViewReply> =>
+      this.#ask({ call: 'ask', shard, request: one, sinceSeconds })
+    return isLongSearch(request) ? searchInSlices(request, askOnce) : askOnce(request)
+  }
+
+  async settled(): Promise<void> {
+    if (this.#worker !== null) await this.#ask({ call: 'settled' }).catch(() => {})
+  }
+
+  status(): Promise<readonly ShardStatus[]> {
+    return this.#worker === null ? Promise.resolve([]) : this.#ask({ call: 'status' })
+  }
+
+  /** Here and not in the thread, which need not have begun. */
+  async removeIndexes(isAbandoned: (shard: ByteString) => boolean): Promise<void> {
+    const { directory } = this.#data
+    if (!existsSync(directory)) return
+    for (const name of await readdir(directory)) {
+      const shard = shardOfIndexFile(name)
+      if (shard !== null && isAbandoned(shard)) await rm(path.join(directory, name), { force: true })
+    }
+  }
+
+  async end(): Promise<void> {
+    this.#isClosing = true
+    await this.#worker?.terminate()
+  }
+
+  #ask<Value>(message: Unnumbered<ToCollectionsThread>): Promise<Value> {
+    return new Promise((resolve, reject) => {
+      this.#open.set(this.#last + 1, { resolve, reject })
+      this.#post(message)
+    })
+  }
+
+  #post(message: Unnumbered<ToCollectionsThread>, transfer: readonly ArrayBuffer[] = []): void {
+    this.#last += 1
+    this.#worker ??= this.#start()
+    if (this.#messages.length === 0) setImmediate(() => this.#send())
+    this.#messages.push({ ...message, number: this.#last })
+    this.#transfers.push(...transfer)
+  }
+
+  #send(): void {
+    const [messages, transfers] = [this.#messages, this.#transfers]
+    this.#messages = []
+    this.#transfers = []
+    if (messages.length > 0) this.#worker?.postMessage(messages, transfers)
+  }
+
+  #start(): Worker {
+    const worker = new Worker(workerUrl(import.meta.url, 'collections-worker'), { workerData: this.#data })
+    worker.on('message', (answers: readonly FromCollectionsThread[]) => {
+      for (const { number, value, error } of answers) {
+        const open = this.#open.get(number)
+        if (error === undefined) open?.resolve(value as never)
+        else open?.reject(error)
+        this.#open.delete(number)
+      }
+    })
+    worker.on('error', (error) =>
+      this.#logger.error('the thread that searches collections has died; another one takes over', { error }),
+    )
+    worker.on('exit', () => this.#onExit())
+    // It never keeps the process alive.
+    worker.unref()
+    return worker
+  }
+
+  #onExit(): void {
+    this.#worker = null
+    this.#messages = []
+    this.#transfers = []
+    const open = [...this.#open.values()]
+    this.#open.clear()
+    for (const { reject } of open)
+      reject(
+        storageError('groupUnavailable', { message: 'the rows of the collection are being loaded again' }),
+      )
+    if (!this.#isClosing) this.#onLost()
+  }
+}

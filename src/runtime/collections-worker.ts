@@ -1,0 +1,87 @@
+/**
+ * The thread that keeps the rows of collections and searches them (server/collections/view/view-host.ts): one message after the
+ * other, so a request sees all that was applied before it.
+ *
+ * Failure model: a question that fails is answered so, since it changes nothing. What else is thrown here ends the thread; its owner
+ * begins a new one, and fills it again.
+ */
+import { mkdirSync, readdirSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { parentPort, workerData } from 'node:worker_threads'
+import { createIndexBuilder } from '../env-node/nearest-index/index-builder.ts'
+import { createUsearchIndexes } from '../env-node/nearest-index/usearch-index.ts'
+import { createNodeLogger } from '../env-node/node-logger.ts'
+import { SegmentIndexes } from '../server/collections/view/segment-indexes.ts'
+import { ViewHost } from '../server/collections/view/view-host.ts'
+import type {
+  CollectionsThreadData,
+  FromCollectionsThread,
+  ToCollectionsThread,
+} from './collections-thread.ts'
+
+/** Between two looks at what is worth an index. */
+const LOOK_MS = 250
+/** An answer waits for others only so long. */
+const ANSWER_MS_MAX = 1
+
+type Question = Extract<ToCollectionsThread, { readonly call: 'ask' }>
+
+const { directory } = workerData as CollectionsThreadData
+mkdirSync(directory, { recursive: true })
+// Of indexes that were being built when the last thread or process ended.
+for (const name of readdirSync(directory)) if (name.endsWith('.tmp')) rmSync(join(directory, name))
+const indexes = new SegmentIndexes(
+  {
+    nearest: createUsearchIndexes(),
+    builder: createIndexBuilder(),
+    pathOf: (name) => join(directory, name),
+    names: () => readdirSync(directory),
+    remove: (name) => rmSync(join(directory, name), { force: true }),
+  },
+  createNodeLogger({ level: 'warning', isPretty: false }),
+)
+const host = new ViewHost(indexes)
+setInterval(() => indexes.look(), LOOK_MS).unref()
+
+parentPort?.on('message', (messages: readonly ToCollectionsThread[]) => {
+  let answers: FromCollectionsThread[] = []
+  let sentMs = performance.now()
+  for (const [at, message] of messages.entries()) {
+    const { call, number } = message
+    if (call === 'ask') answers.push({ number, ...ask(message) })
+    else {
+      const value = perform(message)
+      if (call === 'status' || call === 'settled') answers.push({ number, value })
+    }
+    const isDue = at === messages.length - 1 || performance.now() - sentMs >= ANSWER_MS_MAX
+    if (!isDue || answers.length === 0) continue
+    parentPort?.postMessage(answers)
+    answers = []
+    sentMs = performance.now()
+  }
+})
+
+function ask({ shard, request, sinceSeconds }: Question): Omit<FromCollectionsThread, 'number'> {
+  try {
+    return { value: host.ask(shard, request, sinceSeconds) }
+  } catch (error) {
+    return { value: null, error }
+  }
+}
+
+function perform(message: Exclude<ToCollectionsThread, Question>): unknown {
+  switch (message.call) {
+    case 'open':
+      return host.open(message.shard, message.definition)
+    case 'change':
+      return host.change(message.shard, message.definition)
+    case 'apply':
+      return host.apply(message.shard, message.pieces)
+    case 'close':
+      return host.close(message.shard)
+    case 'settled':
+      return null
+    case 'status':
+      return host.status()
+  }
+}

@@ -1,0 +1,83 @@
+/** The one place where a node's interfaces to the world get the real one behind them. */
+import { join } from 'node:path'
+import { statusOf } from '../base/operation-latencies.ts'
+import type { Logger } from '../env/logger.ts'
+import { createRocksEngineStore } from '../env-node/engine/rocksdb-store.ts'
+import type { EventLoopMonitor } from '../env-node/event-loop-monitor.ts'
+import { createHttpClient } from '../env-node/http-client.ts'
+import { createNodeClock } from '../env-node/node-clock.ts'
+import { createNodeCompression } from '../env-node/node-compression.ts'
+import { createNodeDisk } from '../env-node/node-disk.ts'
+import { createNodeNetwork } from '../env-node/node-network.ts'
+import { createNodeRandom } from '../env-node/node-random.ts'
+import type { GuardEvent } from '../env-node/object-store/endpoint-guard.ts'
+import { createObjectStores } from '../env-node/object-store/open-object-store.ts'
+import type { Watchdog } from '../env-node/watchdog.ts'
+import type { Measurements } from '../server/monitoring/measurements.ts'
+import { timedDisk, timedEngines } from '../server/monitoring/timed-world.ts'
+import type { World } from '../server/node-options.ts'
+import { ThreadViews } from './collections-thread.ts'
+import { createPeerNetwork } from './peer-network.ts'
+
+/** Beyond what the node answers, so that it, and not the socket, says that there are too many. */
+const CONNECTIONS_HEADROOM = 1_000
+
+export type ComposedWorld = {
+  readonly world: World
+  /** After the node stopped. */
+  close(): Promise<void>
+}
+
+export type WorldParts = {
+  readonly directory: string
+  /** Counts errors into `measurements`. */
+  readonly logger: Logger
+  readonly measurements: Measurements
+  readonly maxConnections: number
+  readonly watchdog: Watchdog
+  readonly loop: EventLoopMonitor
+  /** Null: nodes trust whoever reaches them. */
+  readonly peerCertificates: string | null
+  /** The only servers, beside the services' own, that get to see the node's credentials. */
+  readonly storeEndpoints: readonly string[]
+}
+
+export function composeWorld(parts: WorldParts): ComposedWorld {
+  const { directory, logger, measurements, maxConnections, watchdog, loop, peerCertificates } = parts
+  const clock = createNodeClock((lateMs) => loop.timerFired(lateMs))
+  const disk = createNodeDisk({ directory, dedicatedProgress: watchdog })
+  const network = createNodeNetwork({
+    maxConnections: maxConnections + CONNECTIONS_HEADROOM,
+    onAcceptFault: (fault) => logger.warning('a connection could not be accepted', { error: fault }),
+  })
+  const peerNetwork = peerCertificates === null ? null : createPeerNetwork(peerCertificates, logger)
+  const engines = createRocksEngineStore({ directory: join(directory, 'engines'), log: logger })
+  const random = createNodeRandom()
+  const onEvent = (event: GuardEvent): void => {
+    if (event.kind !== 'call') return
+    const status = event.error === null ? 'success' : statusOf(event.error)
+    measurements.latencies.histogram('object-store', status).add(event.tookMs)
+  }
+  const stores = createObjectStores({ clock, random, log: logger, onEvent, endpoints: parts.storeEndpoints })
+  const views = new ThreadViews(join(directory, 'indexes'), logger)
+  const world: World = {
+    clock,
+    random,
+    disk: timedDisk(disk, measurements.openCalls),
+    network,
+    ...(peerNetwork === null ? {} : { peerNetwork }),
+    engines: timedEngines(engines, measurements.openCalls),
+    logger,
+    http: createHttpClient(),
+    measurements,
+    backups: { stores, compression: createNodeCompression() },
+    views,
+  }
+  return {
+    world,
+    close: async () => {
+      await views.end()
+      await disk.close()
+    },
+  }
+}

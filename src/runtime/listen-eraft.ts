@@ -1,0 +1,32 @@
+/** Opens the port for eRaft's clients, where one is asked for: docs/reference/eraft.md. */
+import { fileURLToPath } from 'node:url'
+import type { Logger } from '../env/logger.ts'
+import type { GrpcListener, GrpcService } from '../env-node/grpc-server.ts'
+import type { EraftServices } from '../server/eraft/eraft-services.ts'
+import { Err } from '../server/eraft/messages.ts'
+import type { OptionValues } from './options/option-table.ts'
+
+const PROTOCOLS = new URL('../../protocols/', import.meta.url)
+
+type Methods = Readonly<Record<string, (request: unknown) => Promise<unknown>>>
+
+/** Null: no port was asked for. `services`: null until the node answers. */
+export async function listenEraft(
+  { host, 'eraft-port': port }: Pick<OptionValues, 'host' | 'eraft-port'>,
+  services: () => EraftServices | null,
+  logger: Logger,
+): Promise<GrpcListener | null> {
+  if (port === null) return null
+  const { listenGrpc } = await import('../env-node/grpc-server.ts')
+  const serviceIn = (file: string, name: keyof EraftServices): GrpcService => ({
+    file: fileURLToPath(new URL(`${file}.proto`, PROTOCOLS)),
+    name: `${file}pb.${name}`,
+    call: async (method, request) => {
+      const service = services()?.[name] as Methods | undefined
+      // A node that starts is asked again.
+      return service === undefined ? { err: Err.wrongLeader } : service[method]?.(request)
+    },
+  })
+  const offered = [serviceIn('shardkv', 'ShardKVService'), serviceIn('shardctrler', 'ShardCtrlerService')]
+  return listenGrpc({ host, port }, offered, logger)
+}

@@ -1,0 +1,82 @@
+/** From options as an operator writes them to those a node takes. */
+import { arch, hostname, release, type } from 'node:os'
+import { resolve } from 'node:path'
+import type { Address } from '../env/network.ts'
+import { availableMemoryBytes, minFreeMemoryBytes } from '../env-node/available-memory.ts'
+import { parseObjectUrl } from '../env-node/object-store/object-url.ts'
+import { processMemory } from '../env-node/process-memory.ts'
+import type { Metric } from '../server/monitoring/metrics-text.ts'
+import type { NodeOptions } from '../server/node-options.ts'
+import type { BackupKey } from '../storage/objects/backup-key.ts'
+import type { OptionValues } from './options/option-table.ts'
+
+export type Bound = {
+  readonly httpAddress: Address
+  readonly eraftAddress: Address | null
+  readonly processId: number
+  readonly password: string | null
+  readonly processMetrics: () => readonly Metric[]
+  readonly backupKey: BackupKey | null
+}
+
+export function nodeOptionsFrom(values: OptionValues, bound: Bound): NodeOptions {
+  const advertiseHost = values['advertise-host'] ?? (isWildcard(values.host) ? hostname() : values.host)
+  return {
+    nodeId: values['node-id'],
+    host: values.host,
+    advertiseHost,
+    redisPort: values['redis-port'],
+    peerPort: values['peer-port'],
+    operatingSystem: `${type()} ${release()} ${arch()}`,
+    dataDirectory: resolve(values['data-dir']),
+    httpAddress: { host: advertiseHost, port: bound.httpAddress.port },
+    ...(bound.eraftAddress === null
+      ? {}
+      : { eraftAddress: { host: advertiseHost, port: bound.eraftAddress.port } }),
+    processId: bound.processId,
+    residentMemoryBytes: () => processMemory().rss,
+    processMetrics: bound.processMetrics,
+    alertWebhook: values['alert-webhook'],
+    join: values.join ?? [],
+    roles: values.roles,
+    dataGroups: values.groups,
+    password: bound.password,
+    heartbeatMs: values.heartbeat,
+    electionTimeoutMs: values['election-timeout'],
+    maxValueBytes: values['max-value-size'],
+    maxMemoryBytes: values['max-memory'],
+    availableMemoryBytes,
+    minFreeMemoryBytes: minFreeMemoryBytes(),
+    minFreeBytes: values['min-free-space'],
+    resumeIntervalMs: values['resume-interval'],
+    resumeAttemptsMax: values['resume-max-attempts'],
+    scrubIntervalMs: values['scrub-interval'],
+    scrubBytesPerSecond: values['scrub-rate'],
+    maxConnections: values['max-connections'],
+    drainTimeoutMs: values['drain-timeout'],
+    backup: {
+      to: values['backup-to'],
+      intervalMs: values['backup-interval'],
+      keepMs: values['backup-keep'],
+      verifies: values['backup-verify'],
+      key: bound.backupKey,
+    },
+  }
+}
+
+/** The servers of object stores that the operator has named. */
+export function storeEndpointsFrom(values: OptionValues): readonly string[] {
+  const place = values['backup-to'] === null ? null : parseObjectUrl(values['backup-to'])
+  const scheduled = place === null || place.kind === 'directory' ? null : place.endpoint
+  return [scheduled, values['backup-endpoint']].filter((endpoint) => endpoint !== null)
+}
+
+/** The host at which a process of this machine reaches a listener that is bound to `host`. */
+export function localHost(host: string): string {
+  if (host === '0.0.0.0') return '127.0.0.1'
+  return host === '::' ? '::1' : host
+}
+
+export function isWildcard(host: string): boolean {
+  return host === '0.0.0.0' || host === '::'
+}

@@ -1,0 +1,55 @@
+/**
+ * What is wrong with an option, and where it came from. Problems are collected and reported
+ * together, so that an operator fixes a file once and not once per line.
+ */
+
+import { type StorageError, storageError } from '../../base/errors.ts'
+import { environmentVariable, type OptionName } from './option-table.ts'
+
+export type OptionSource =
+  | { readonly kind: 'flag' }
+  | { readonly kind: 'environment' }
+  | { readonly kind: 'file'; readonly path: string; readonly line: number; readonly column: number }
+  | { readonly kind: 'default' }
+
+export type OptionProblem = {
+  /** `file:line:column`, `--flag` or the environment variable: where to go and change it. */
+  readonly where: string
+  /** What is wrong, as a sentence without its full stop. */
+  readonly message: string
+  /** What would be right; null when the message says it. */
+  readonly allowed: string | null
+  /** Told apart because it has an error code of its own. */
+  readonly kind?: 'exposure'
+}
+
+export function describeSource(name: OptionName, source: OptionSource): string {
+  switch (source.kind) {
+    case 'flag':
+      return `--${name}`
+    case 'environment':
+      return environmentVariable(name)
+    case 'file':
+      return `${source.path}:${source.line}:${source.column}`
+    case 'default':
+      return `the default of --${name}`
+  }
+}
+
+export function describeProblem(problem: OptionProblem): string {
+  const allowed = problem.allowed === null ? '' : `; ${problem.allowed}`
+  return `${problem.where}: ${problem.message}${allowed}`
+}
+
+/** One error for all that is wrong with the options; the catalogue's own code where there is one. */
+export function configurationError(problems: readonly OptionProblem[]): StorageError {
+  const lines = problems.map((problem) => `\n  ${describeProblem(problem)}`).join('')
+  const isExposure = problems.length === 1 && problems[0]?.kind === 'exposure'
+  const count = problems.length === 1 ? 'an option is' : `${problems.length} options are`
+  return storageError(isExposure ? 'unsafeExposure' : 'invalidConfiguration', {
+    message: `${count} not usable:${lines}`,
+    hint: isExposure
+      ? 'docs/reference/options.md describes password-file and force-insecure-bind.'
+      : 'docs/reference/options.md lists every option; holdfast config check FILE reads a file without starting.',
+  })
+}

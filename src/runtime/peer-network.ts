@@ -1,0 +1,27 @@
+/** Connections between nodes that prove to each other that they are nodes (`peer-tls-dir`). */
+import type { Logger } from '../env/logger.ts'
+import type { Network } from '../env/network.ts'
+import { createNodeNetwork } from '../env-node/node-network.ts'
+import { PeerCertificates } from '../env-node/peer-certificates.ts'
+
+/** Whoever is refused tries again, many times a second. */
+const TELL_EVERY_MS = 60_000
+
+/** Throws where the certificates can't be used. */
+export function createPeerNetwork(directory: string, logger: Logger): Network {
+  let toldMs = Number.NEGATIVE_INFINITY
+  const certificates = new PeerCertificates(directory, (error) =>
+    logger.error('the new certificates can not be used; the last good ones go on', { error }),
+  )
+  return createNodeNetwork({
+    certificates,
+    onAcceptFault: (error) => {
+      const nowMs = performance.now()
+      if (nowMs - toldMs < TELL_EVERY_MS) return
+      toldMs = nowMs
+      logger.warning('a connection to the peer port was refused: it showed no certificate of our authority', {
+        error,
+      })
+    },
+  })
+}

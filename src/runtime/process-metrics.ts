@@ -1,0 +1,44 @@
+/** Readings of this process for `/metrics`. */
+import type { EventLoopMonitor } from '../env-node/event-loop-monitor.ts'
+import { processMemory } from '../env-node/process-memory.ts'
+import type { Metric } from '../server/monitoring/metrics-text.ts'
+
+const MS_PER_SECOND = 1_000
+
+export function makeProcessMetrics(loop: EventLoopMonitor): () => readonly Metric[] {
+  return () => {
+    const { p50Ms, p99Ms, maxMs, busyRatio } = loop.read()
+    const { rss, heapUsed } = processMemory()
+    const { user, system } = process.cpuUsage()
+    return [
+      single('gauge', 'process_resident_memory_bytes', 'Memory the process occupies', rss),
+      single('gauge', 'holdfast_process_heap_bytes', 'Memory that objects occupy', heapUsed),
+      single(
+        'counter',
+        'process_cpu_seconds_total',
+        'Time the processors spent on the process',
+        (user + system) / 1e6,
+      ),
+      {
+        name: 'holdfast_event_loop_delay_seconds',
+        kind: 'summary',
+        help: 'How late the main loop turned within the last minute',
+        samples: [
+          { labels: { quantile: '0.5' }, value: p50Ms / MS_PER_SECOND },
+          { labels: { quantile: '0.99' }, value: p99Ms / MS_PER_SECOND },
+          { labels: { quantile: '1' }, value: maxMs / MS_PER_SECOND },
+        ],
+      },
+      single(
+        'gauge',
+        'holdfast_event_loop_busy_ratio',
+        'Part of the last minute in which the main loop worked, 0 to 1',
+        busyRatio,
+      ),
+    ]
+  }
+}
+
+function single(kind: 'counter' | 'gauge', name: string, help: string, value: number): Metric {
+  return { name, kind, help, samples: [{ labels: {}, value }] }
+}

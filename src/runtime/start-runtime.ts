@@ -1,0 +1,183 @@
+/**
+ * Starts and stops a real node: locks the data directory, opens the listeners (HTTP first, so that probes are
+ * answered during recovery), starts the node and publishes its endpoints. Signals and exit codes belong to the caller.
+ *
+ * Failure model: a failed start releases everything that it acquired, and names the option to change.
+ */
+import { resolve } from 'node:path'
+import type { HttpListener } from '../env/http.ts'
+import type { Logger } from '../env/logger.ts'
+import { createEventLoopMonitor } from '../env-node/event-loop-monitor.ts'
+import type { GrpcListener } from '../env-node/grpc-server.ts'
+import { listenHttp } from '../env-node/http-server.ts'
+import { startWatchdog, type Watchdog } from '../env-node/watchdog.ts'
+import { makeHttpRoutes } from '../server/http/http-routes.ts'
+import { countingLogger, createMeasurements } from '../server/monitoring/measurements.ts'
+import { startNode } from '../server/node.ts'
+import type { NodeOptions, RunningNode } from '../server/node-options.ts'
+import { composeWorld } from './compose-world.ts'
+import { acquireDataDirectory } from './data-directory.ts'
+import { type Endpoints, removeEndpoints, writeEndpoints } from './endpoints-file.ts'
+import { explainDirectory, explainFailure } from './explain-failure.ts'
+import { listenEraft } from './listen-eraft.ts'
+import { listenMilvus, type MilvusListener } from './listen-milvus.ts'
+import { localHost, nodeOptionsFrom, storeEndpointsFrom } from './node-options-from.ts'
+import { loadBackupKey, loadPassword } from './options/load-options.ts'
+import type { ResolvedOptions } from './options/resolved-options.ts'
+import { isLoopback } from './options/validate-options.ts'
+import { showAddress } from './options/value-kinds.ts'
+import { makeProcessMetrics } from './process-metrics.ts'
+
+export type Runtime = {
+  readonly node: RunningNode
+  readonly endpoints: Endpoints
+  /** Hands over leadership, drains requests and releases every resource. */
+  stop(): Promise<void>
+}
+
+export type RuntimeHost = {
+  readonly processId: number
+  readonly logger: Logger
+  /** Whether the watchdog thread logs text instead of JSON. */
+  readonly isPretty: boolean
+}
+
+type Cleanup = () => void | Promise<void>
+
+export async function startRuntime(resolved: ResolvedOptions, host: RuntimeHost): Promise<Runtime> {
+  const cleanups: Cleanup[] = []
+  try {
+    const started = await start(resolved, host, (cleanup) => void cleanups.unshift(cleanup))
+    return { ...started, stop: () => runAll(cleanups) }
+  } catch (thrown) {
+    await runAll(cleanups).catch((error: unknown) =>
+      host.logger.error('cleanup after a failed start failed', { error }),
+    )
+    throw explainFailure(thrown, resolved)
+  }
+}
+
+/** Deferred cleanups run in reverse order. */
+async function start(
+  resolved: ResolvedOptions,
+  { processId, isPretty, ...host }: RuntimeHost,
+  defer: (cleanup: Cleanup) => void,
+): Promise<Omit<Runtime, 'stop'>> {
+  const { values } = resolved
+  const directory = resolve(values['data-dir'])
+  const password = await loadPassword(resolved)
+  const backupKey = await loadBackupKey(resolved)
+  const { lock } = await acquireDataDirectory(directory, processId).catch((thrown: unknown) => {
+    throw explainDirectory(thrown, resolved)
+  })
+  defer(() => lock.release())
+  const measurements = createMeasurements({ monotonicMs: () => performance.now() })
+  const logger = countingLogger(host.logger, measurements.errors)
+  warnOfExposure(resolved, logger)
+  let serving: RunningNode | null = null
+  const loop = createEventLoopMonitor()
+  const processMetrics = makeProcessMetrics(loop)
+  const routes = makeHttpRoutes({ node: () => serving, processMetrics })
+  const http = await listenHttp({ host: values.host, port: values['http-port'] }, routes, logger)
+  defer(() => http.close())
+  const eraft = await listenEraft(values, () => serving?.eraft ?? null, logger)
+  const closeEraft = once(() => eraft?.close())
+  defer(closeEraft)
+  const milvusAddress = { host: values.host, port: values['milvus-port'] }
+  const milvus = await listenMilvus(milvusAddress, () => serving?.milvus ?? null, logger)
+  const closeMilvus = once(() => milvus.close())
+  defer(closeMilvus)
+  const watchdog = await watch(resolved, logger, isPretty)
+  defer(() => watchdog.stop())
+  const composed = composeWorld({
+    directory,
+    logger,
+    measurements,
+    maxConnections: values['max-connections'],
+    watchdog,
+    loop,
+    peerCertificates: values['peer-tls-dir'],
+    storeEndpoints: storeEndpointsFrom(values),
+  })
+  defer(() => composed.close())
+  const options = nodeOptionsFrom(values, {
+    httpAddress: http.address,
+    eraftAddress: eraft?.address ?? null,
+    processId,
+    password,
+    processMetrics,
+    backupKey,
+  })
+  const node = await startNode(composed.world, options)
+  serving = node
+  defer(() => node.stop())
+  // The gRPC listeners drain while the node can still answer their calls.
+  defer(closeMilvus)
+  defer(closeEraft)
+  defer(() => removeEndpoints(directory))
+  const endpoints = endpointsOf(node, options, { http, eraft, milvus })
+  await writeEndpoints(directory, endpoints)
+  return { node, endpoints }
+}
+
+/** Runs every cleanup even if one fails, then throws what failed. */
+async function runAll(cleanups: Cleanup[]): Promise<void> {
+  const errors: unknown[] = []
+  for (const cleanup of cleanups.splice(0)) {
+    try {
+      await cleanup()
+    } catch (error) {
+      errors.push(error)
+    }
+  }
+  if (errors.length > 1) throw new AggregateError(errors, errors.join('; '))
+  if (errors.length === 1) throw errors[0]
+}
+
+function once(cleanup: Cleanup): Cleanup {
+  const pending = [cleanup]
+  return () => pending.pop()?.()
+}
+
+function endpointsOf(
+  node: RunningNode,
+  options: NodeOptions,
+  { http, eraft, milvus }: { http: HttpListener; eraft: GrpcListener | null; milvus: MilvusListener },
+): Endpoints {
+  const host = localHost(options.host)
+  return {
+    nodeId: node.nodeId,
+    pid: options.processId,
+    redis: { host, port: node.endpoints.redis.port },
+    milvus: { host, port: milvus.address.port },
+    http: { host, port: http.address.port },
+    peer: { host, port: node.endpoints.peer.port },
+    ...(eraft === null ? {} : { eraft: { host, port: eraft.address.port } }),
+  }
+}
+
+/** The watchdog only observes: the node continues if its thread dies. */
+async function watch(resolved: ResolvedOptions, logger: Logger, isPretty: boolean): Promise<Watchdog> {
+  const port = resolved.values['livez-port']
+  const watchdog = await startWatchdog({
+    listen: port === null ? null : { host: resolved.values.host, port },
+    isPretty,
+    onDeath: (error) =>
+      logger.error('the watchdog thread died; event loop stalls are no longer detected', { error }),
+  })
+  if (watchdog.address !== null)
+    logger.info('the watchdog answers GET /livez', { address: showAddress(watchdog.address) })
+  return watchdog
+}
+
+function warnOfExposure({ values }: ResolvedOptions, logger: Logger): void {
+  if (isLoopback(values.host)) return
+  if (values['force-insecure-bind']) {
+    logger.warning('ports are open to other machines by force-insecure-bind', { host: values.host })
+  } else {
+    const ports = values['peer-tls-dir'] === null ? 'the peer and HTTP ports are' : 'the HTTP port is'
+    logger.warning(`${ports} open to other machines and without a password: keep strangers away`, {
+      host: values.host,
+    })
+  }
+}

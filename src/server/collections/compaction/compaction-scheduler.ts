@@ -1,0 +1,116 @@
+/**
+ * Sees to it that shards do not grow by what is no longer worth a record: on the node that leads a shard's group, where its rows are in
+ * memory, one shard at a time. Records that came one by one are put together soon; once as many rows have died as there are, the whole
+ * shard is gone through, so that each row is rewritten a few times at most, however long it lives.
+ *
+ * Rows that have expired die here too.
+ *
+ * Failure model: what fails is tried again at a later look.
+ */
+
+import type { ByteString } from '../../../base/bytes.ts'
+import type { Timer } from '../../../env/clock.ts'
+import type { Logger } from '../../../env/logger.ts'
+import { startPeriodicTask } from '../../../env/periodic-task.ts'
+import { collectionWithId } from '../../../vector/catalog/collections.ts'
+import { expiredBefore, lifeSecondsOf } from '../../../vector/catalog/row-life.ts'
+import { encodePiece } from '../../../vector/piece.ts'
+import { ShardStep } from '../../../vector/shard/execute-shard.ts'
+import { parseShardId } from '../../../vector/shard/shard-records.ts'
+import type { CollectionCatalog } from '../collection-catalog.ts'
+import type { ShardFeed } from '../shard-feed.ts'
+import type { ShardFeeds } from '../shard-feeds.ts'
+import type { ShardStatus } from '../view/view-host.ts'
+import { type CompactionWorld, ShardCompaction } from './shard-compaction.ts'
+
+const POLL_MS = 1_000
+/** Small records that are worth merging. */
+const LOOSE_RECORDS_MIN = 256
+/** Rows that have died, and deletions: so many at least, and as many as there are rows. */
+const WASTE_MIN = 1_000
+
+export type CompactionSchedulerSources = Omit<CompactionWorld, 'isStopped' | 'pause'> & {
+  readonly logger: Logger
+  readonly feeds: ShardFeeds
+  readonly catalog: Pick<CollectionCatalog, 'read'>
+}
+
+export class CompactionScheduler {
+  readonly #sources: CompactionSchedulerSources
+  readonly #world: CompactionWorld
+  /** What `wasteCount` was when the shard was gone through the last time. */
+  readonly #swept = new WeakMap<ShardFeed, number>()
+  #task: Timer | null = null
+  #pauseTimer: Timer | null = null
+  #isStopped = false
+  #endPause: () => void = () => {}
+
+  constructor(sources: CompactionSchedulerSources) {
+    this.#sources = sources
+    this.#world = {
+      ...sources,
+      isStopped: () => this.#isStopped,
+      pause: (delayMs) => this.#pause(delayMs),
+    }
+  }
+
+  start(): void {
+    const { clock, logger } = this.#sources
+    this.#task = startPeriodicTask(clock, POLL_MS, () =>
+      this.#poll().catch((error: unknown) => logger.warning('shard compaction failed; retrying', { error })),
+    )
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#task?.cancel()
+    this.#pauseTimer?.cancel()
+    this.#endPause()
+  }
+
+  #pause(delayMs: number): Promise<void> {
+    if (this.#isStopped) return Promise.resolve()
+    return new Promise((resolve) => {
+      this.#endPause = resolve
+      this.#pauseTimer = this.#sources.clock.setTimer(delayMs, resolve)
+    })
+  }
+
+  async #poll(): Promise<void> {
+    const led = this.#sources.feeds.all.filter(({ group, isLoaded }) => isLoaded && group.isLeader)
+    if (led.length === 0) return
+    const status = new Map<ByteString, ShardStatus>()
+    for (const one of await this.#sources.views.status()) status.set(one.shard, one)
+    for (const feed of led) {
+      const known = status.get(feed.shard)
+      if (known === undefined || this.#isStopped) continue
+      await this.#expire(feed, known)
+      await this.#compactIfDue(feed, known)
+    }
+  }
+
+  /** Readers leave out by themselves what has expired; here it dies for all of them, so that merging drops it. */
+  async #expire({ shard, definition }: ShardFeed, { oldestSeconds }: ShardStatus): Promise<void> {
+    const { catalog, clock, router } = this.#sources
+    const nowMs = clock.wallMs()
+    if (oldestSeconds >= expiredBefore(definition.lifeSeconds, nowMs)) return
+    // What this node knows may be old by any length of time, and rows may have been given longer to live since.
+    const collection = collectionWithId(await catalog.read(), parseShardId(shard).collection)
+    if (collection === null) return
+    const beforeSeconds = expiredBefore(lifeSecondsOf(collection.properties), nowMs)
+    if (oldestSeconds >= beforeSeconds) return
+    await router.ask(shard, [ShardStep.write, '0', encodePiece({ kind: 'expiry', beforeSeconds })], true)
+  }
+
+  async #compactIfDue(feed: ShardFeed, { rowCount, wasteCount }: ShardStatus): Promise<void> {
+    const { merges, loose } = feed
+    const before = this.#swept.get(feed) ?? 0
+    // The rows were loaded anew: what was merged away does not count any more.
+    const waste = wasteCount < before ? wasteCount : wasteCount - before
+    if (merges.wanted > merges.swept || waste >= Math.max(WASTE_MIN, rowCount)) {
+      loose.take()
+      if (await new ShardCompaction(this.#world, feed, true).run(0)) this.#swept.set(feed, wasteCount)
+    } else if (loose.count >= LOOSE_RECORDS_MIN)
+      await new ShardCompaction(this.#world, feed, false).run(loose.take())
+  }
+}

@@ -1,0 +1,24 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createSimClock } from '../../../sim/world/clock.ts'
+import { createScheduler } from '../../../sim/world/scheduler.ts'
+import { bootstrapCluster, type FoundingParts } from './bootstrap-cluster.ts'
+
+test('attempts to found a cluster that fail at once have pauses between them, and end with the first that works', async () => {
+  const scheduler = createScheduler()
+  const attemptsMs: number[] = []
+  const parts: FoundingParts = {
+    clock: createSimClock(scheduler),
+    router: {
+      submit: (_request, responder) => {
+        if (attemptsMs.push(scheduler.nowMs) < 3) responder.fail({ kind: 'storage', error: new Error('EIO') })
+        else responder.reply({ kind: 'refused', reason: 'the cluster is founded already' })
+      },
+    },
+    isStopping: () => false,
+    onFailure: (error) => assert.fail(error),
+  }
+  bootstrapCluster(parts, { kind: 'read' }, false)
+  await scheduler.run()
+  assert.deepEqual(attemptsMs, [0, 100, 200])
+})

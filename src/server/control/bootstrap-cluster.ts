@@ -1,0 +1,41 @@
+/** The first entry of a cluster: its founder writes down who it is and which groups there are. */
+
+import { type StorageError, storageError, toStorageError } from '../../base/errors.ts'
+import { CONTROL_GROUP } from '../../base/ids.ts'
+import type { ClusterCommand } from '../../cluster/cluster-machine.ts'
+import type { Clock } from '../../env/clock.ts'
+import type { ControlRouter } from './control-machine.ts'
+
+/** Rough size of the first command in the log. */
+const BOOTSTRAP_BYTES = 512
+/** Where the log fails, each attempt fails at once. */
+const BOOTSTRAP_PAUSE_MS = 100
+
+export type FoundingParts = {
+  readonly clock: Clock
+  readonly router: Pick<ControlRouter, 'submit'>
+  readonly isStopping: () => boolean
+  readonly onFailure: (error: StorageError) => void
+}
+
+/** `isFirst`: nobody can have heard of this cluster, so a failure ends the start; else it is tried until it is written. */
+export function bootstrapCluster(parts: FoundingParts, command: ClusterCommand, isFirst: boolean): void {
+  const { clock, router, isStopping, onFailure } = parts
+  if (isStopping()) return
+  router.submit(
+    { group: CONTROL_GROUP, isWrite: true, command, bytes: BOOTSTRAP_BYTES, lane: null },
+    {
+      // Refused: it was founded before the crash after all.
+      reply: () => {},
+      fail: (failure) => {
+        if (isStopping()) return
+        if (!isFirst) clock.setTimer(BOOTSTRAP_PAUSE_MS, () => bootstrapCluster(parts, command, false))
+        else if (failure.kind === 'storage') onFailure(toStorageError(failure.error))
+        else {
+          const message = `the cluster could not be founded: its first entry was not committed (${failure.kind})`
+          onFailure(storageError('groupUnavailable', { message }))
+        }
+      },
+    },
+  )
+}

@@ -1,0 +1,116 @@
+/**
+ * Carries out, on this node, that groups come and go, and tells the control group what has happened: by the catalog, step
+ * by step, and again until the catalog shows it.
+ */
+import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
+import type { Catalog } from '../../cluster/catalog.ts'
+import type { ClusterCommand } from '../../cluster/cluster-machine.ts'
+import { hasEnded, isEmptied } from '../../cluster/groups.ts'
+import { pendingChanges } from '../../cluster/pending-changes.ts'
+import { groupsOf } from '../../cluster/replicas.ts'
+import type { Logger } from '../../env/logger.ts'
+import { allMembers, isVoter, type Membership } from '../../raft/membership.ts'
+import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { GroupHost } from '../../replica/group-host.ts'
+import { isComplete } from './membership-reconciler.ts'
+
+/**
+ * A group without slots still says where they have gone: for so long after the last one went, and longer than anybody
+ * waits for an answer that was sent for here.
+ */
+const FAREWELL_MS = 20_000
+
+export type GroupKeeperOptions = {
+  readonly self: ReplicaId
+  readonly logger: Logger
+  readonly host: Pick<GroupHost, 'groups' | 'found' | 'drop' | 'shareMemory'>
+  /** Resolves when it is known what became of it; never rejects. */
+  readonly tell: (command: ClusterCommand) => Promise<void>
+}
+
+export class GroupReconciler {
+  readonly #options: GroupKeeperOptions
+  /** Since when a group that is led here has been empty. */
+  readonly #emptySinceMs = new Map<GroupId, number>()
+  /** The catalog that was seen last, and how many groups were here then. */
+  #seen: { readonly catalog: Catalog; readonly groups: number } | null = null
+  #isTelling = false
+  #isFounding = false
+
+  constructor(options: GroupKeeperOptions) {
+    this.#options = options
+  }
+
+  /** Call often. `isCurrent`: an old catalog may want a group made that was made, and removed, long ago. */
+  keep(catalog: Catalog, isCurrent: boolean, nowMs: number): void {
+    const { host, self } = this.#options
+    // A node that is being removed still has what it is to leave.
+    host.shareMemory(Math.max(groupsOf(catalog, self).length, host.groups.size - 1))
+    // Most of the time nothing comes or goes.
+    const isKnown = this.#seen?.catalog === catalog && this.#seen.groups === host.groups.size
+    if (isKnown && pendingChanges(catalog).length === 0) return
+    this.#seen = { catalog, groups: host.groups.size }
+    for (const { group, founding } of catalog.groups)
+      if (founding?.by === self && !founding.isMade && isCurrent && !host.groups.has(group))
+        this.#found(group)
+    for (const id of host.groups.keys()) if (hasEnded(catalog, id)) void host.drop(id)
+    const news = this.#news(catalog, nowMs)
+    if (news !== null) this.#tell(news)
+  }
+
+  /** What the catalog does not know yet of the groups that are led here. */
+  #news(catalog: Catalog, nowMs: number): ClusterCommand | null {
+    const led = [...this.#options.host.groups.values()].filter((group) => group.isLeader)
+    for (const group of led) {
+      const { id } = group
+      const founding = catalog.groups.find((one) => one.group === id)?.founding ?? null
+      if (founding?.isMade === false) return { kind: 'groupMade', group: id }
+      if (founding !== null && isComplete(catalog, group)) return { kind: 'groupFounded', group: id }
+      const gone = goneFrom(catalog, group)
+      if (gone !== null) return { kind: 'leaveGroup', replicaId: gone, group: id }
+    }
+    const emptied = led.filter(({ id }) => isEmptied(catalog, id)).map(({ id }) => id)
+    for (const id of this.#emptySinceMs.keys()) if (!emptied.includes(id)) this.#emptySinceMs.delete(id)
+    for (const id of emptied) {
+      const sinceMs = this.#emptySinceMs.get(id) ?? nowMs
+      this.#emptySinceMs.set(id, sinceMs)
+      if (nowMs - sinceMs >= FAREWELL_MS) return { kind: 'endGroup', group: id }
+    }
+    return null
+  }
+
+  #tell(news: ClusterCommand): void {
+    if (this.#isTelling) return
+    this.#isTelling = true
+    void this.#options.tell(news).finally(() => {
+      this.#isTelling = false
+    })
+  }
+
+  /** Alone: until the catalog says that the group is there, nobody else may belong to it. */
+  #found(group: GroupId): void {
+    if (this.#isFounding) return
+    this.#isFounding = true
+    const { host, self, logger } = this.#options
+    host
+      .found(group, { voters: [self], votersOutgoing: [], learners: [], learnersNext: [] })
+      .catch((error: unknown) => logger.warning('a new group could not be made yet', { group, error }))
+      .finally(() => {
+        this.#isFounding = false
+      })
+  }
+}
+
+/** A node that is being removed and has no part in the group any more, though the catalog counts it in. */
+function goneFrom({ nodes }: Catalog, { id, raft }: AnyGroup): ReplicaId | null {
+  const leaving = nodes.filter((node) => node.leaving?.includes(id) === true)
+  if (leaving.length === 0) return null
+  const { membership, membershipPending } = raft.status()
+  const gone = leaving.find((node) => !membershipPending && !hasPart(membership, id, node.replicaId))
+  return gone?.replicaId ?? null
+}
+
+/** In the control group it listens until the end, to learn of it. */
+function hasPart(membership: Membership, group: GroupId, replica: ReplicaId): boolean {
+  return group === CONTROL_GROUP ? isVoter(membership, replica) : allMembers(membership).includes(replica)
+}

@@ -1,0 +1,202 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { GROUP, LOCAL, nodeWith, STATUS } from '../../../test/node-status.ts'
+import { storageError } from '../../base/errors.ts'
+import type { HttpRequest, HttpResponse } from '../../env/http.ts'
+import { HealthHistory, healthOf } from '../monitoring/health.ts'
+import type { Measurements } from '../monitoring/measurements.ts'
+import { renderMetrics } from '../monitoring/metrics-text.ts'
+import type { LocalReplicaStatus, NodeStatus, StorageTrouble } from '../monitoring/node-status.ts'
+import { makeHttpRoutes, READY_APPLY_LAG_MAX } from './http-routes.ts'
+
+type Asking = {
+  readonly method?: string
+  readonly query?: ReadonlyMap<string, string>
+  readonly headers?: ReadonlyMap<string, string>
+  readonly change?: (measurements: Measurements) => void
+}
+
+function ask(path: string, status: NodeStatus | null, asking: Asking = {}): Promise<HttpResponse> {
+  const { method = 'GET', query = new Map(), headers = new Map(), change } = asking
+  const node = status === null ? null : nodeWith(status, change)
+  const routes = makeHttpRoutes({ node: () => node, processMetrics: () => [] })
+  const request: HttpRequest = { method, path, query, headers, body: new Uint8Array(0) }
+  return routes(request)
+}
+
+function withLocal(change: Partial<LocalReplicaStatus>): NodeStatus {
+  return { ...STATUS, groups: [{ ...GROUP, local: { ...LOCAL, ...change } }] }
+}
+
+test('a starting node is alive and nothing else', async () => {
+  assert.equal((await ask('/livez', null)).status, 200)
+  for (const path of ['/readyz', '/healthz', '/status'])
+    assert.equal((await ask(path, null)).status, 503, path)
+  assert.equal((await ask('/metrics', null)).status, 200)
+})
+
+test('a serving node is ready and healthy', async () => {
+  for (const path of ['/livez', '/readyz', '/healthz']) {
+    assert.deepEqual([path, (await ask(path, STATUS)).body], [path, 'ok\n'])
+  }
+})
+
+test('readiness names each thing that is missing', async () => {
+  const leaderless: NodeStatus = { ...STATUS, groups: [{ ...GROUP, leader: null }] }
+  const draining: NodeStatus = {
+    ...STATUS,
+    nodes: STATUS.nodes.map((node) => ({ ...node, state: 'draining' })),
+  }
+  const cases: readonly (readonly [NodeStatus, string])[] = [
+    [leaderless, 'group 1 has no leader\n'],
+    [draining, 'the node is draining\n'],
+    [withLocal({ applyLag: READY_APPLY_LAG_MAX + 1 }), 'group 1 has 1001 committed entries still to apply\n'],
+    [{ ...STATUS, nodes: [] }, 'the node does not know itself yet\n'],
+  ]
+  for (const [status, body] of cases) {
+    const answer = await ask('/readyz', status)
+    assert.deepEqual([answer.status, answer.body], [503, body])
+  }
+})
+
+test('a group that has no replica here says nothing about this node', async () => {
+  const elsewhere: NodeStatus = { ...STATUS, groups: [{ ...GROUP, leader: null, local: null }] }
+  assert.equal((await ask('/readyz', elsewhere)).status, 200)
+})
+
+test('health names storage and replicas, and does not depend on a leader', async () => {
+  const storage = { ...STATUS.storage, state: 'degraded', reason: '2002 diskFull' } as const
+  assert.equal((await ask('/healthz', { ...STATUS, storage })).body, 'storage is degraded: 2002 diskFull\n')
+  const unhealthy = withLocal({ healthy: false, reason: '1005 logDamaged' })
+  assert.equal((await ask('/healthz', unhealthy)).body, 'group 1 here: 1005 logDamaged\n')
+  assert.equal((await ask('/healthz', { ...STATUS, groups: [{ ...GROUP, leader: null }] })).status, 200)
+})
+
+test('the status is the JSON of what the node says', async () => {
+  const { body, headers } = await ask('/status', STATUS)
+  assert.equal(headers['content-type'], 'application/json')
+  assert.deepEqual(JSON.parse(String(body)), STATUS)
+})
+
+const FULL_DISK: StorageTrouble = {
+  part: 'log',
+  code: 2002,
+  name: 'diskFull',
+  message: 'no room',
+  hint: 'Make some.',
+  healsByItself: true,
+  attempts: 3,
+}
+
+function withTroubles(...troubles: readonly StorageTrouble[]): NodeStatus {
+  const state = troubles.length === 0 ? 'healthy' : 'degraded'
+  return { ...STATUS, storage: { ...STATUS.storage, state, reason: troubles[0]?.message ?? null, troubles } }
+}
+
+test('health in JSON has each part with its code, since when, and what to do', async () => {
+  const damaged = {
+    ...FULL_DISK,
+    part: 'group 1',
+    code: 1006,
+    name: 'engineDamaged',
+    healsByItself: false,
+  } as const
+  const headers = new Map([['accept', 'application/json']])
+  const asked = await ask('/healthz', withTroubles(FULL_DISK, damaged), { headers })
+  const { state, parts } = JSON.parse(String(asked.body))
+  assert.deepEqual([asked.status, state], [503, 'unhealthy'])
+  const since = '2026-01-01T00:00:00.000Z'
+  const fine = { state: 'healthy', code: null, name: null, message: null, hint: null, since }
+  const wrong = { message: 'no room', hint: 'Make some.', since }
+  assert.deepEqual(parts, [
+    { part: 'disk', ...fine },
+    { part: 'memory', ...fine },
+    { part: 'log', state: 'degraded', code: 2002, name: 'diskFull', ...wrong },
+    { part: 'group 1', state: 'needs-operator', code: 1006, name: 'engineDamaged', ...wrong },
+  ])
+  const query = new Map([['format', 'json']])
+  const healthy = await ask('/healthz', STATUS, { query })
+  assert.deepEqual([healthy.status, JSON.parse(String(healthy.body)).state], [200, 'healthy'])
+  assert.equal((await ask('/healthz', null, { query })).status, 503)
+})
+
+test('a part keeps the time since which it is as it is', () => {
+  const time = { ms: 0 }
+  const history = new HealthHistory({ wallMs: () => time.ms })
+  const full = withTroubles(FULL_DISK)
+  const seen = [STATUS, STATUS, full, full, STATUS].map((status) => {
+    time.ms += 1_000
+    return history.date(healthOf(status)).map(({ since }) => since.slice(17, 19))
+  })
+  assert.deepEqual(seen, [
+    ['01', '01', '01', '01'],
+    ['01', '01', '01', '01'],
+    ['01', '01', '03', '01'],
+    ['01', '01', '03', '01'],
+    ['01', '01', '05', '01'],
+  ])
+})
+
+test('errors and latencies are scraped by type, code, operation and status', async () => {
+  const change = ({ errors, latencies }: Measurements): void => {
+    errors.answered(storageError('diskFull'))
+    latencies.histogram('command-write', 'success').add(0.1)
+    latencies.histogram('command-write', 'resourceExhausted').add(3)
+  }
+  const lines = String((await ask('/metrics', STATUS, { change })).body).split('\n')
+  const labels = 'operation="command-write",status="success"'
+  for (const line of [
+    'holdfast_errors_total{type="resourceExhausted",code="2002",name="diskFull"} 1',
+    'holdfast_errors_per_minute{type="resourceExhausted"} 1',
+    'holdfast_errors_per_minute{type="corruption"} 0',
+    `holdfast_operation_duration_seconds_bucket{${labels},le="0.000064"} 0`,
+    `holdfast_operation_duration_seconds_bucket{${labels},le="0.000128"} 1`,
+    `holdfast_operation_duration_seconds_bucket{${labels},le="+Inf"} 1`,
+    `holdfast_operation_duration_seconds_count{${labels}} 1`,
+    'holdfast_operation_duration_seconds_sum{operation="command-write",status="resourceExhausted"} 0.003',
+  ]) {
+    assert.ok(lines.includes(line), line)
+  }
+})
+
+test('unknown paths and methods are refused as problems', async () => {
+  const missing = await ask('/nothing', STATUS)
+  assert.equal(missing.status, 404)
+  assert.match(String(missing.body), /there is nothing at \/nothing/)
+  const posted = await ask('/status', STATUS, { method: 'POST' })
+  assert.equal(posted.status, 405)
+  assert.equal(posted.headers['allow'], 'GET, HEAD')
+  assert.equal((await ask('/livez', STATUS, { method: 'HEAD' })).status, 200)
+})
+
+test('every line of the metrics has the form that Prometheus reads', async () => {
+  const text = String((await ask('/metrics', STATUS)).body)
+  const lines = text.trimEnd().split('\n')
+  const form =
+    /^(# HELP [a-z_]+ .+|# TYPE [a-z_]+ (counter|gauge|histogram)|[a-z_]+(\{[a-z_]+="[^"]*"(,[a-z_]+="[^"]*")*\})? \S+)$/
+  for (const line of lines) assert.match(line, form)
+  assert.ok(text.endsWith('\n'))
+  for (const line of [
+    'holdfast_uptime_seconds 61',
+    'holdfast_group_commit_index{group="1"} 42',
+    'holdfast_group_applied_index{group="1"} 41',
+    'holdfast_group_slots{group="1"} 11',
+    'holdfast_group_is_leader{group="1"} 1',
+    'holdfast_storage_state{state="degraded"} 0',
+    'holdfast_client_commands_total 2',
+  ]) {
+    assert.ok(lines.includes(line), line)
+  }
+})
+
+test('labels and help are escaped, and a metric stands once', () => {
+  const metric = {
+    name: 'a',
+    kind: 'gauge',
+    help: 'x\ny\\',
+    samples: [{ labels: { l: '"\\\n' }, value: Number.POSITIVE_INFINITY }],
+  } as const
+  assert.equal(renderMetrics([metric]), '# HELP a x\\ny\\\\\n# TYPE a gauge\na{l="\\"\\\\\\n"} +Inf\n')
+  assert.throws(() => renderMetrics([metric, metric]), /stands twice/)
+  assert.throws(() => renderMetrics([{ ...metric, kind: 'counter' }]), /disagree/)
+})

@@ -1,0 +1,112 @@
+/** Puts together what a node says about itself and its cluster (node-status.ts). */
+import { CONTROL_GROUP, type NodeId, type ReplicaId } from '../../base/ids.ts'
+import type { Catalog, NodeRecord } from '../../cluster/catalog.ts'
+import { pendingChanges } from '../../cluster/pending-changes.ts'
+import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { Transport } from '../../replica/transport/transport.ts'
+import type { BackupStatus } from '../backup/backup-status.ts'
+import type { Role } from '../roles.ts'
+import type {
+  ClientStatus,
+  GroupStatus,
+  LocalReplicaStatus,
+  NodeState,
+  NodeStatus,
+  NodeSummary,
+  ReplicaStatus,
+} from './node-status.ts'
+import { type StorageSources, storageStatus } from './storage-status.ts'
+
+export type StatusSources = StorageSources & {
+  readonly version: string
+  readonly clusterId: string | null
+  readonly nodeId: NodeId
+  readonly self: ReplicaId
+  readonly roles: readonly Role[]
+  readonly uptimeMs: number
+  readonly state: NodeState
+  readonly catalog: Catalog | null
+  readonly transport: Transport
+  readonly clients: ClientStatus
+  readonly alerts: NodeStatus['alerts']
+  readonly backup: BackupStatus | null
+}
+
+export function buildStatus(sources: StatusSources): NodeStatus {
+  const { version, clusterId, nodeId, uptimeMs, catalog, groups } = sources
+  return {
+    version,
+    clusterId,
+    nodeId,
+    uptimeMs,
+    nodes: (catalog?.nodes ?? []).map((node) => summary(node, sources)),
+    groups: [...groups.values()]
+      .sort((left, right) => left.id - right.id)
+      .map((group) => groupStatus(group, catalog)),
+    groupsElsewhere: (catalog?.groups ?? []).map(({ group }) => group).filter((id) => !groups.has(id)),
+    moves: catalog?.moves.length ?? 0,
+    changes: catalog === null ? [] : pendingChanges(catalog),
+    storage: storageStatus(sources),
+    clients: sources.clients,
+    alerts: sources.alerts,
+    backup: sources.backup,
+  }
+}
+
+function summary(node: NodeRecord, sources: StatusSources): NodeSummary {
+  const isSelf = node.replicaId === sources.self
+  const state = isSelf
+    ? sources.state
+    : sources.transport.isConnected(node.replicaId)
+      ? 'serving'
+      : 'unreachable'
+  return {
+    id: node.nodeId,
+    pid: node.processId,
+    address: node.peer,
+    redis: node.redis,
+    http: node.http,
+    roles: isSelf ? sources.roles : ['control', 'data', 'gateway'],
+    state,
+  }
+}
+
+function groupStatus(group: AnyGroup, catalog: Catalog | null): GroupStatus {
+  const status = group.raft.status()
+  const nameOf = (replica: ReplicaId): NodeId =>
+    catalog?.nodes.find((node) => node.replicaId === replica)?.nodeId ?? (`replica-${replica}` as NodeId)
+  const replica = (id: ReplicaId, role: 'voter' | 'learner'): ReplicaStatus => {
+    const match = status.progress?.get(id)?.match
+    return {
+      nodeId: nameOf(id),
+      replicaId: id,
+      role,
+      lag: match === undefined ? null : Math.max(0, status.commit - match),
+    }
+  }
+  const { voters, learners } = status.membership
+  const slots = catalog?.groups.find((record) => record.group === group.id)?.slots ?? []
+  return {
+    gid: group.id,
+    term: status.term,
+    leader: status.leader === null ? null : nameOf(status.leader),
+    replicas: [...voters.map((id) => replica(id, 'voter')), ...learners.map((id) => replica(id, 'learner'))],
+    commit: status.commit,
+    slots: group.id === CONTROL_GROUP ? [] : slots,
+    local: localStatus(group),
+  }
+}
+
+function localStatus(group: AnyGroup): LocalReplicaStatus {
+  const status = group.raft.status()
+  const isLearner = status.membership.learners.includes(status.id)
+  const role = status.role === 'preCandidate' ? 'candidate' : status.role
+  return {
+    role: isLearner ? 'learner' : role,
+    applied: status.applied,
+    applyLag: Math.max(0, status.commit - status.applied),
+    logEntries: Math.max(0, status.lastIndex - status.firstIndex + 1),
+    healthy: group.health.kind === 'healthy',
+    reason: group.health.kind === 'healthy' ? null : group.health.reason,
+  }
+}

@@ -1,0 +1,248 @@
+/** What `/metrics` says: the readings of a status under names that stay. */
+import { LATENCY_BOUNDS_SECONDS } from '../../base/operation-latencies.ts'
+import type { Measurements } from './measurements.ts'
+import type { Metric, Sample } from './metrics-text.ts'
+import type { GroupStatus, LocalReplicaStatus, NodeStatus, StorageState } from './node-status.ts'
+import { WATCHED_OPERATIONS } from './open-calls.ts'
+
+const MS_PER_SECOND = 1_000
+const STORAGE_STATES: readonly StorageState[] = ['healthy', 'degraded', 'needs-operator']
+
+export function nodeMetrics(status: NodeStatus): readonly Metric[] {
+  return [
+    ...processMetrics(status),
+    ...groupMetrics(status),
+    ...storageMetrics(status),
+    ...clientMetrics(status),
+    ...backupMetrics(status),
+  ]
+}
+
+/** Nothing where no backups are made: alerts look for what is there. */
+function backupMetrics({ backup }: NodeStatus): readonly Metric[] {
+  if (backup === null) return []
+  const { last, failure } = backup
+  return [
+    single(
+      'gauge',
+      'holdfast_backup_failed',
+      '1 if the newest backup that this node tried has failed',
+      bit(failure !== null),
+    ),
+    ...(last === null
+      ? []
+      : [
+          single(
+            'gauge',
+            'holdfast_backup_made_seconds',
+            'Moment of the newest backup of this node, since 1970',
+            last.madeMs / 1_000,
+          ),
+          single('gauge', 'holdfast_backup_took_seconds', 'How long it took', last.tookMs / 1_000),
+          single('gauge', 'holdfast_backup_stored_bytes', 'What it has written', last.storedBytes),
+        ]),
+  ]
+}
+
+/** What a node counts and times beside its status. */
+export function measuredMetrics({ errors, openCalls }: Measurements): readonly Metric[] {
+  const recent = errors.recent()
+  return [
+    {
+      name: 'holdfast_errors_total',
+      kind: 'counter',
+      help: 'Errors handled since the start, each once; `holdfast explain CODE` says what each means',
+      samples: errors.all().map(({ name, code, type, count }) => ({
+        labels: { type, code: String(code), name },
+        value: count,
+      })),
+    },
+    gauge(
+      'holdfast_errors_per_minute',
+      'Errors handled within the last minute, by type',
+      recent.map(({ type, perMinute }) => ({ labels: { type }, value: perMinute })),
+    ),
+    gauge(
+      'holdfast_errors_per_hour',
+      'Errors handled within the last hour, by type',
+      recent.map(({ type, perHour }) => ({ labels: { type }, value: perHour })),
+    ),
+    gauge(
+      'holdfast_waiting_seconds',
+      'How long the oldest call that has not returned is under way; 0 when there is none',
+      WATCHED_OPERATIONS.map((operation) => ({
+        labels: { operation },
+        value: openCalls.oldestMs(operation) / MS_PER_SECOND,
+      })),
+    ),
+  ]
+}
+
+export function latencyMetric({ latencies }: Measurements): Metric {
+  return {
+    name: 'holdfast_operation_duration_seconds',
+    kind: 'histogram',
+    help: 'How long operations took, by how they ended: success, refused (a mistake of the client), an error type, unknown',
+    bounds: LATENCY_BOUNDS_SECONDS,
+    samples: latencies.all().map(({ operation, status, histogram }) => ({
+      labels: { operation, status },
+      cumulative: histogram.cumulative(),
+      sum: histogram.sumMs / MS_PER_SECOND,
+    })),
+  }
+}
+
+function processMetrics(status: NodeStatus): readonly Metric[] {
+  const { version, nodeId, nodes } = status
+  return [
+    gauge('holdfast_build_info', 'Always 1; the labels say which program answers', [
+      { labels: { version, node: nodeId }, value: 1 },
+    ]),
+    single(
+      'gauge',
+      'holdfast_uptime_seconds',
+      'Time since the node started',
+      status.uptimeMs / MS_PER_SECOND,
+    ),
+    gauge(
+      'holdfast_node_state',
+      'Always 1; the label says the state of each node as this one sees it',
+      nodes.map(({ id, state }) => ({ labels: { node: id, state }, value: 1 })),
+    ),
+  ]
+}
+
+function groupMetrics({ groups, moves, nodeId }: NodeStatus): readonly Metric[] {
+  const all = (read: (group: GroupStatus) => number): readonly Sample[] =>
+    groups.map((group) => ({ labels: { group: String(group.gid) }, value: read(group) }))
+  const local = (read: (replica: LocalReplicaStatus) => number): readonly Sample[] =>
+    groups.flatMap(({ gid, local: replica }) =>
+      replica === null ? [] : [{ labels: { group: String(gid) }, value: read(replica) }],
+    )
+  return [
+    gauge(
+      'holdfast_group_term',
+      'Raft term',
+      all(({ term }) => term),
+    ),
+    gauge(
+      'holdfast_group_commit_index',
+      'Last entry known to be committed',
+      all(({ commit }) => commit),
+    ),
+    gauge(
+      'holdfast_group_has_leader',
+      '1 if this node knows a leader',
+      all(({ leader }) => bit(leader !== null)),
+    ),
+    gauge(
+      'holdfast_group_is_leader',
+      '1 if this node leads',
+      all(({ leader }) => bit(leader === nodeId)),
+    ),
+    gauge('holdfast_group_slots', 'Hash slots the group owns', all(countSlots)),
+    single('gauge', 'holdfast_slot_moves', 'Ranges of hash slots on their way to another group', moves),
+    gauge(
+      'holdfast_group_applied_index',
+      'Last entry applied here',
+      local(({ applied }) => applied),
+    ),
+    gauge(
+      'holdfast_group_apply_lag_entries',
+      'Committed and not applied here',
+      local(({ applyLag }) => applyLag),
+    ),
+    gauge(
+      'holdfast_group_log_entries',
+      'Entries in the log here',
+      local(({ logEntries }) => logEntries),
+    ),
+    gauge(
+      'holdfast_group_healthy',
+      '1 if the replica here votes and applies',
+      local(({ healthy }) => bit(healthy)),
+    ),
+    gauge(
+      'holdfast_group_replica_lag_entries',
+      'Committed and not confirmed by the replica; only the leader knows',
+      lags(groups),
+    ),
+  ]
+}
+
+function lags(groups: readonly GroupStatus[]): readonly Sample[] {
+  return groups.flatMap(({ gid, replicas }) =>
+    replicas.flatMap(({ nodeId, lag }) =>
+      lag === null ? [] : [{ labels: { group: String(gid), node: nodeId }, value: lag }],
+    ),
+  )
+}
+
+function storageMetrics({ storage }: NodeStatus): readonly Metric[] {
+  return [
+    gauge(
+      'holdfast_storage_state',
+      '1 at the state the data directory is in',
+      STORAGE_STATES.map((state) => ({ labels: { state }, value: bit(state === storage.state) })),
+    ),
+    single('gauge', 'holdfast_storage_log_bytes', 'Size of the write-ahead log', storage.logBytes),
+    single('gauge', 'holdfast_storage_free_bytes', 'Free space of the data directory', storage.freeBytes),
+    single(
+      'gauge',
+      'holdfast_storage_size_bytes',
+      'Size of the file system of the data directory',
+      storage.totalBytes,
+    ),
+    single('gauge', 'holdfast_storage_free_inodes', 'Files that can still be made there', storage.freeInodes),
+    single('gauge', 'holdfast_storage_inodes', 'Files that the file system can hold', storage.totalInodes),
+    single(
+      'counter',
+      'holdfast_scrub_bytes_total',
+      'Bytes that were read again to look for damage',
+      storage.scrub.bytes,
+    ),
+    single(
+      'counter',
+      'holdfast_scrub_damages_total',
+      'Damages found by reading everything again',
+      storage.scrub.found,
+    ),
+    single(
+      'gauge',
+      'holdfast_scrub_last_pass_timestamp_seconds',
+      'Everything has been read at this time or later; 0: not yet',
+      (storage.scrub.lastPassMs ?? 0) / 1_000,
+    ),
+    single('counter', 'holdfast_storage_syncs_total', 'Times the log was made durable', storage.syncs),
+  ]
+}
+
+function clientMetrics({ clients }: NodeStatus): readonly Metric[] {
+  return [
+    single('gauge', 'holdfast_client_connections', 'Open client connections', clients.connections),
+    single('counter', 'holdfast_client_commands_total', 'Commands answered', clients.commands),
+    single('counter', 'holdfast_client_errors_total', 'Commands answered with an error', clients.errors),
+    single(
+      'counter',
+      'holdfast_client_refused_connections_total',
+      'Connections refused because there were too many',
+      clients.refusedConnections,
+    ),
+  ]
+}
+
+export function countSlots({ slots }: Pick<GroupStatus, 'slots'>): number {
+  return slots.reduce((sum, [from, to]) => sum + to - from + 1, 0)
+}
+
+function gauge(name: string, help: string, samples: readonly Sample[]): Metric {
+  return { name, kind: 'gauge', help, samples }
+}
+
+function single(kind: 'counter' | 'gauge', name: string, help: string, value: number): Metric {
+  return { name, kind, help, samples: [{ labels: {}, value }] }
+}
+
+function bit(value: boolean): number {
+  return value ? 1 : 0
+}

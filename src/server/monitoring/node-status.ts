@@ -1,0 +1,175 @@
+/**
+ * What a node knows about itself and its cluster, as plain data: the body of `/status`, the input
+ * of `/metrics` and of `holdfast status`. A snapshot: taken at one moment, by one node, which may
+ * be cut off from the others; what it knows of them is as old as their last message.
+ */
+import type { ErrorName } from '../../base/error-catalogue.ts'
+import type { GroupId, NodeId, ReplicaId } from '../../base/ids.ts'
+import type { LogIndex, Term } from '../../base/log-entry.ts'
+import type { Address } from '../../env/network.ts'
+import type { AlertStatus } from '../alerts/alert-monitor.ts'
+import type { BackupStatus } from '../backup/backup-status.ts'
+import type { Role } from '../roles.ts'
+import type { Metric } from './metrics-text.ts'
+
+export type PartHealth = {
+  /** `disk`, `memory`, `log`, `group 1`. */
+  readonly part: string
+  readonly state: StorageState
+  /** These are null when it is healthy. */
+  readonly code: number | null
+  readonly name: ErrorName | null
+  readonly message: string | null
+  readonly hint: string | null
+}
+
+export type DatedHealth = PartHealth & {
+  /** ISO 8601, in UTC: when the part was first seen in this state. */
+  readonly since: string
+}
+
+export interface NodeStatusSource {
+  /** Cheap enough for once a second: no I/O, no promise. */
+  status(): NodeStatus
+  /** All that `/metrics` shows, those of the process too. */
+  metrics(): readonly Metric[]
+  health(): readonly DatedHealth[]
+}
+
+/** `unreachable`: this node has no connection to it. */
+export type NodeState = 'starting' | 'serving' | 'draining' | 'degraded' | 'needs-operator' | 'unreachable'
+
+export type NodeStatus = {
+  readonly version: string
+  readonly clusterId: string | null
+  /** The node that answers; it is in `nodes` too. */
+  readonly nodeId: NodeId
+  readonly uptimeMs: number
+  readonly nodes: readonly NodeSummary[]
+  /** Those that this node has a replica of. */
+  readonly groups: readonly GroupStatus[]
+  /** The others: their nodes tell of them. */
+  readonly groupsElsewhere: readonly GroupId[]
+  /** Ranges of slots that are on their way from one group to another. */
+  readonly moves: number
+  /** Nodes and groups that come or go, for people. */
+  readonly changes: readonly string[]
+  readonly storage: StorageStatus
+  readonly clients: ClientStatus
+  /** Those that fire on this node; each node has its own. */
+  readonly alerts: readonly AlertStatus[]
+  /** null: this node makes no backups. */
+  readonly backup: BackupStatus | null
+}
+
+export type NodeSummary = {
+  readonly id: NodeId
+  /** null until the node has told it. */
+  readonly pid: number | null
+  /** Where its peers reach it. */
+  readonly address: Address
+  readonly redis: Address | null
+  readonly http: Address | null
+  readonly roles: readonly Role[]
+  readonly state: NodeState
+}
+
+export type GroupStatus = {
+  readonly gid: GroupId
+  readonly term: Term
+  /** null: this node knows of none at the moment. */
+  readonly leader: NodeId | null
+  readonly replicas: readonly ReplicaStatus[]
+  readonly commit: LogIndex
+  /** Ranges with both ends included, ascending: `[0, 16383]` is every slot. */
+  readonly slots: readonly (readonly [number, number])[]
+  /** null: another node has told this. */
+  readonly local: LocalReplicaStatus | null
+}
+
+export type ReplicaStatus = {
+  readonly nodeId: NodeId
+  readonly replicaId: ReplicaId
+  readonly role: 'voter' | 'learner'
+  /** How many committed entries it has not confirmed; null: only the leader knows. */
+  readonly lag: number | null
+}
+
+export type ReplicaRole = 'leader' | 'candidate' | 'follower' | 'learner'
+
+export type LocalReplicaStatus = {
+  readonly role: ReplicaRole
+  readonly applied: LogIndex
+  /** Committed and not yet applied here. */
+  readonly applyLag: number
+  /** Entries the log holds for this group, first to last. */
+  readonly logEntries: number
+  readonly healthy: boolean
+  /** Why not; null when healthy. */
+  readonly reason: string | null
+}
+
+export type StorageState = 'healthy' | 'degraded' | 'needs-operator'
+
+/** Something that keeps a part of the node from writing, or from being believed. */
+export type StorageTrouble = {
+  /** `log`, `group 1`, `disk`. */
+  readonly part: string
+  readonly code: number
+  readonly name: ErrorName
+  readonly message: string
+  /** What to do about it. */
+  readonly hint: string
+  /** The node tries again by itself, or waits for what its peers send. */
+  readonly healsByItself: boolean
+  /** To heal it, without success. */
+  readonly attempts: number
+}
+
+/** Damage that was found by reading everything again. */
+export type ScrubFinding = {
+  readonly atMs: number
+  /** `identity`, `log`, `engine 1`. */
+  readonly part: string
+  readonly what: string
+  /**
+   * `replacing`: by a copy of the leader's. `only-copy`: what can be read is copied into a new engine; if that is not all,
+   * an operator is needed.
+   */
+  readonly fate: 'repaired' | 'replacing' | 'only-copy'
+}
+
+export type ScrubStatus = {
+  /** What is being read again; null: nothing at the moment. */
+  readonly part: string | null
+  /** Read since the node started. */
+  readonly bytes: number
+  /** Everything has been read at this time or later (milliseconds since 1970); null: not yet. */
+  readonly lastPassMs: number | null
+  /** Damages since the node started. */
+  readonly found: number
+  /** The last of them. */
+  readonly findings: readonly ScrubFinding[]
+}
+
+export type StorageStatus = {
+  readonly state: StorageState
+  /** The worst of the troubles in one line; null when healthy. */
+  readonly reason: string | null
+  readonly troubles: readonly StorageTrouble[]
+  readonly logBytes: number
+  readonly freeBytes: number
+  readonly totalBytes: number
+  readonly freeInodes: number
+  readonly totalInodes: number
+  readonly syncs: number
+  readonly scrub: ScrubStatus
+}
+
+export type ClientStatus = {
+  readonly connections: number
+  /** Since the node started. */
+  readonly commands: number
+  readonly errors: number
+  readonly refusedConnections: number
+}

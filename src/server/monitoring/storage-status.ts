@@ -1,0 +1,88 @@
+/** What is wrong with a node's storage, part by part, and whether waiting helps (docs/internals/design/0009-storage-trouble.md). */
+import { type StorageError, storageError, toStorageError } from '../../base/errors.ts'
+import type { GroupId } from '../../base/ids.ts'
+import type { FreeSpace } from '../../env/disk.ts'
+import { errorOf } from '../../replica/group-contract.ts'
+import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { RecoveryStatus } from '../../replica/recovery/recovery-scheduler.ts'
+import { reportRepair } from '../../replica/recovery/repair-report.ts'
+import type { LogMetrics } from '../../storage/log/shared-log.ts'
+import type { ScrubStatus, StorageStatus, StorageTrouble } from './node-status.ts'
+
+export type StorageSources = {
+  readonly groups: ReadonlyMap<GroupId, AnyGroup>
+  /** How the attempts to heal a replica stand; null: there are none. */
+  readonly recoveryOf: (group: GroupId) => RecoveryStatus | null
+  readonly log: LogMetrics
+  readonly logFailure: Error | null
+  readonly space: FreeSpace | null
+  readonly shortage: StorageError | null
+  readonly scrub: ScrubStatus
+}
+
+export function storageStatus(sources: StorageSources): StorageStatus {
+  const { log, space } = sources
+  const troubles = findTroubles(sources)
+  const worst = troubles.find((trouble) => !trouble.healsByItself) ?? troubles[0] ?? null
+  return {
+    state: worst === null ? 'healthy' : worst.healsByItself ? 'degraded' : 'needs-operator',
+    reason: worst === null ? null : `${worst.part}: ${worst.message}`,
+    troubles,
+    logBytes: log.bytesOnDisk,
+    freeBytes: space?.freeBytes ?? 0,
+    totalBytes: space?.totalBytes ?? 0,
+    freeInodes: space?.freeInodes ?? 0,
+    totalInodes: space?.totalInodes ?? 0,
+    syncs: log.syncs,
+    scrub: sources.scrub,
+  }
+}
+
+function findTroubles({
+  groups,
+  recoveryOf,
+  logFailure,
+  shortage,
+}: StorageSources): readonly StorageTrouble[] {
+  const troubles: StorageTrouble[] = []
+  if (shortage !== null)
+    troubles.push(describe(shortage.name === 'memoryExhausted' ? 'memory' : 'disk', shortage, true, 0))
+  if (logFailure !== null) troubles.push(describe('log', toStorageError(logFailure), true, 0))
+  for (const [id, group] of groups) {
+    const trouble = replicaTrouble(group, recoveryOf(id)) ?? repairTrouble(group)
+    if (trouble !== null) troubles.push(trouble)
+  }
+  return troubles
+}
+
+function replicaTrouble(group: AnyGroup, renewal: RecoveryStatus | null): StorageTrouble | null {
+  const { health, id, isSoleVoter } = group
+  if (health.kind === 'healthy') return null
+  const error = errorOf(health) ?? storageError('groupUnavailable', { message: health.reason })
+  // The only copy may still be readable: the first attempt tells.
+  const isReading = renewal?.attempts === 0
+  const hasCopy = health.kind !== 'unfit' || health.trouble.kind === 'refused' || !isSoleVoter || isReading
+  const heals = renewal !== null && !renewal.needsOperator && hasCopy
+  return describe(`group ${id}`, error, heals, renewal?.attempts ?? 0)
+}
+
+/** A log that was damaged, and what its replica waits for. */
+function repairTrouble({ id, raft }: AnyGroup): StorageTrouble | null {
+  const report = raft.isRepairing ? reportRepair(raft.status()) : null
+  if (report === null) return null
+  return describe(
+    `group ${id}`,
+    storageError('logDamaged', { message: report.text }),
+    !report.needsOperator,
+    0,
+  )
+}
+
+function describe(
+  part: string,
+  { code, name, message, hint }: StorageError,
+  healsByItself: boolean,
+  attempts: number,
+): StorageTrouble {
+  return { part, code, name, message, hint, healsByItself, attempts }
+}

@@ -1,0 +1,172 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import type { ClientReply } from '../../../sim/cluster/redis-client.ts'
+import { PEER_PORT, type SimNode, type SimProgram } from '../../../sim/cluster/sim-node.ts'
+import { beginStory } from '../../../sim/cluster/story.ts'
+import { lastUsedSegment } from '../../../sim/log/segment-files.ts'
+import { drawClusterId, readIdentity, writeIdentity } from '../../storage/identity.ts'
+import { openSharedLog } from '../../storage/log/open-shared-log.ts'
+import type { NodeStatus } from '../monitoring/node-status.ts'
+import { startNode } from '../node.ts'
+import { forceNewCluster, type Survivor } from './force-new-cluster.ts'
+
+const SEGMENT_BYTES = 256 * 1024
+
+/** Logs were rewritten on purpose: who watches consensus would call that a violation. */
+const startUnwatched: SimProgram = ({ makeRaft: _, ...world }, options) => startNode(world, options)
+
+function statusOf({ running }: SimNode): NodeStatus | undefined {
+  return running?.status()
+}
+
+test('two of three machines are gone for good: the third goes on with what it has, and nothing old can join it', async () => {
+  const story = await beginStory({
+    seed: 41,
+    nodes: 3,
+    node: { dataGroups: 2, logSegmentBytes: SEGMENT_BYTES },
+  })
+  const { cluster, settle } = story
+  const [first, second, third] = cluster.nodes as [SimNode, SimNode, SimNode]
+  const client = await story.client(first)
+  for (let at = 0; at < 200; at++) await settle('SET', client.call('SET', `k${at}`, `v${at}`))
+  await settle('MOVE', client.call('HOLDFAST.PLACEMENT', 'MOVE', '0', '99', '2'))
+  await cluster.run(2_000)
+  for (const node of cluster.nodes) node.crash('nothing', true)
+
+  const survivors: Survivor[] = []
+  const recovering =
+    (isMeant: boolean): SimProgram =>
+    async (world, options) => {
+      const confirm = (survivor: Survivor): boolean => {
+        survivors.push(survivor)
+        return isMeant
+      }
+      const clusterId = await forceNewCluster(world, confirm, SEGMENT_BYTES)
+      assert.equal(clusterId !== null, isMeant)
+      return startUnwatched(world, options)
+    }
+  // It is only asked first: then it waits for the others, as ever.
+  first.start(recovering(false))
+  await cluster.run(5_000)
+  assert.ok(statusOf(first)?.groups.every(({ leader }) => leader === null))
+  first.crash('nothing', true)
+  first.start(recovering(true))
+  await cluster.runUntil('it serves alone', () => first.running !== null, 10_000)
+  const again = await story.client(first)
+  const ask = (...words: readonly string[]): Promise<ClientReply> =>
+    settle(words.join(' '), again.call(...words))
+  for (let at = 0; at < 200; at++)
+    assert.deepEqual(await ask('GET', `k${at}`), { kind: 'bulk', text: `v${at}` })
+  assert.deepEqual(await ask('SET', 'new', '1'), { kind: 'status', text: 'OK' })
+  const status = statusOf(first)
+  const [asked, recovered] = survivors as [Survivor, Survivor]
+  assert.equal(asked.clusterId, recovered.clusterId)
+  assert.notEqual(status?.clusterId, asked.clusterId)
+  assert.ok(asked.groups.every(({ last }) => last.index > 0))
+
+  // On an empty disk they are welcome.
+  for (const node of [second, third]) {
+    node.wipe([{ host: 'n1', port: PEER_PORT }])
+    node.start(startUnwatched)
+  }
+  const isWhole = (): boolean =>
+    first.running
+      ?.status()
+      .groups.every(({ replicas }) => replicas.filter(({ role }) => role === 'voter').length === 3) === true
+  await cluster.runUntil('three vote again', isWhole, 20_000)
+  // Until then the first one's vote may still be needed.
+  await cluster.run(1_000)
+  first.crash('nothing', true)
+  const last = await story.client(second)
+  assert.deepEqual(await settle('GET', last.call('GET', 'new')), { kind: 'bulk', text: '1' })
+})
+
+test('a directory of nobody, and one whose log has lost something, are left as they are', async () => {
+  const story = await beginStory({ seed: 42, nodes: 1 })
+  const [node] = story.cluster.nodes as [SimNode]
+  node.crash('nothing', true)
+  for (const path of node.disk.paths()) if (path.endsWith('.segment')) node.disk.loseFile(path)
+  const before = node.disk.paths().filter((path) => path === 'identity')
+  node.start(async (world, options) => {
+    await forceNewCluster(world, () => true)
+    return startNode(world, options)
+  })
+  await story.cluster.runUntil('it refuses', () => node.startFailure !== null, 10_000)
+  assert.match(String(node.startFailure), /its log is gone/)
+  assert.deepEqual(
+    node.disk.paths().filter((path) => path === 'identity'),
+    before,
+  )
+  node.crash('nothing', true)
+  node.wipe([])
+  node.start(async (world, options) => {
+    await forceNewCluster(world, () => true)
+    return startNode(world, options)
+  })
+  await story.cluster.runUntil('it refuses', () => node.startFailure !== null, 10_000)
+  assert.match(String(node.startFailure), /belongs to no member of a cluster/)
+})
+
+test('a loss that was repaired, and that no majority is left to settle, keeps a node back only if it may hide a group', async () => {
+  const { cluster } = await beginStory({ seed: 44, nodes: 3, node: { logSegmentBytes: SEGMENT_BYTES } })
+  const [node] = cluster.nodes as [SimNode]
+  for (const one of cluster.nodes) one.crash('nothing', false)
+  node.start(async (world, options) => {
+    const open = () => openSharedLog({ ...world, segmentBytes: SEGMENT_BYTES })
+    await (await open()).close()
+    const last = lastUsedSegment(node.disk)
+    await (await open()).close()
+    node.disk.loseFile(last)
+    const log = await open()
+    const repaired = log.takeRecovered().map(({ group }) => ({ kind: 'repaired', group }) as const)
+    log.append(repaired, assert.ifError)
+    assert.equal(log.losses.length, 1)
+    await log.close()
+    await (await world.engines.open('group-7')).close()
+    await assert.rejects(
+      forceNewCluster(world, () => true, SEGMENT_BYTES),
+      /shows nothing of group 7/,
+    )
+    await world.engines.destroy('group-7')
+    await forceNewCluster(world, () => true, SEGMENT_BYTES)
+    return startUnwatched(world, options)
+  })
+  await cluster.runUntil('it is decided', () => node.running !== null || node.startFailure !== null, 10_000)
+  assert.equal(node.startFailure, null)
+})
+
+test('a node without the keys does not go on alone, nor one that a crash left between two clusters', async () => {
+  const story = await beginStory({ seed: 43, nodes: 4, node: { logSegmentBytes: SEGMENT_BYTES } })
+  const { cluster } = story
+  for (const node of cluster.nodes) node.crash('nothing', true)
+  const recover =
+    (isStarted: boolean): SimProgram =>
+    async (world, options) => {
+      await forceNewCluster(world, () => true, SEGMENT_BYTES)
+      if (!isStarted) throw new Error('recovered')
+      return startUnwatched(world, options)
+    }
+  const fates = new Map<string, SimNode>()
+  for (const node of cluster.nodes.slice(1)) {
+    node.start(recover(false))
+    await cluster.runUntil('it is decided', () => node.startFailure !== null, 10_000)
+    fates.set(String(node.startFailure), node)
+    node.crash('nothing', true)
+  }
+  const spare = [...fates.keys()].find((fate) => /it has no replica of group 1/.test(fate))
+  assert.ok(spare !== undefined && fates.has('Error: recovered'), [...fates.keys()].join())
+
+  // As a crash leaves it between the two: the identity is the new one, and the log is not.
+  const [node] = cluster.nodes as [SimNode]
+  node.start(async (world, options) => {
+    const identity = await readIdentity(world.disk)
+    assert.ok(identity !== null)
+    await writeIdentity(world.disk, { ...identity, clusterId: drawClusterId(world.random) })
+    return startUnwatched(world, options)
+  })
+  await cluster.runUntil('it refuses', () => node.startFailure !== null, 10_000)
+  assert.match(String(node.startFailure), /was interrupted/)
+  node.crash('nothing', true)
+  node.start(recover(true))
+  await cluster.runUntil('it serves', () => node.running !== null, 10_000)
+})

@@ -1,0 +1,293 @@
+/**
+ * Lets one node of a cluster that has lost its majority for good go on alone, with what it has (docs/operations/lost-majority.md).
+ *
+ * Its groups are told that it is their only member, in one append to its log: uncommitted entries count from then on, and
+ * what it never got is lost. The cluster gets another id first, so that no node of the old one can ever talk to it: after a
+ * crash in between the node refuses to start until the procedure was repeated.
+ *
+ * Works on the data directory of a node that is not running.
+ */
+import { storageError } from '../../base/errors.ts'
+import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
+import { type Entry, EntryKind, type LogIndex, type LogPosition } from '../../base/log-entry.ts'
+import type { Catalog } from '../../cluster/catalog.ts'
+import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
+import type { Refounding } from '../../cluster/members.ts'
+import { groupsOf } from '../../cluster/replicas.ts'
+import type { Clock } from '../../env/clock.ts'
+import type { Disk } from '../../env/disk.ts'
+import type { Engine, EngineStore } from '../../env/engine.ts'
+import type { Logger } from '../../env/logger.ts'
+import type { Random } from '../../env/random.ts'
+import { isVoter } from '../../raft/membership.ts'
+import { decodeMembership, encodeMembership } from '../../raft/membership-codec.ts'
+import { encodePayload, payloadTimeMs, payloadVersion } from '../../replica/entry-payload.ts'
+import {
+  covers,
+  droppedEngineName,
+  emptyApplied,
+  groupEngineName,
+  groupOfEngine,
+  lastMembership,
+  readApplied,
+} from '../../replica/open-group.ts'
+import {
+  APPLIED_KEY,
+  type AppliedRecord,
+  encodeApplied,
+  makeEngineKeys,
+} from '../../replica/state/engine-records.ts'
+import { drawClusterId, readIdentity, writeIdentity } from '../../storage/identity.ts'
+import { openSharedLog } from '../../storage/log/open-shared-log.ts'
+import type { LogRecord, RecoveredGroup, SharedLog } from '../../storage/log/shared-log.ts'
+import { foreseeCatalog } from '../control/foresee-catalog.ts'
+import { refuseLostLog } from '../lost-log.ts'
+import { makeMachines, newestVersionOf } from '../machines.ts'
+
+export type SurvivorWorld = {
+  readonly disk: Disk
+  readonly engines: EngineStore
+  readonly clock: Clock
+  readonly random: Random
+  readonly logger: Logger
+}
+
+export type Survivor = {
+  readonly nodeId: string
+  readonly clusterId: string
+  /** Of each group what the node has of it. */
+  readonly groups: readonly SurvivingGroup[]
+  /** Ranges of slots that were on their way from one group to another. */
+  readonly moves: number
+}
+
+export type SurvivingGroup = {
+  readonly group: GroupId
+  readonly last: LogPosition
+  /** When the last command was written, in milliseconds since 1970; null: the log holds none. */
+  readonly lastMs: number | null
+}
+
+/** Nothing is decided or executed here. */
+const ANY_VALUE_BYTES = 1
+
+/** A group as log and engine have it. */
+type Whole = { readonly found: RecoveredGroup; readonly applied: AppliedRecord | null }
+
+/**
+ * Tells what the node has, and asks `confirm` whether that is to go on alone. Answers the id of the new cluster; null: it
+ * was not confirmed, and nothing was changed.
+ */
+export async function forceNewCluster(
+  world: SurvivorWorld,
+  confirm: (survivor: Survivor) => boolean,
+  logSegmentBytes?: number,
+): Promise<string | null> {
+  const identity = await readIdentity(world.disk)
+  if (identity === null || identity.replicaId === null || identity.clusterId === null)
+    throw refusal('the data directory belongs to no member of a cluster')
+  await refuseLostLog(world.disk, identity)
+  const { replicaId, clusterId, nodeId } = identity
+  const log = await openSharedLog({
+    ...world,
+    ...(logSegmentBytes === undefined ? {} : { segmentBytes: logSegmentBytes }),
+  })
+  try {
+    const groups = await readWhole(world, log)
+    const catalog = await readCatalog(world, groups, replicaId)
+    if (log.losses.length > 0) await refuseHiddenGroups(world, groups, catalog, replicaId)
+    const known = groups.map(({ found }) => describe(found))
+    if (!confirm({ nodeId, clusterId, groups: known, moves: catalog.moves.length })) return null
+    const next = { ...identity, clusterId: drawClusterId(world.random) }
+    const records = rewrite(groups, next.clusterId, replicaId)
+    await writeIdentity(world.disk, next)
+    await carryOut(world, log, groups, records, replicaId).catch((cause: unknown) => {
+      throw storageError('storageNeedsOperator', {
+        message: `the node has left its old cluster, and is not ready to go on: ${String(cause)}`,
+        cause,
+        hint: `Run it again with --cluster ${next.clusterId}. Until then the node does not start.`,
+      })
+    })
+    return next.clusterId
+  } finally {
+    await log.close()
+  }
+}
+
+/** Throws where a part of what the node had is missing: nobody could bring it. */
+async function readWhole({ engines }: SurvivorWorld, log: SharedLog): Promise<readonly Whole[]> {
+  const groups: Whole[] = []
+  const names = await engines.list()
+  const recovered = log.takeRecovered()
+  if (!recovered.some(({ group }) => group === CONTROL_GROUP)) throw refusal('its log has lost something')
+  for (const found of recovered) {
+    const { group } = found
+    if (found.damage !== null) throw refusal(`its log of group ${group} is damaged: ${found.damage.detail}`)
+    if (names.includes(droppedEngineName(group))) throw unfinished(group)
+    // To open one makes it.
+    if (!names.includes(groupEngineName(group))) throw refusal(`the engine of group ${group} is missing`)
+    const applied = await withEngine(engines, group, readApplied)
+    const isBehind = (applied?.position.index ?? 0) < found.base.index
+    if (isBehind || (applied !== null && !covers(found, applied.position))) throw unfinished(group)
+    refuseNewerVersion({ found, applied })
+    groups.push({ found, applied })
+  }
+  return groups
+}
+
+/** All of the log will count, also what is not committed. */
+function refuseNewerVersion({ found: { group, entries }, applied }: Whole): void {
+  const logged = entries.map(({ kind, payload }) =>
+    kind === EntryKind.command ? payloadVersion(payload) : null,
+  )
+  const version = logged.findLast((one) => one !== null) ?? 0
+  if (Math.max(version, applied?.machineVersion ?? 0) <= newestVersionOf(group)) return
+  throw storageError('newerFormat', {
+    message: `this node can not go on alone: group ${group} runs a version of its machine that this program does not know`,
+  })
+}
+
+/** As it is at the end of the log. Throws where the node has no part in a group that has keys. */
+async function readCatalog(
+  { engines }: SurvivorWorld,
+  groups: readonly Whole[],
+  self: ReplicaId,
+): Promise<Catalog> {
+  const control = groups.find(({ found }) => found.group === CONTROL_GROUP) as Whole
+  const applied = control.applied ?? emptyApplied(control.found.membership)
+  const key = makeEngineKeys(applied.epochs).of(CATALOG_KEY)
+  const [stored = null] = await withEngine(engines, CONTROL_GROUP, (engine) => engine.getMany([key]))
+  const { machine } = makeMachines(ANY_VALUE_BYTES).cluster
+  const catalog = foreseeCatalog(machine, stored, applied, control.found.entries)
+  if (catalog === null || !catalog.nodes.some(({ replicaId }) => replicaId === self))
+    throw refusal('it had only just joined its cluster, or was removed from it')
+  const lacking = catalog.groups.filter(({ group, founding }) => {
+    const here = groups.find(({ found }) => found.group === group)
+    return founding === null && (here === undefined || !votes(here.found, self))
+  })
+  if (lacking.length > 0)
+    throw refusal(`it has no replica of group ${lacking.map(({ group }) => group).join(', ')}`)
+  return catalog
+}
+
+/** A loss that is not settled may have taken all of a group, also of one that the catalog does not know to have keys yet. */
+async function refuseHiddenGroups(
+  { engines }: SurvivorWorld,
+  groups: readonly Whole[],
+  catalog: Catalog,
+  self: ReplicaId,
+): Promise<void> {
+  for (const group of [...groupsOf(catalog, self), ...(await engines.list()).map(groupOfEngine)]) {
+    if (group !== null && !groups.some(({ found }) => found.group === group))
+      throw refusal(`its log has lost something, and shows nothing of group ${group}`)
+  }
+}
+
+/** By its log. */
+function votes(found: RecoveredGroup, self: ReplicaId): boolean {
+  const last = lastMembership(found)
+  return last.length > 0 && isVoter(decodeMembership(last), self)
+}
+
+async function carryOut(
+  world: SurvivorWorld,
+  log: SharedLog,
+  groups: readonly Whole[],
+  records: readonly LogRecord[],
+  self: ReplicaId,
+): Promise<void> {
+  for (const { found, applied } of groups)
+    if (applied !== null) {
+      // What the state has a part of may never have reached this log: then the next entry is another one.
+      const hasNext = found.base.index + found.entries.length > applied.position.index
+      const commandsAhead = hasNext ? applied.commandsAhead : 0
+      await rewriteApplied(world, found.group, { ...applied, commandsAhead, membership: alone(self) })
+    }
+  await append(log, records)
+}
+
+function alone(self: ReplicaId): Uint8Array {
+  return encodeMembership({ voters: [self], votersOutgoing: [], learners: [], learnersNext: [] })
+}
+
+/** The membership in it is that of the log's beginning, once the log is cut there. */
+function rewriteApplied({ engines }: SurvivorWorld, group: GroupId, record: AppliedRecord): Promise<void> {
+  return withEngine(engines, group, async (engine) => {
+    await engine.write([{ kind: 'put', key: APPLIED_KEY, value: encodeApplied(record) }])
+    await engine.persist()
+  })
+}
+
+async function withEngine<Result>(
+  engines: EngineStore,
+  group: GroupId,
+  work: (engine: Engine) => Promise<Result>,
+): Promise<Result> {
+  const engine = await engines.open(groupEngineName(group))
+  try {
+    return await work(engine)
+  } finally {
+    await engine.close()
+  }
+}
+
+/** The same log, in which no group ever had another member. */
+function rewrite(groups: readonly Whole[], clusterId: string, self: ReplicaId): readonly LogRecord[] {
+  return groups.map(({ found: { group, base, entries, hardState } }) => {
+    const changed = entries.map((entry) =>
+      entry.kind === EntryKind.membership
+        ? { ...entry, kind: EntryKind.empty, payload: new Uint8Array(0) }
+        : entry,
+    )
+    if (group === CONTROL_GROUP) {
+      const present = groups.map((one) => one.found.group).filter((id) => id !== CONTROL_GROUP)
+      changed.push(refounding(changed, base, { clusterId, replicaId: self, groups: present }))
+    }
+    return { kind: 'whole', group, base, membership: alone(self), entries: changed, hardState }
+  })
+}
+
+/** Lets the catalog forget the other nodes, as the last thing that happened. */
+function refounding(entries: readonly Entry[], base: LogPosition, what: Refounding): Entry {
+  const { index, term } = entries.at(-1) ?? base
+  const { machine } = makeMachines(ANY_VALUE_BYTES).cluster
+  const payload = encodePayload(machine, {
+    kind: 'commands',
+    // Logical time never runs backwards: that of the state counts where it is later.
+    timeMs: lastTimeMs(entries) ?? 0,
+    seed: 0,
+    commands: [{ kind: 'refound', ...what }],
+    marks: [],
+  })
+  return { index: (index + 1) as LogIndex, term, kind: EntryKind.command, payload }
+}
+
+function describe({ group, base, entries }: RecoveredGroup): SurvivingGroup {
+  const { index, term } = entries.at(-1) ?? base
+  return { group, last: { index, term }, lastMs: lastTimeMs(entries) }
+}
+
+function lastTimeMs(entries: readonly Entry[]): number | null {
+  const last = entries.findLast(({ kind }) => kind === EntryKind.command)
+  return last === undefined ? null : payloadTimeMs(last.payload)
+}
+
+function append(log: SharedLog, records: readonly LogRecord[]): Promise<void> {
+  return new Promise((resolve, reject) => {
+    log.append(records, (error) => (error === undefined ? resolve() : reject(error)))
+  })
+}
+
+function refusal(reason: string): Error {
+  return storageError('requestRefused', {
+    message: `this node can not go on alone: ${reason}`,
+    hint: 'Nothing was changed. Try another node that is left, or restore a backup.',
+  })
+}
+
+function unfinished(group: GroupId): Error {
+  return storageError('requestRefused', {
+    message: `a crash has cut short what this node was doing with group ${group}`,
+    hint: 'Start the node once, though it will find no majority, and stop it again: it finishes that by itself.',
+  })
+}

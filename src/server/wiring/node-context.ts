@@ -1,0 +1,112 @@
+/** The state that the subsystems of a node share. Fields that start as null are set during startup. */
+
+import type { GroupId, ReplicaId } from '../../base/ids.ts'
+import { CONTROL_GROUP } from '../../base/ids.ts'
+import type { Address } from '../../env/network.ts'
+import type { KvCommand } from '../../kv/command.ts'
+import type { Reply } from '../../kv/reply.ts'
+import type { Group } from '../../replica/group.ts'
+import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { GroupHost } from '../../replica/group-host.ts'
+import type { TransportWorld } from '../../replica/transport/peer-link.ts'
+import type { TransportIdentity } from '../../replica/transport/transport.ts'
+import { Transport } from '../../replica/transport/transport.ts'
+import type { Identity } from '../../storage/identity.ts'
+import type { SharedLog } from '../../storage/log/shared-log.ts'
+import type { ControlService } from '../control/control-service.ts'
+import { KnownCluster } from '../control/known-cluster.ts'
+import { type Machines, makeMachines } from '../machines.ts'
+import type { Measurements } from '../monitoring/measurements.ts'
+import type { MoveService } from '../moves/move-service.ts'
+import type { NodeOptions, World } from '../node-options.ts'
+import type { Routers } from '../routing/routers.ts'
+
+export type NodeWorld = World & TransportWorld & { readonly measurements: Measurements }
+
+export class NodeContext {
+  readonly world: NodeWorld
+  readonly options: NodeOptions
+  readonly identity: Identity
+  readonly log: SharedLog
+  readonly machines: Machines
+  readonly transport: Transport
+  readonly startedMs: number
+  readonly cluster = new KnownCluster()
+  clusterId: string | null
+  self: ReplicaId | null = null
+  host: GroupHost | null = null
+  routers: Routers | null = null
+  control: ControlService | null = null
+  moves: MoveService | null = null
+  /** Why the WAL accepts no writes; null while it does. */
+  logFailure: Error | null = null
+  /** The first fatal error; null while the node can continue. */
+  failure: Error | null = null
+  isStopping = false
+  readonly #failed = Promise.withResolvers<Error>()
+
+  constructor(world: NodeWorld, options: NodeOptions, identity: Identity, log: SharedLog) {
+    this.world = world
+    this.options = options
+    this.identity = identity
+    this.log = log
+    this.clusterId = identity.clusterId
+    this.startedMs = world.clock.monotonicMs()
+    this.machines = (world.makeMachines ?? makeMachines)(options.maxValueBytes)
+    this.transport = new Transport(world, this.transportIdentity({ host: options.advertiseHost, port: 0 }), {
+      onRaftMessages: (group, from, messages) => this.host?.onRaftMessages(group, from, messages),
+      onNotice: (kind, from, body) => this.host?.onNotice(kind, from, body),
+      onPeerClosed: (peer) => this.host?.onPeerClosed(peer),
+      onPeerRestarted: (peer) => this.host?.onPeerRestarted(peer),
+      onUnreachable: (peer) => this.host?.onUnreachable(peer),
+      onReceiving: (peer) => this.host?.onReceiving(peer),
+      onPeerAddress: (peer, _nodeId, address) => this.cluster.learnAddress(peer, address),
+    })
+  }
+
+  get isServing(): boolean {
+    return this.cluster.catalog !== null
+  }
+
+  get failed(): Promise<Error> {
+    return this.#failed.promise
+  }
+
+  fail(error: Error): void {
+    this.failure ??= error
+    this.#failed.resolve(this.failure)
+  }
+
+  groupHere(id: GroupId): AnyGroup | null {
+    return this.host?.groups.get(id) ?? null
+  }
+
+  *dataGroups(): Iterable<Group<KvCommand, Reply>> {
+    for (const [id, group] of this.host?.groups ?? []) if (id !== CONTROL_GROUP) yield group
+  }
+
+  /** The connected members, the control leader first. */
+  reachable(): readonly ReplicaId[] {
+    const leader = this.routers?.cluster.leaderOf(CONTROL_GROUP)?.leader
+    const others = this.cluster.members.filter(
+      (member) => member !== leader && (member === this.self || this.transport.isConnected(member)),
+    )
+    return leader === undefined ? others : [leader, ...others]
+  }
+
+  /** Unlimited when the environment does not report it. */
+  availableMemoryBytes(): number {
+    return this.options.availableMemoryBytes?.() ?? Number.POSITIVE_INFINITY
+  }
+
+  transportIdentity(address: Address): TransportIdentity {
+    const { incarnation } = this.identity
+    return {
+      clusterId: this.clusterId ?? '',
+      replicaId: this.self,
+      nodeId: this.identity.nodeId,
+      incarnation,
+      address,
+    }
+  }
+}

@@ -1,0 +1,24 @@
+/** Connects a node's collection service to its groups and routers. */
+import { CollectionService } from '../collections/collection-service.ts'
+import { createLocalViews } from '../collections/collection-views.ts'
+import type { NodeContext } from './node-context.ts'
+
+export function wireCollections(node: NodeContext): CollectionService {
+  const { clock, random, logger, views } = node.world
+  return new CollectionService({
+    clock,
+    random,
+    logger,
+    views: views ?? createLocalViews(),
+    availableMemoryBytes: () => node.availableMemoryBytes(),
+    transport: node.transport,
+    routers: () => node.routers,
+    clusterCatalog: () => node.cluster.catalog,
+    groupHere: (group) => node.groupHere(group),
+    othersWith: (group) =>
+      node.cluster.replicasOf(group).filter((replica) => node.transport.isConnected(replica)),
+    isHolder: (group) =>
+      node.groupHere(group) !== null ||
+      node.cluster.replicasOf(group).some((replica) => replica === node.self),
+  })
+}

@@ -1,0 +1,56 @@
+/** Connects the control plane of a node: membership, bootstrap and slot moves. */
+import assert from 'node:assert/strict'
+import { CONTROL_GROUP } from '../../base/ids.ts'
+import type { NodeFacts } from '../../cluster/catalog.ts'
+import type { GroupHost } from '../../replica/group-host.ts'
+import { bootstrapCluster } from '../control/bootstrap-cluster.ts'
+import { ControlService } from '../control/control-service.ts'
+import { MoveService } from '../moves/move-service.ts'
+import type { Routers } from '../routing/routers.ts'
+import type { NodeContext } from './node-context.ts'
+
+export function wireControl(node: NodeContext, facts: NodeFacts): ControlService {
+  const { host, routers, self } = node
+  assert(host !== null && routers !== null && self !== null)
+  return new ControlService({
+    clock: node.world.clock,
+    logger: node.world.logger,
+    disk: node.world.disk,
+    transport: node.transport,
+    host,
+    router: routers.cluster,
+    self,
+    facts,
+    reachable: () => node.reachable(),
+    onExpelled: (error) => node.fail(error),
+  })
+}
+
+export function startBootstrap(
+  node: NodeContext,
+  facts: NodeFacts,
+  clusterId: string,
+  isFirst: boolean,
+): void {
+  const groups = [...(node.host as GroupHost).groups.keys()].filter((group) => group !== CONTROL_GROUP)
+  groups.sort((left, right) => left - right)
+  const parts = {
+    clock: node.world.clock,
+    router: (node.routers as Routers).cluster,
+    isStopping: () => node.isStopping,
+    onFailure: (error: Error) => node.fail(error),
+  }
+  bootstrapCluster(parts, { kind: 'bootstrap', clusterId, node: facts, groups }, isFirst)
+}
+
+export function wireMoves(node: NodeContext): MoveService {
+  const { keys, cluster } = node.routers as Routers
+  return new MoveService({
+    clock: node.world.clock,
+    logger: node.world.logger,
+    catalog: () => node.cluster.catalog,
+    groupHere: (group) => node.groupHere(group),
+    keys,
+    cluster,
+  })
+}

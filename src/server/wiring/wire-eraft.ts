@@ -1,0 +1,20 @@
+/** Connects the eRaft services to a node's routers. */
+import type { Catalog } from '../../cluster/catalog.ts'
+import { type EraftServices, eraftServices } from '../eraft/eraft-services.ts'
+import type { NodeContext } from './node-context.ts'
+
+export function wireEraft(node: NodeContext): EraftServices {
+  const { clock } = node.world
+  const catalog = (): Catalog | null => node.cluster.catalog
+  return eraftServices({
+    keys: { clock, router: () => node.routers?.keys ?? null, catalog },
+    control: {
+      clock,
+      router: () => node.routers?.cluster ?? null,
+      reachable: () => node.reachable(),
+    },
+    groups: () => [...(node.host?.groups.values() ?? [])].sort((left, right) => left.id - right.id),
+    logBytes: () => node.log.metrics().bytesOnDisk,
+    address: node.options.eraftAddress ?? null,
+  })
+}

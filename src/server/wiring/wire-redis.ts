@@ -1,0 +1,105 @@
+/** Connects the Redis gateway to a node's routers, and its administrative commands to the other subsystems. */
+import { utf8ToBytes } from '../../base/bytes.ts'
+import type { StorageError } from '../../base/errors.ts'
+import type { ReplicaId } from '../../base/ids.ts'
+import { HOLDFAST_VERSION } from '../../base/version.ts'
+import { randomHex } from '../../env/random.ts'
+import type { ClusterView } from '../../redis/cluster-view.ts'
+import { REDIS_COMMANDS } from '../../redis/redis-commands.ts'
+import { createRedisConfiguration } from '../../redis/redis-configuration.ts'
+import type { ServerFacts } from '../../redis/server-facts.ts'
+import { backupControl } from '../backup/backup-control.ts'
+import type { BackupService } from '../backup/backup-service.ts'
+import { placementControl } from '../control/placement-control.ts'
+import type { NodeStatus } from '../monitoring/node-status.ts'
+import { buildClusterView } from '../redis/cluster-view.ts'
+import { countKeys } from '../redis/count-keys.ts'
+import { makeRedisFacts } from '../redis/redis-facts.ts'
+import { RedisService } from '../redis/redis-service.ts'
+import type { Scrubber } from '../scrub/scrubber.ts'
+import type { NodeContext } from './node-context.ts'
+
+export type RedisAdmin = {
+  readonly backups: BackupService | null
+  readonly scrubber: Scrubber
+  readonly status: () => NodeStatus
+  readonly resumeStorage: () => Promise<StorageError | null>
+}
+
+export type RedisGateway = { readonly service: RedisService; readonly facts: ServerFacts }
+
+export function wireRedis(node: NodeContext, admin: RedisAdmin): RedisGateway {
+  const facts = wireFacts(node, admin, () => service)
+  const service: RedisService = new RedisService({
+    clock: node.world.clock,
+    network: node.world.network,
+    table: REDIS_COMMANDS,
+    facts,
+    router: () => node.routers?.keys ?? null,
+    catalog: () => node.cluster.catalog,
+    random: node.world.random,
+    onError: (error) => node.world.measurements.errors.answered(error),
+  })
+  return { service, facts }
+}
+
+function wireFacts(node: NodeContext, admin: RedisAdmin, service: () => RedisService): ServerFacts {
+  const { host, password, maxConnections, processId, dataDirectory, operatingSystem } = node.options
+  const port = (): number => service().address.port
+  return makeRedisFacts({
+    clock: node.world.clock,
+    table: REDIS_COMMANDS,
+    configuration: createRedisConfiguration({
+      host,
+      port,
+      dataDirectory: dataDirectory ?? '',
+      password: utf8ToBytes(password ?? ''),
+      maxClients: maxConnections,
+      isClustered: true,
+    }),
+    latencies: node.world.measurements.latencies,
+    identity: {
+      holdfastVersion: HOLDFAST_VERSION,
+      nodeId: node.identity.nodeId,
+      runId: randomHex(node.world.random, 20),
+      processId,
+      get redisPort() {
+        return port()
+      },
+      operatingSystem: operatingSystem ?? '',
+      startedAtMonotonicMs: node.startedMs,
+    },
+    service,
+    status: admin.status,
+    isLoading: () => !node.isServing,
+    resumeStorage: admin.resumeStorage,
+    scrubStorage: () => admin.scrubber.runNow(),
+    leadsData: () => [...node.dataGroups()].some((group) => group.isLeader),
+    keyCount: () => countKeys(node.dataGroups()),
+    cluster: () => clusterView(node),
+    backups: backupControl(admin.backups),
+    placement: placementControl({
+      clock: node.world.clock,
+      groupHere: (group) => node.groupHere(group),
+      leaderOf: (group) => node.routers?.keys.leaderOf(group)?.leader ?? null,
+      router: () => node.routers?.cluster ?? null,
+      reachable: () => node.reachable(),
+      moves: () => node.moves,
+      random: node.world.random,
+    }),
+    residentMemoryBytes: () => node.options.residentMemoryBytes?.() ?? null,
+    memoryBytes: () =>
+      [...(node.host?.groups.values() ?? [])].reduce((sum, group) => sum + group.store.memoryBytes, 0),
+  })
+}
+
+function clusterView(node: NodeContext): ClusterView | null {
+  const catalog = node.cluster.catalog
+  if (catalog === null) return null
+  return buildClusterView(catalog, {
+    self: node.self as ReplicaId,
+    isConnected: (replica) => node.transport.isConnected(replica),
+    leaderOf: (group) => node.routers?.keys.leaderOf(group) ?? null,
+    groups: node.host?.groups ?? new Map(),
+  })
+}

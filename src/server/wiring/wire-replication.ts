@@ -1,0 +1,61 @@
+/** Connects a node's Raft groups and request routers to its WAL and peer transport. */
+import type { ReplicaId } from '../../base/ids.ts'
+import { CONTROL_GROUP } from '../../base/ids.ts'
+import { hasEnded } from '../../cluster/groups.ts'
+import { GroupHost } from '../../replica/group-host.ts'
+import type { CollectionService } from '../collections/collection-service.ts'
+import type { StorageMonitor } from '../monitoring/storage-monitor.ts'
+import { groupOptionsOf } from '../node-groups.ts'
+import { Routers } from '../routing/routers.ts'
+import type { NodeContext } from './node-context.ts'
+
+export function wireGroupHost(
+  node: NodeContext,
+  self: ReplicaId,
+  storage: StorageMonitor,
+  collections: CollectionService,
+): GroupHost {
+  return new GroupHost(
+    self,
+    {
+      ...node.world,
+      log: node.log,
+      transport: node.transport,
+      incarnation: node.identity.incarnation,
+      probe: () => storage.probe(),
+      latencies: node.world.measurements.latencies,
+    },
+    groupOptionsOf(node.options),
+    {
+      machineOf: (group) => node.machines.of(group),
+      mayCreate: (group) => group === CONTROL_GROUP || node.cluster.mayBelongTo(group),
+      onChange: (group) => node.routers?.leaderChanged(group),
+      onApplied: (group) => {
+        node.control?.onApplied(group)
+        collections.onApplied(group, node.groupHere(group))
+      },
+      onOutdated: (error) => node.fail(error),
+      onLogHealth: (error) => {
+        node.logFailure = error
+      },
+    },
+  )
+}
+
+export function wireRouters(node: NodeContext, self: ReplicaId): Routers {
+  return new Routers({
+    world: node.world,
+    transport: node.transport,
+    self,
+    incarnation: node.identity.incarnation,
+    machines: node.machines,
+    localGroup: (group) => node.groupHere(group),
+    replicasOf: (group) => node.cluster.replicasOf(group),
+    logFailure: () => node.logFailure,
+    hasEnded: (group) => {
+      const catalog = node.cluster.catalog
+      return catalog !== null && hasEnded(catalog, group)
+    },
+    haveSlotsMoved: () => (node.cluster.catalog?.nextMove ?? 1) > 1,
+  })
+}

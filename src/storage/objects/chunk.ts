@@ -1,0 +1,92 @@
+/**
+ * Chunks: what a run is stored as (docs/internals/formats/backup.md). Named by the SHA-256 of their bytes, so that
+ * damage is found by whoever reads them, with or without the key.
+ */
+import assert from 'node:assert/strict'
+import { Buffer } from 'node:buffer'
+import { sha256Hex } from '../../base/checksum.ts'
+import { StorageError } from '../../base/errors.ts'
+import type { Compression } from '../../env/compression.ts'
+import type { ObjectStore } from '../../env/object-store.ts'
+import { backupError } from './backup-error.ts'
+import { type BackupKey, NONCE_BYTES, TAG_BYTES } from './backup-key.ts'
+
+const MAGIC = 'HFB1'
+const HEADER_BYTES = 9
+/** Whoever can write to the store can't make a reader run out of memory. */
+const PLAIN_BYTES_MAX = 64 * 1024 * 1024
+const Flag = { compressed: 1, sealed: 2 } as const
+
+/** How the chunks of one backup are packed. */
+export type ChunkCodec = { readonly compression: Compression; readonly key: BackupKey | null }
+
+export type ChunkName = { readonly hash: string; readonly storedBytes: number; readonly plainBytes: number }
+export type Chunk = ChunkName & { readonly bytes: Buffer }
+
+export function chunkObject(run: string, hash: string): string {
+  return `runs/${run}/${hash}`
+}
+
+export async function packChunk({ compression, key }: ChunkCodec, plain: Uint8Array): Promise<Chunk> {
+  const compressed = await compression.compress(plain)
+  const isSmaller = compressed.length < plain.length
+  const payload = isSmaller ? compressed : plain
+  const header = Buffer.alloc(HEADER_BYTES)
+  header.latin1Write(MAGIC, 0)
+  header[4] = (isSmaller ? Flag.compressed : 0) | (key === null ? 0 : Flag.sealed)
+  header.writeUInt32LE(plain.length, 5)
+  const sealed = key?.seal(header, payload)
+  const parts = sealed === undefined ? [header, payload] : [header, sealed.nonce, sealed.tag, sealed.payload]
+  const bytes = Buffer.concat(parts)
+  return { hash: sha256Hex(bytes), storedBytes: bytes.length, plainBytes: plain.length, bytes }
+}
+
+/** The bytes of the object, which are those that were written. */
+export async function fetchChunk(store: ObjectStore, run: string, chunk: ChunkName): Promise<Buffer> {
+  const name = chunkObject(run, chunk.hash)
+  const bytes = await store.get(name).catch((error: unknown) => {
+    // Removed by a backup that was made meanwhile, or by somebody who should not.
+    if (error instanceof StorageError && error.name === 'objectMissing')
+      throw backupError.damaged(store.location, name, 'it is missing', error)
+    throw error
+  })
+  const found = sha256Hex(bytes)
+  if (found !== chunk.hash) {
+    throw backupError.damaged(store.location, name, `its ${bytes.length} bytes have the SHA-256 ${found}`)
+  }
+  return bytes
+}
+
+export async function readChunk(
+  store: ObjectStore,
+  codec: ChunkCodec,
+  run: string,
+  chunk: ChunkName,
+): Promise<Buffer> {
+  const bytes = await fetchChunk(store, run, chunk)
+  try {
+    return await unpack(codec, bytes, chunk.plainBytes)
+  } catch (error) {
+    const name = chunkObject(run, chunk.hash)
+    throw backupError.damaged(store.location, name, 'its bytes are whole, but can not be unpacked', error)
+  }
+}
+
+async function unpack({ compression, key }: ChunkCodec, bytes: Buffer, plainBytes: number): Promise<Buffer> {
+  const header = bytes.subarray(0, HEADER_BYTES)
+  assert(header.length === HEADER_BYTES && header.latin1Slice(0, 4) === MAGIC, 'not a piece')
+  const flags = header[4] as number
+  assert((flags & ~(Flag.compressed | Flag.sealed)) === 0, `unknown flags ${flags}`)
+  assert(header.readUInt32LE(5) === plainBytes, 'of another length than its list says')
+  assert(plainBytes <= PLAIN_BYTES_MAX, `of ${plainBytes} bytes, which nobody writes`)
+  let payload = bytes.subarray(HEADER_BYTES)
+  if ((flags & Flag.sealed) !== 0) {
+    assert(key !== null, 'sealed, and there is no key')
+    const nonce = payload.subarray(0, NONCE_BYTES)
+    const tag = payload.subarray(NONCE_BYTES, NONCE_BYTES + TAG_BYTES)
+    payload = key.open(header, { nonce, tag, payload: payload.subarray(NONCE_BYTES + TAG_BYTES) })
+  }
+  const plain = (flags & Flag.compressed) === 0 ? payload : await compression.decompress(payload, plainBytes)
+  assert(plain.length === plainBytes, `${plain.length} bytes instead of ${plainBytes}`)
+  return plain
+}

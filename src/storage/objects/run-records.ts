@@ -1,0 +1,72 @@
+/** Records as they stand in the chunks of a run (docs/internals/formats/backup.md). */
+
+import type { ByteReader } from '../../base/byte-reader.ts'
+import { MalformedBytes } from '../../base/byte-reader.ts'
+import type { ByteWriter } from '../../base/byte-writer.ts'
+import type { ByteString } from '../../base/bytes.ts'
+
+export type Run = {
+  readonly id: string
+  /** Hash of the list of its chunks. */
+  readonly list: string
+  /** The number of chunks; manifests store it under this name. */
+  readonly pieces: number
+  readonly records: number
+  readonly plainBytes: number
+  readonly storedBytes: number
+}
+
+const RecordKind = { gone: 0, value: 1, part: 2 } as const
+
+/** `value: null`: the key is gone. */
+export type RunRecord = { readonly key: ByteString; readonly value: ByteString | null }
+
+export function writeRecord(writer: ByteWriter, key: ByteString, value: ByteString | null): void {
+  writer.byteString(key)
+  writer.u8(value === null ? RecordKind.gone : RecordKind.value)
+  if (value !== null) writer.byteString(value)
+}
+
+/** The next record has the same key and goes on. */
+export function writePart(writer: ByteWriter, key: ByteString, part: ByteString): void {
+  writer.byteString(key)
+  writer.u8(RecordKind.part)
+  writer.byteString(part)
+}
+
+/** Puts the parts of large values together, over the ends of chunks. */
+export class RecordJoiner {
+  #key: ByteString | null = null
+  #parts: ByteString[] = []
+
+  /** Every record that ends in this chunk. */
+  read(reader: ByteReader): readonly RunRecord[] {
+    const records: RunRecord[] = []
+    while (reader.remaining > 0) {
+      const key = reader.byteString()
+      const kind = reader.u8()
+      if (this.#key !== null && (this.#key !== key || kind === RecordKind.gone)) {
+        throw new MalformedBytes('a value ends amid its parts')
+      }
+      if (kind === RecordKind.gone) records.push({ key, value: null })
+      else if (kind === RecordKind.value) records.push({ key, value: this.#join(reader.byteString()) })
+      else if (kind === RecordKind.part) {
+        this.#key = key
+        this.#parts.push(reader.byteString())
+      } else throw new MalformedBytes(`unknown kind of record ${kind}`)
+    }
+    return records
+  }
+
+  expectEnd(): void {
+    if (this.#key !== null) throw new MalformedBytes('the last value has no end')
+  }
+
+  #join(last: ByteString): ByteString {
+    if (this.#key === null) return last
+    const value = this.#parts.join('') + last
+    this.#key = null
+    this.#parts = []
+    return value
+  }
+}
