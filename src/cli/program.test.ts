@@ -125,7 +125,7 @@ test('config check says why a file can not be read', async () => {
   assert.equal(code, 1)
   assert.match(
     err,
-    /9006 invalidConfiguration: the configuration file \/nonexistent\/holdfast\.yaml can't be read.*ENOENT/,
+    /9006 invalidConfiguration: cannot read the configuration file \/nonexistent\/holdfast\.yaml.*ENOENT/,
   )
 })
 

@@ -168,19 +168,19 @@ test('a file system that is read-only is refused', async (t) => {
   assert.match(err, /Mount the file system writable/)
 })
 
-test('options that are not usable are refused before anything is made', async (t) => {
+test('options that are invalid are refused before anything is made', async (t) => {
   const directory = join(await temporaryDirectory(t), 'data')
   const bad = await refusal(t, directory, ['--node-id', 'a b', '--redis-port', '99999'])
-  assert.match(bad, /9006 invalidConfiguration: 2 options are not usable/)
+  assert.match(bad, /9006 invalidConfiguration: 2 options are invalid/)
   assert.match(bad, /--node-id: option node-id: "a b" is not allowed/)
   assert.match(bad, /--redis-port: option redis-port: "99999" is not allowed/)
   const exposed = await refusal(t, directory, ['--host', '0.0.0.0'])
-  assert.match(exposed, /9009 unsafeExposure: .*\n.*there is no password/)
+  assert.match(exposed, /9009 unsafeExposure: .*\n.*no password is set/)
   const file = `${directory}.yaml`
   await writeFile(file, 'host: 127.0.0.1\nredis-prt: 1\n')
   assert.match(
     await refusal(t, directory, ['--config', file]),
-    /data\.yaml:2:1: there is no option redis-prt; did you mean redis-port\?/,
+    /data\.yaml:2:1: unknown option redis-prt; did you mean redis-port\?/,
   )
   await assert.rejects(readdir(directory), { code: 'ENOENT' })
 })

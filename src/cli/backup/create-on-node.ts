@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { errorNameOfCode } from '../../base/error-catalogue.ts'
 import { storageError } from '../../base/errors.ts'
-import { showDuration } from '../../runtime/options/value-kinds.ts'
+import { showDuration } from '../../runtime/options/quantities.ts'
 import type { BackupStatus, FinishedBackup, RunningBackup } from '../../server/backup/backup-status.ts'
 import { askNode, type NodeTarget } from '../ask-node.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'

@@ -1,7 +1,6 @@
 /**
- * Reads a YAML configuration file into option texts, and says of everything it can't take where
- * it stands. It knows names and YAML types; whether a value is allowed is decided where all
- * sources meet (resolve-options.ts).
+ * Parses a YAML configuration file into option texts, reporting problems with line and column. It checks names and
+ * YAML types; resolve-options.ts validates the values.
  *
  * YAML is loaded only when there is a file: it would cost every other start some 30 ms.
  */
@@ -52,7 +51,7 @@ class ConfigReader {
     if (!this.#yaml.isMap(document.contents)) {
       this.#report(
         document.contents.range?.[0] ?? 0,
-        'the file is not a list of options',
+        'the file is not a YAML mapping',
         'write one "name: value" per line',
       )
       return
@@ -71,20 +70,26 @@ class ConfigReader {
     if (!mayStandInFile(name)) {
       return this.#report(
         keyOffset,
-        `option ${name} can't stand in a file`,
-        'it is a flag or an environment variable',
+        `option ${name} cannot be set in a file`,
+        'use the flag or the environment variable',
       )
     }
     const node = pair.value === null ? undefined : resolve(pair.value)
     const offset = pair.value?.range?.[0] ?? keyOffset
-    const types = specOf(name).kind.yamlTypes
+    this.#readValue(name, node, offset)
+  }
+
+  #readValue(name: OptionName, node: Node | undefined, offset: number): void {
+    const { kind, default: defaultValue } = specOf(name)
+    const types = kind.yamlTypes
+    const isEmptyList = this.#yaml.isSeq(node) && node.items.length === 0
+    if (isEmptyList && types.includes('list') && defaultValue === null) return
     const found = node === undefined ? 'nothing' : this.#typeOf(node)
-    const text = node === undefined ? null : this.#textOf(node)
-    if (text === null || !types.includes(found as YamlType)) {
-      const hint =
-        types.includes('text') && (found === 'number' || found === 'boolean') ? ' (put it in quotes)' : ''
+    const text = node === undefined ? null : this.#textOf(node, types)
+    if (text === null || !['text', 'number', ...types].includes(found)) {
+      const hint = types.includes('text') && found === 'boolean' ? ' (put it in quotes)' : ''
       const shown = found === 'nothing' ? 'has no value' : `is ${withArticle(found)}`
-      return this.#report(offset, `option ${name} ${shown}${hint}`, `it must be ${specOf(name).kind.allowed}`)
+      return this.#report(offset, `option ${name} ${shown}${hint}`, `it must be ${kind.allowed}`)
     }
     const { line, col } = this.#lines.linePos(offset)
     this.entries.set(name, { text, line, column: col })
@@ -99,14 +104,16 @@ class ConfigReader {
   }
 
   /** As it would be written in a flag; null when it could not be. */
-  #textOf(node: Node): string | null {
+  #textOf(node: Node, types: readonly YamlType[]): string | null {
     if (this.#yaml.isScalar(node)) {
       const { value } = node
+      // `password: 007` must not become 7.
+      if (typeof value === 'number' && !types.includes('number')) return node.source ?? null
       return typeof value === 'string' || typeof value === 'number' || typeof value === 'boolean'
         ? `${value}`
         : null
     }
-    if (!this.#yaml.isSeq(node) || node.items.length === 0) return null
+    if (!this.#yaml.isSeq(node)) return null
     const parts: string[] = []
     for (const item of node.items) {
       if (!this.#yaml.isScalar(item) || typeof item.value !== 'string' || item.value.includes(','))
@@ -122,11 +129,7 @@ class ConfigReader {
       OPTION_NAMES.filter(mayStandInFile),
     )
     const hint = nearest === null ? 'docs/reference/options.md lists all options' : `did you mean ${nearest}?`
-    this.#report(
-      offset,
-      name === '' ? 'this is not the name of an option' : `there is no option ${name}`,
-      hint,
-    )
+    this.#report(offset, name === '' ? 'expected an option name' : `unknown option ${name}`, hint)
   }
 
   #report(offset: number, message: string, allowed: string | null = null): void {

@@ -1,14 +1,15 @@
-/** Brings the three sources of options together: reads the file, and the password out of its own. */
+/** Loads the files that options refer to: the configuration file, the password file and the backup key file. */
 
-import { readFile, stat } from 'node:fs/promises'
-import { type StorageError, storageError, toStorageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors.ts'
 import { BackupKey } from '../../storage/objects/backup-key.ts'
 import { CONFIG_FILE_BYTES_MAX, type ConfigFile, parseConfigFile } from './config-file.ts'
+import { expandHome } from './expand-home.ts'
 import { configurationError, describeProblem } from './option-problem.ts'
 import { environmentVariable, OPTIONS, type OptionName } from './option-table.ts'
 import type { OptionInputs } from './resolve-options.ts'
 import { resolveOptions } from './resolve-options.ts'
 import { type ResolvedOptions, sourceOf } from './resolved-options.ts'
+import { readTextFile } from './text-file.ts'
 
 const PASSWORD_FILE_BYTES_MAX = 4_096
 
@@ -17,17 +18,25 @@ export async function loadOptions(
   flags: ReadonlyMap<OptionName, string>,
   context: { readonly environment: OptionInputs['environment']; writeError(text: string): void },
 ): Promise<ResolvedOptions> {
-  const fromEnvironment = context.environment[environmentVariable('config')]
-  const path = flags.get('config') ?? (fromEnvironment === '' ? undefined : fromEnvironment)
-  const file = path === undefined ? null : await readConfigFile(path)
-  const { resolved, problems, warnings } = resolveOptions({ flags, environment: context.environment, file })
+  const { resolved, problems, warnings } = resolveOptions(await readOptionInputs(flags, context.environment))
   for (const warning of warnings) context.writeError(`holdfast: warning: ${describeProblem(warning)}\n`)
   if (problems.length > 0) throw configurationError(problems)
   return resolved
 }
 
+/** Reads the configuration file that the flags or the environment name, if any. */
+export async function readOptionInputs(
+  flags: OptionInputs['flags'],
+  environment: OptionInputs['environment'],
+): Promise<OptionInputs> {
+  const expandPath = (path: string): string => expandHome(path, environment)
+  const path = flags.get('config') ?? (environment[environmentVariable('config')] || undefined)
+  const file = path === undefined ? null : await readConfigFile(expandPath(path))
+  return { flags, environment, file, expandPath }
+}
+
 export async function readConfigFile(path: string): Promise<ConfigFile> {
-  return parseConfigFile(path, await readSmallFile(path, CONFIG_FILE_BYTES_MAX, 'the configuration file'))
+  return parseConfigFile(path, await readTextFile(path, CONFIG_FILE_BYTES_MAX, 'the configuration file'))
 }
 
 /** The password in force, from wherever it is; null when clients need none. */
@@ -39,10 +48,10 @@ export async function loadPassword(resolved: ResolvedOptions): Promise<string | 
 
 /** `where`: who names the file. */
 export async function readPasswordFile(path: string, where: string): Promise<string> {
-  const text = await readSmallFile(path, PASSWORD_FILE_BYTES_MAX, 'the password file')
-  const password = OPTIONS.password.kind.parse((text.split(/\r?\n/)[0] ?? '').trim())
+  const text = await readTextFile(path, PASSWORD_FILE_BYTES_MAX, 'the password file')
+  const password = OPTIONS.password.kind.parse(firstLine(text))
   if (password !== null) return password
-  const message = `option password-file: the first line of ${path} is not a password`
+  const message = `option password-file: the first line of ${path} is ${firstLine(text) === '' ? 'empty' : 'not a valid password'}`
   const allowed = `it must be ${OPTIONS.password.kind.allowed}`
   throw configurationError([{ where, message, allowed }])
 }
@@ -55,34 +64,15 @@ export async function loadBackupKey(resolved: ResolvedOptions): Promise<BackupKe
 }
 
 export async function readBackupKey(path: string): Promise<BackupKey> {
-  const text = await readSmallFile(path, PASSWORD_FILE_BYTES_MAX, 'the key file')
-  const key = BackupKey.parse((text.split(/\r?\n/)[0] ?? '').trim())
+  const text = await readTextFile(path, PASSWORD_FILE_BYTES_MAX, 'the key file')
+  const key = BackupKey.parse(firstLine(text))
   if (key !== null) return key
   throw storageError('invalidConfiguration', {
-    message: `the first line of ${path} is no key: a key is ${OPTIONS['backup-key'].kind.allowed}`,
-    hint: 'openssl rand -hex 32 makes one.',
+    message: `the first line of ${path} is not a backup key; it must be ${OPTIONS['backup-key'].kind.allowed}`,
+    hint: 'Check the file, or generate a new key with openssl rand -hex 32.',
   })
 }
 
-async function readSmallFile(path: string, bytesMax: number, what: string): Promise<string> {
-  try {
-    const { size } = await stat(path)
-    if (size > bytesMax) throw tooLarge(path, size, bytesMax, what)
-    return await readFile(path, 'utf8')
-  } catch (thrown) {
-    const error = toStorageError(thrown)
-    if (error.name === 'invalidConfiguration') throw error
-    throw storageError('invalidConfiguration', {
-      message: `${what} ${path} can't be read: ${error.message}`,
-      cause: error,
-      hint: 'Check the path and who may read it.',
-    })
-  }
-}
-
-function tooLarge(path: string, size: number, bytesMax: number, what: string): StorageError {
-  return storageError('invalidConfiguration', {
-    message: `${what} ${path} has ${size} bytes, more than ${bytesMax}`,
-    hint: 'Check that it is the right file.',
-  })
+function firstLine(text: string): string {
+  return (text.split('\n')[0] ?? '').trim()
 }

@@ -47,9 +47,9 @@ export function configurationError(problems: readonly OptionProblem[]): StorageE
   const isExposure = problems.length === 1 && problems[0]?.kind === 'exposure'
   const count = problems.length === 1 ? 'an option is' : `${problems.length} options are`
   return storageError(isExposure ? 'unsafeExposure' : 'invalidConfiguration', {
-    message: `${count} not usable:${lines}`,
+    message: `${count} invalid:${lines}`,
     hint: isExposure
       ? 'docs/reference/options.md describes password-file and force-insecure-bind.'
-      : 'docs/reference/options.md lists every option; holdfast config check FILE reads a file without starting.',
+      : 'docs/reference/options.md lists every option; holdfast config check FILE validates a configuration file.',
   })
 }

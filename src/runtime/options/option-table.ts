@@ -12,6 +12,7 @@ import {
   backupKeyKind,
   choiceKind,
   choicesKind,
+  DEFAULT_PEER_PORT,
   durationKind,
   hostKind,
   httpUrlKind,
@@ -42,7 +43,7 @@ export type OptionSpec<Value> = {
   readonly secret?: boolean
 }
 
-export const SECTIONS = ['Where', 'Cluster', 'Security', 'Timing', 'Limits', 'Backups', 'Process'] as const
+export const SECTIONS = ['Node', 'Cluster', 'Security', 'Timing', 'Limits', 'Backups', 'Process'] as const
 export type Section = (typeof SECTIONS)[number]
 
 export const LOG_LEVELS = ['debug', 'info', 'warning', 'error'] as const
@@ -59,73 +60,75 @@ export const OPTIONS = {
   config: option({
     kind: pathKind,
     default: null,
-    summary: 'YAML file with options',
-    section: 'Where',
+    summary: 'YAML configuration file',
+    section: 'Node',
     where: 'flag',
   }),
   'data-dir': option({
     kind: pathKind,
     default: './holdfast-data',
-    summary: 'Directory that holds everything this node stores',
-    detail: 'One directory belongs to one node. A second process on the same directory is refused.',
-    section: 'Where',
+    summary: 'Data directory of this node',
+    detail: 'Each node needs its own. The directory is locked while the node runs.',
+    section: 'Node',
   }),
   host: option({
     kind: hostKind,
     default: '127.0.0.1',
-    summary: 'Address all ports are bound to',
-    detail: 'Anything beyond loopback needs a password, or `force-insecure-bind`.',
-    section: 'Where',
+    summary: 'Address that all listeners bind to',
+    detail: 'A non-loopback address requires a password or `force-insecure-bind`.',
+    section: 'Node',
   }),
   'advertise-host': option({
     kind: hostKind,
     default: null,
-    summary: 'Host that other nodes and clients are told to use, if it is not the one bound to',
+    summary: 'Host advertised to peers and clients, if different from host',
     detail:
-      'They must be able to resolve and reach it. With `host: 0.0.0.0` and without this they are told the name of the machine.',
-    section: 'Where',
+      'Peers and clients must be able to resolve and reach it. With `host: 0.0.0.0`, it defaults to the ' +
+      'hostname.',
+    section: 'Node',
   }),
   'redis-port': option({
     kind: portKind,
     default: 6379,
     summary: 'Port for Redis clients',
-    section: 'Where',
+    section: 'Node',
   }),
   'milvus-port': option({
     kind: portKind,
     default: 19_530,
     summary: 'Port for Milvus clients (gRPC)',
-    section: 'Where',
+    section: 'Node',
   }),
   'eraft-port': option({
     kind: portKind,
     default: null,
-    summary: 'Port for clients of eRaft (gRPC). They know no password. Off by default',
-    section: 'Where',
+    summary: 'Port for eRaft clients (gRPC, no authentication); disabled by default',
+    section: 'Node',
   }),
   'http-port': option({
     kind: portKind,
     default: 9091,
     summary: 'Port for health checks, status and metrics',
-    section: 'Where',
+    section: 'Node',
   }),
   'livez-port': option({
     kind: portKind,
     default: null,
-    summary:
-      'Port of a GET /livez that a thread of its own answers: 503 while the main loop or the disk is stuck, where http-port would say nothing at all. Off by default',
-    section: 'Where',
+    summary: 'Port for GET /livez, served by the watchdog thread; disabled by default',
+    detail:
+      'Returns 503 while the event loop or the disk is stalled, when `http-port` may not respond at all.',
+    section: 'Node',
   }),
   'peer-port': option({
     kind: portKind,
-    default: 7400,
-    summary: 'Port for the other nodes',
-    section: 'Where',
+    default: DEFAULT_PEER_PORT,
+    summary: 'Port for traffic between nodes',
+    section: 'Node',
   }),
   'node-id': option({
     kind: nodeIdKind,
     default: null,
-    summary: 'Name of this node; drawn at the first start if not given, and kept in the data directory',
+    summary: 'Node ID, stored in the data directory; generated at the first start if not set',
     section: 'Cluster',
   }),
   join: option({
@@ -133,33 +136,33 @@ export const OPTIONS = {
     default: null,
     summary: 'Peer addresses of a cluster to join at the first start',
     detail:
-      'Without it, the first start on an empty directory creates a cluster of one. A node that has joined ' +
-      'may be started with the same value again.',
+      'Without it, a node with an empty data directory bootstraps a single-node cluster. The option may ' +
+      'stay set after the node has joined.',
     section: 'Cluster',
   }),
   groups: option({
-    kind: integerKind(1, DATA_GROUPS_MAX, 'N', `a whole number, 1 to ${DATA_GROUPS_MAX}`),
+    kind: integerKind(1, DATA_GROUPS_MAX, 'N', `an integer from 1 to ${DATA_GROUPS_MAX}`),
     default: 1,
-    summary: 'Groups among which a new cluster shares its keys',
+    summary: 'Number of data groups in a new cluster',
     detail:
-      'Each has a leader of its own, so several nodes take writes at the same time. Counts when `start` without `join` founds ' +
-      'a cluster on an empty directory; later `holdfast cluster` adds and removes groups. With more than one, a command or ' +
-      'transaction can only name keys of one group: give them the same hash tag, as in `{user1}:name`.',
+      'Each group has its own leader, so several nodes accept writes in parallel. Applies only at ' +
+      'bootstrap; use `holdfast cluster` to add or remove groups later. All keys of a command or ' +
+      'transaction must belong to one group: give them the same hash tag, as in `{user1}:name`.',
     section: 'Cluster',
   }),
   roles: option({
     kind: choicesKind(ROLES),
     default: [...ROLES],
-    summary: 'What this node does',
+    summary: 'Roles of this node',
     section: 'Cluster',
   }),
   password: option({
     kind: secretKind,
     default: null,
-    summary: 'Password that clients must give with AUTH',
+    summary: 'Password that clients authenticate with',
     detail:
-      'A password on the command line can be read by every user of the machine in the process list: prefer ' +
-      '`password-file`, the environment or the configuration file.',
+      'Command-line arguments are visible to all users of the host. Prefer `password-file`, the environment' +
+      ' or the configuration file.',
     section: 'Security',
     secret: true,
   }),
@@ -172,174 +175,176 @@ export const OPTIONS = {
   'force-insecure-bind': option({
     kind: switchKind,
     default: false,
-    summary: 'Bind beyond loopback although anyone who reaches the ports can read and change everything',
+    summary: 'Allow unauthenticated access on a non-loopback address',
     section: 'Security',
   }),
   'peer-tls-dir': option({
     kind: pathKind,
     default: null,
-    summary:
-      'Directory with ca.crt, tls.crt and tls.key: nodes prove to each other that they are nodes, and encrypt',
+    summary: 'Directory with ca.crt, tls.crt and tls.key; enables mutual TLS between nodes',
     detail:
-      'All nodes need one, each with a certificate of the same authority, which should sign for nothing else. Renewed files are taken over ' +
-      'within a minute. [How to make them](../operations/first-cluster.md#certificates).',
+      'Every node needs a certificate from the same CA, which should be dedicated to the cluster. Renewed ' +
+      'files are reloaded within a minute. See [Certificates](../operations/first-cluster.md#certificates).',
     section: 'Security',
   }),
   heartbeat: option({
     kind: durationKind(5, 5_000),
     default: 30,
-    summary: 'How often a leader tells its followers that it is there',
+    summary: 'Interval between Raft heartbeats',
     section: 'Timing',
   }),
   'election-timeout': option({
     kind: durationKind(50, 60_000),
     default: 150,
-    summary:
-      'How long a follower waits for its leader before it campaigns; it draws between one and two times this',
-    detail: 'At least three times `heartbeat`. Raise both on slow or distant networks.',
+    summary: 'Raft election timeout, randomized between one and two times this value',
+    detail: 'Must be at least three times `heartbeat`. Raise both on high-latency networks.',
     section: 'Timing',
   }),
   'drain-timeout': option({
     kind: durationKind(0, 60_000),
     default: 4_000,
-    summary: 'How long a stopping node hands over leadership and answers what is in flight',
+    summary: 'Time allowed at shutdown to transfer leadership and finish in-flight requests',
     section: 'Timing',
   }),
   'max-value-size': option({
     kind: sizeKind(1_024, 64 * MIB),
     default: 64 * MIB,
-    summary: 'Largest value of a key, and of a field of a hash',
+    summary: 'Maximum size of a string value or hash field',
     section: 'Limits',
   }),
   'max-memory': option({
     kind: sizeKind(32 * MIB, 1_024 * 1_024 * MIB),
     default: 512 * MIB,
-    summary: 'Ceiling of cached values and of writes that wait for the engine; data itself may be larger',
+    summary: 'Memory budget for the value cache and write buffers; the data set may be larger',
     detail:
-      'Four tenths of it are for the cache, one tenth for the writes; both are counted by what they take, and the ' +
-      'cache grows as values are written and read. The process needs 250 to 400 MiB besides, most while ' +
-      "much is written: the program, `RocksDB` and its files' indexes, the log's end, garbage that is not collected yet.",
+      'The cache grows on demand to 40% of the budget, and writes not yet flushed to the storage engine use' +
+      ' up to 10%. The process needs another 250 to 400 MiB, most under heavy writes, for code, RocksDB and' +
+      ' its table indexes, the WAL tail and uncollected garbage.',
     section: 'Limits',
   }),
   'min-free-space': option({
     kind: sizeKind(0, 1_024 * 1_024 * MIB),
     default: 256 * MIB,
-    summary: 'With less room on the disk, what makes data grow is refused',
+    summary: 'Minimum free disk space; below it, writes that add data are rejected',
     detail:
-      'Reads and deletes go on, and so does the log, which needs the room. Of a small file system it is a ' +
-      'twentieth at most. Writes resume when half as much again is free.',
+      'Reads and deletes continue, and the WAL uses the reserved space. The threshold is capped at 5% of ' +
+      'the file system. Writes resume when free space reaches 1.5 times the threshold.',
     section: 'Limits',
   }),
   'resume-interval': option({
     kind: durationKind(100, 3_600_000),
     default: 5_000,
-    summary: 'Longest pause between attempts to write again after a failure of the disk',
+    summary: 'Maximum delay between recovery attempts after a disk failure',
     section: 'Timing',
   }),
   'resume-max-attempts': option({
-    kind: integerKind(0, 1_000_000, 'N', 'a whole number, 0 to 1000000'),
+    kind: integerKind(0, 1_000_000, 'N', 'an integer from 0 to 1000000'),
     default: 0,
-    summary: 'Attempts to write again before the node says that it needs an operator; 0: no limit',
-    detail: 'The command `RESUME` tries again at any time.',
+    summary: 'Recovery attempts after a disk failure before the node reports needs-operator; 0 is unlimited',
+    detail: 'The `RESUME` command retries immediately.',
     section: 'Limits',
   }),
   'scrub-interval': option({
     kind: durationKind(1_000, 20 * 24 * 3_600_000),
     default: 24 * 3_600_000,
-    summary: 'How often everything stored is read again, to find and repair damage before it is needed',
-    detail: 'The command `SCRUB` does it at once.',
+    summary: 'Interval between scrubs, which read all stored data to detect and repair corruption',
+    detail: 'The `SCRUB` command starts one immediately.',
     section: 'Timing',
   }),
   'scrub-rate': option({
     kind: sizeKind(64 * 1_024, 64 * 1_024 * MIB),
     default: 32 * MIB,
-    summary: 'How much of it is read in a second',
+    summary: 'Maximum bytes per second that a scrub reads',
     section: 'Limits',
   }),
   'max-connections': option({
-    kind: integerKind(1, 1_000_000, 'N', 'a whole number, 1 to 1000000'),
+    kind: integerKind(1, 1_000_000, 'N', 'an integer from 1 to 1000000'),
     default: 10_000,
-    summary: 'Client connections; more are refused with an error',
+    summary: 'Maximum number of client connections',
     section: 'Limits',
   }),
   'backup-to': option({
     kind: storeKind,
     default: null,
-    summary: 'Object store in which backups are kept; without it none are made unasked',
+    summary: 'Object store or directory for backups; enables scheduled backups',
     detail:
-      'The node that leads the control group makes them, so all nodes need the same options. Credentials come from ' +
-      'where the tools of the service look for them. `holdfast store check URL` says whether a store is fit.',
+      'The leader of the control group runs the schedule, so set the same backup options on all nodes. ' +
+      "Credentials come from the provider's default credential chain. Test a store with `holdfast store " +
+      'check URL`.',
     section: 'Backups',
   }),
   'backup-endpoint': option({
     kind: httpUrlKind,
     default: null,
-    summary: 'A server that `backup create --to` may name as its `endpoint`, beside that of `backup-to`',
+    summary: 'Additional object store endpoint that `backup create --to` may use',
     detail:
-      'The node signs in there with its own credentials, so its clients do not get to choose the server.',
+      'The node authenticates with its own credentials, so clients may name only this endpoint or that of ' +
+      '`backup-to`.',
     section: 'Backups',
   }),
   'backup-interval': option({
     kind: durationKind(1_000, 30 * 24 * HOUR_MS),
     default: HOUR_MS,
-    summary: 'How long after a backup the next one is made',
+    summary: 'Interval between scheduled backups',
     section: 'Backups',
   }),
   'backup-keep': option({
     kind: durationKind(1_000, 3_650 * 24 * HOUR_MS),
     default: 7 * 24 * HOUR_MS,
-    summary: 'Backups that are older are removed',
-    detail: 'Never the newest verified one, nor the newest verified one that shares no object with it.',
+    summary: 'Backup retention period',
+    detail:
+      'The newest verified backup is always kept, as is the newest verified backup that shares no object ' +
+      'with it.',
     section: 'Backups',
   }),
   'backup-verify': option({
     kind: choiceKind(VERIFICATIONS),
     default: 'new',
-    summary: 'What is read back before a backup counts: what it has written, all that it needs, or nothing',
+    summary: 'Objects to read back before a backup completes: newly written ones, all, or none',
     section: 'Backups',
   }),
   'backup-key': option({
     kind: backupKeyKind,
     default: null,
-    summary: 'Key with which backups are encrypted',
+    summary: 'Backup encryption key',
     detail:
-      '`openssl rand -hex 32` makes one. Keep it elsewhere too: without it nobody can read the backups. Prefer ' +
-      '`backup-key-file`, the environment or the configuration file to the command line.',
+      'Generate one with `openssl rand -hex 32` and keep a copy elsewhere: backups cannot be restored ' +
+      'without it. Prefer `backup-key-file`, the environment or the configuration file to the command line.',
     section: 'Backups',
     secret: true,
   }),
   'backup-key-file': option({
     kind: pathKind,
     default: null,
-    summary: 'File whose first line is the key of the backups',
+    summary: 'File whose first line is the backup encryption key',
     section: 'Backups',
   }),
   'log-level': option({
-    kind: choiceKind(LOG_LEVELS),
+    kind: choiceKind(LOG_LEVELS, { warn: 'warning' }),
     default: 'info',
-    summary: 'Least important log line that is written',
+    summary: 'Minimum log level',
     section: 'Process',
   }),
   'log-format': option({
     kind: choiceKind(LOG_FORMATS),
     default: 'auto',
-    summary: 'Form of log lines on standard error; auto: text on a terminal, JSON elsewhere',
+    summary: 'Log format on standard error; auto is text on a terminal and JSON otherwise',
     section: 'Process',
   }),
   'alert-webhook': option({
     kind: webhookKind,
     default: null,
-    summary: 'Address that is told by HTTP when an alert of this node fires or is over',
+    summary: 'URL to notify when an alert on this node fires or resolves',
     detail:
-      "The body is that of Prometheus' Alertmanager (webhook, version 4), so what receives those takes these. It is " +
-      'sent again until it is taken. Alerts are in the log and in `holdfast status` in any case.',
+      'The payload uses the Alertmanager webhook format, version 4. Delivery is retried until it succeeds. ' +
+      'Alerts also appear in the log and in `holdfast status`.',
     section: 'Process',
     secret: true,
   }),
   'stop-with-stdin': option({
     kind: switchKind,
     default: false,
-    summary: 'Stop when standard input ends, as it does when the process that started this one is gone',
+    summary: 'Shut down when standard input closes, for example when the parent process exits',
     section: 'Process',
   }),
 } as const

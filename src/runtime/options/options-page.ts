@@ -12,11 +12,11 @@ const INTRODUCTION = `# Options of \`holdfast start\`
 
 <!-- Written by tools/write-options-page.ts from src/runtime/options/option-table.ts: change that, not this. -->
 
-Every option can be given in three ways, under one name: as a flag (\`--redis-port 6379\`), as an environment
-variable (\`HOLDFAST_REDIS_PORT=6379\`), and in a YAML file (\`redis-port: 6379\`) that \`--config\` or
-\`HOLDFAST_CONFIG\` names. Flags win over the environment, the environment over the file, the file over the
-defaults. An empty variable counts as absent. A value that is not allowed is an error wherever it stands, also
-where a stronger source replaces it; all errors are reported at once, each with its source.
+Set an option as a flag (\`--redis-port 6379\`), an environment variable (\`HOLDFAST_REDIS_PORT=6379\`) or a key
+(\`redis-port: 6379\`) in the YAML file named by \`--config\` or \`HOLDFAST_CONFIG\`. Flags override the environment, which
+overrides the file. \`password\` and \`password-file\` count as one setting for this purpose, as do \`backup-key\` and
+\`backup-key-file\`. An invalid value is an error even if it is overridden. Empty variables and Kubernetes service links
+(\`HOLDFAST_PEER_PORT=tcp://…\`) are ignored.
 
 \`\`\`yaml
 # holdfast.yaml
@@ -27,14 +27,22 @@ password-file: /etc/holdfast/password
 max-memory: 2GiB
 \`\`\`
 
-A cluster on three machines: [first-cluster.md](../operations/first-cluster.md).
+For a three-node cluster, see [first-cluster.md](../operations/first-cluster.md).
 
-\`holdfast config check FILE\` checks a file without starting anything. Durations and sizes are written with their
-unit: \`150ms\`, \`2s\`, \`64MiB\`. In YAML a value that looks like a number or a boolean and is meant as text needs
-quotes: \`node-id: "1"\`.
+\`holdfast config check FILE\` validates a file, and the files that it refers to, without starting a node.
 
-Kubernetes sets variables like \`HOLDFAST_REDIS_PORT=tcp://…\` in every pod when a service has a fitting name; put
-\`enableServiceLinks: false\` into the pod.
+## Value syntax
+
+| Type | Examples | Notes |
+|---|---|---|
+| Size | \`512MiB\`, \`512Mi\`, \`1gb\`, \`1073741824\` | Case-insensitive. \`Gi\` and \`GiB\` are powers of 1,024; \`G\` and \`GB\` are powers of 1,000 (unlike \`gb\` in redis.conf). |
+| Duration | \`150ms\`, \`5min\`, \`1h30m\`, \`7d\` | The unit is required. \`M\` is rejected as ambiguous. |
+| Boolean | \`true\`, \`no\`, \`on\`, \`0\` | Case-insensitive. |
+| List | \`n1,n2\`, \`[n1, n2]\` | \`join: []\` is the same as omitting \`join\`. |
+| Path | \`./data\`, \`~/data\` | Relative to the working directory. \`~\` is expanded unless the literal path already holds data. |
+
+References such as \`\${NAME}\` are not expanded and cause a warning. Configuration, password and key files may be UTF-8 or
+UTF-16, with any line ending.
 `
 
 export function renderOptionsPage(): string {

@@ -50,7 +50,7 @@ test('flags win over the environment, the environment over the file, the file ov
 test('a weaker source that is wrong is reported although a stronger one replaces it', async () => {
   const problems = await problemsOf({ yaml: 'redis-port: 70000', flags: { 'redis-port': '6379' } })
   assert.deepEqual(problems, [
-    'h.yaml:1:13: option redis-port: "70000" is not allowed; it must be a port, 0 to 65535 (0: any free one)',
+    'h.yaml:1:13: option redis-port: "70000" is not allowed; it must be a port from 0 to 65535 (0 picks a free port)',
   ])
 })
 
@@ -61,12 +61,12 @@ test('every problem of every source is reported, with where it stands and what i
     flags: { 'peer-port': '-1' },
   })
   assert.deepEqual([...problems].sort(), [
-    '--peer-port: option peer-port: "-1" is not allowed; it must be a port, 0 to 65535 (0: any free one)',
+    '--peer-port: option peer-port: "-1" is not allowed; it must be a port from 0 to 65535 (0 picks a free port)',
     'HOLDFAST_LOG_LEVEL: option log-level: "loud" is not allowed; it must be one of debug, info, warning, error',
     'HOLDFAST_NODE_ID: option node-id: "a b" is not allowed; it must be 1 to 64 of the characters A-Z a-z 0-9 _ -',
-    'h.yaml:1:1: there is no option redis-prt; did you mean redis-port?',
+    'h.yaml:1:1: unknown option redis-prt; did you mean redis-port?',
     'h.yaml:2:7: option host is a list; it must be a host name or an IP address, without a port',
-    'h.yaml:3:12: option heartbeat is a number (put it in quotes); it must be a duration with its unit (ms, s, m, h), 5ms to 5s',
+    'h.yaml:3:12: option heartbeat: "30" is not allowed; it must be a duration with a unit (ms, s, m, h, d, w) from 5ms to 5s',
     'h.yaml:4:8: option roles: "data,cook" is not allowed; it must be one or more of control, data, gateway, separated by commas',
   ])
 })
@@ -91,14 +91,14 @@ test('YAML that can not be read, names its place', async () => {
   const cases: readonly (readonly [string, RegExp])[] = [
     ['host: "a\n', /^h\.yaml:\d+:\d+: /],
     ['host: a\nhost: b\n', /^h\.yaml:2:1: Map keys must be unique/],
-    ['- host\n', /^h\.yaml:1:1: the file is not a list of options/],
+    ['- host\n', /^h\.yaml:1:1: the file is not a YAML mapping/],
     ['host:\n', /^h\.yaml:1:\d+: option host has no value/],
-    ['config: other.yaml\n', /^h\.yaml:1:1: option config can't stand in a file/],
+    ['config: other.yaml\n', /^h\.yaml:1:1: option config cannot be set in a file/],
     ['redisPort: 1\n', /did you mean redis-port\?$/],
     ['zzzzzzzzzz: 1\n', /docs\/reference\/options\.md lists all options$/],
-    ['redis-port: "1"\n', /option redis-port is text/],
+    ['password: false\n', /option password is a boolean/],
     ['host: {a: b}\n', /option host is a map/],
-    ['1: 2\n', /there is no option 1/],
+    ['1: 2\n', /unknown option 1/],
   ]
   for (const [yaml, expected] of cases) {
     const problems = await problemsOf({ yaml })
@@ -123,7 +123,7 @@ test('binding beyond loopback needs a password or the word of the operator', asy
   const [problem] = await problemsOf({ flags: { host: '0.0.0.0' } })
   assert.match(
     problem ?? '',
-    /^--host: option host: 0\.0\.0\.0 can be reached from other machines.*force-insecure-bind/,
+    /^--host: option host: 0\.0\.0\.0 is reachable from other hosts.*force-insecure-bind/,
   )
   assert.deepEqual(await problemsOf({ flags: { host: '0.0.0.0', password: 'x' } }), [])
   assert.deepEqual(await problemsOf({ flags: { host: '0.0.0.0', 'force-insecure-bind': 'true' } }), [])
@@ -137,14 +137,11 @@ test('binding beyond loopback needs a password or the word of the operator', asy
 
 test('combinations that can not work are refused and name both sides', async () => {
   const cases: readonly (readonly [Inputs, RegExp])[] = [
-    [{ flags: { 'redis-port': '7400' } }, /peer-port: 7400 is the redis-port too \(--redis-port\)/],
-    [
-      { flags: { heartbeat: '100ms' } },
-      /150ms is too short beside a heartbeat of 100ms \(--heartbeat\).*300ms/,
-    ],
-    [{ flags: { password: 'a', 'password-file': 'b' } }, /there is a password too/],
-    [{ flags: { join: '10.0.0.1:7400' } }, /\(10\.0\.0\.1\) can't reach this one at 127\.0\.0\.1/],
-    [{ flags: { 'max-memory': '100MiB' } }, /64MiB is too much for a max-memory of 100MiB/],
+    [{ flags: { 'redis-port': '7400' } }, /peer-port: 7400 is also used by redis-port \(--redis-port\)/],
+    [{ flags: { heartbeat: '100ms' } }, /150ms is too short for a heartbeat of 100ms \(--heartbeat\).*300ms/],
+    [{ flags: { password: 'a', 'password-file': 'b' } }, /conflicts with password/],
+    [{ flags: { join: '10.0.0.1:7400' } }, /\(10\.0\.0\.1\) cannot reach this node at 127\.0\.0\.1/],
+    [{ flags: { 'max-memory': '100MiB' } }, /64MiB is too large for a max-memory of 100MiB/],
   ]
   for (const [inputs, expected] of cases) {
     const problems = await problemsOf(inputs)
@@ -155,15 +152,14 @@ test('combinations that can not work are refused and name both sides', async () 
   assert.deepEqual(await problemsOf({ flags: anyFree }), [])
 })
 
-test('variables: empty means absent, a service link is explained, a misspelling is warned of', async () => {
+test('variables: empty means absent, a misspelling is warned of', async () => {
   assert.deepEqual(await problemsOf({ environment: { HOLDFAST_JOIN: '' } }), [])
-  const [link] = await problemsOf({ environment: { HOLDFAST_REDIS_PORT: 'tcp://10.0.0.1:6379' } })
-  assert.match(link ?? '', /enableServiceLinks: false/)
+
   const { warnings } = await resolve({
     environment: { HOLDFAST_REDIS_PROT: '1', HOLDFAST_SERVICE_HOST: '10.0.0.1', PATH: '' },
   })
   assert.deepEqual(warnings.map(describeProblem), [
-    'HOLDFAST_REDIS_PROT: no option has this variable; did you mean HOLDFAST_REDIS_PORT?',
+    'HOLDFAST_REDIS_PROT: unknown variable; did you mean HOLDFAST_REDIS_PORT?',
   ])
 })
 

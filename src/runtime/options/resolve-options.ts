@@ -1,10 +1,8 @@
 /**
- * Where flags, environment, file and defaults meet: flags > environment > file > defaults.
- * Pure: the caller has read the file and hands in the environment. Every value that is present
- * is checked, also one that a stronger source replaces: it would surprise later.
+ * Merges the sources of options: flags > environment > file > defaults. The caller supplies the parsed file and the
+ * environment. Overridden values are validated too, so that removing an override cannot break a start.
  */
 
-import assert from 'node:assert/strict'
 import type { ConfigFile } from './config-file.ts'
 import { describeSource, type OptionProblem, type OptionSource } from './option-problem.ts'
 import {
@@ -14,15 +12,18 @@ import {
   type OptionValues,
   specOf,
 } from './option-table.ts'
-import type { ResolvedOptions } from './resolved-options.ts'
-import { suggest } from './suggest.ts'
+import { findMisspelledVariables, findValueWarnings, isServiceLink } from './option-warnings.ts'
+import { type ResolvedOptions, sourceOf } from './resolved-options.ts'
 import { validateOptions } from './validate-options.ts'
+import { secretKind } from './value-kinds.ts'
 
 export type OptionInputs = {
   /** Texts of the flags that were given. */
   readonly flags: ReadonlyMap<OptionName, string>
   readonly environment: Readonly<Record<string, string | undefined>>
   readonly file: ConfigFile | null
+  /** Applied to every path before it is parsed. */
+  readonly expandPath?: (path: string) => string
 }
 
 export type Resolution = {
@@ -35,30 +36,67 @@ export type Resolution = {
 
 type Given = { readonly text: string; readonly source: OptionSource }
 
+/** Secrets that can be given directly or in a file. Each pair is one setting for precedence. */
+const SECRET_PAIRS = [
+  ['password', 'password-file'],
+  ['backup-key', 'backup-key-file'],
+] as const
+const PRECEDENCE: readonly OptionSource['kind'][] = ['default', 'file', 'environment', 'flag']
+
 export function resolveOptions(inputs: OptionInputs): Resolution {
+  const { resolved, problems, warnings } = mergeOptions(inputs, OPTION_NAMES)
+  return {
+    resolved,
+    problems: problems.length > 0 ? problems : validateOptions(resolved),
+    warnings: [...warnings, ...findMisspelledVariables(inputs.environment)],
+  }
+}
+
+/** Resolves only `names`, without checking their combination. Other options keep their defaults. */
+export function mergeOptions(inputs: OptionInputs, names: readonly OptionName[]): Resolution {
   const problems: OptionProblem[] = [...(inputs.file?.problems ?? [])]
-  const values: Record<string, unknown> = {}
-  const sources = new Map<OptionName, OptionSource>()
-  for (const name of OPTION_NAMES) {
-    values[name] = specOf(name).default
-    sources.set(name, { kind: 'default' })
-    // Weakest first: a stronger source replaces what stands.
-    for (const given of givenFor(name, inputs)) {
-      const value = specOf(name).kind.parse(given.text)
+  const warnings: OptionProblem[] = []
+  const values = Object.fromEntries(OPTION_NAMES.map((name) => [name, specOf(name).default]))
+  const sources = new Map<OptionName, OptionSource>(OPTION_NAMES.map((name) => [name, { kind: 'default' }]))
+  for (const name of names) {
+    const all = givenFor(name, inputs)
+    for (const given of all) {
+      const text = normalize(name, given.text, inputs)
+      if (given === all.at(-1))
+        warnings.push(...findValueWarnings(name, text, describeSource(name, given.source)))
+      const value = specOf(name).kind.parse(text)
       if (value === null) {
-        problems.push(notAllowed(name, given))
+        problems.push(invalidValue(name, given))
         continue
       }
       values[name] = value
       sources.set(name, given.source)
     }
   }
-  assert(sources.size === OPTION_NAMES.length)
   const resolved = { values: values as OptionValues, sources }
-  if (problems.length === 0) problems.push(...validateOptions(resolved))
-  return { resolved, problems, warnings: findMisspelledVariables(inputs.environment) }
+  for (const [weaker, stronger] of findOverriddenSecrets(resolved)) {
+    const message = `option ${stronger} overrides ${weaker} (${sourceOf(resolved, weaker)})`
+    warnings.push({ where: sourceOf(resolved, stronger), message, allowed: null })
+    values[weaker] = null
+    sources.set(weaker, { kind: 'default' })
+  }
+  return { resolved, problems, warnings }
 }
 
+function findOverriddenSecrets({ sources }: ResolvedOptions): readonly (readonly [OptionName, OptionName])[] {
+  const rank = (name: OptionName): number => PRECEDENCE.indexOf(sources.get(name)?.kind ?? 'default')
+  return SECRET_PAIRS.flatMap(([direct, file]) => [[direct, file] as const, [file, direct] as const]).filter(
+    ([weaker, stronger]) => rank(weaker) > 0 && rank(weaker) < rank(stronger),
+  )
+}
+
+function normalize(name: OptionName, text: string, { expandPath }: OptionInputs): string {
+  const { kind } = specOf(name)
+  if (kind.isPath === true) return expandPath?.(text) ?? text
+  return kind === secretKind ? text : text.trim()
+}
+
+/** In ascending precedence. */
 function givenFor(name: OptionName, inputs: OptionInputs): readonly Given[] {
   const given: Given[] = []
   const entry = inputs.file?.entries.get(name)
@@ -68,40 +106,19 @@ function givenFor(name: OptionName, inputs: OptionInputs): readonly Given[] {
   }
   // Deployment tools pass variables that were left out as empty ones.
   const variable = inputs.environment[environmentVariable(name)]
-  if (variable !== undefined && variable !== '')
+  if (variable !== undefined && variable !== '' && !isServiceLink(environmentVariable(name), variable))
     given.push({ text: variable, source: { kind: 'environment' } })
   const flag = inputs.flags.get(name)
   if (flag !== undefined) given.push({ text: flag, source: { kind: 'flag' } })
   return given
 }
 
-function notAllowed(name: OptionName, given: Given): OptionProblem {
+function invalidValue(name: OptionName, given: Given): OptionProblem {
   const spec = specOf(name)
   const shown = spec.secret === true ? 'the value' : JSON.stringify(given.text)
-  // Kubernetes puts tcp://… into variables named after services: a service "holdfast-redis" sets HOLDFAST_REDIS_PORT.
-  const isServiceLink = given.source.kind === 'environment' && /^(tcp|udp):\/\//.test(given.text)
-  const hint = isServiceLink
-    ? ' (Kubernetes set it for a service: set enableServiceLinks: false in the pod)'
-    : ''
   return {
     where: describeSource(name, given.source),
-    message: `option ${name}: ${shown} is not allowed${hint}`,
+    message: `option ${name}: ${shown} is not allowed`,
     allowed: `it must be ${spec.kind.allowed}`,
   }
-}
-
-function findMisspelledVariables(environment: OptionInputs['environment']): readonly OptionProblem[] {
-  const known = OPTION_NAMES.map(environmentVariable)
-  const warnings: OptionProblem[] = []
-  for (const variable of Object.keys(environment)) {
-    if (!variable.startsWith('HOLDFAST_') || known.includes(variable)) continue
-    const nearest = suggest(variable, known)
-    if (nearest === null) continue
-    warnings.push({
-      where: variable,
-      message: 'no option has this variable',
-      allowed: `did you mean ${nearest}?`,
-    })
-  }
-  return warnings
 }

@@ -1,8 +1,8 @@
-/** What only shows when options are seen together: each value is allowed, the combination is not. */
+/** Validates combinations of options whose individual values are valid. */
 import { describeSource, type OptionProblem } from './option-problem.ts'
 import type { OptionName } from './option-table.ts'
+import { showDuration, showSize } from './quantities.ts'
 import type { ResolvedOptions } from './resolved-options.ts'
-import { showDuration, showSize } from './value-kinds.ts'
 
 const PORTS = ['redis-port', 'milvus-port', 'eraft-port', 'http-port', 'livez-port', 'peer-port'] as const
 
@@ -24,11 +24,9 @@ function checkBind(resolved: ResolvedOptions): readonly OptionProblem[] {
   const { host, password } = resolved.values
   const isProtected = password !== null || resolved.values['password-file'] !== null
   if (isLoopback(host) || isProtected || resolved.values['force-insecure-bind']) return []
-  const message =
-    `option host: ${host} can be reached from other machines, and there is no password: whoever reaches the ` +
-    'port could read, change and delete everything'
+  const message = `option host: ${host} is reachable from other hosts and no password is set: any client could read, change or delete all data`
   const allowed =
-    'set password-file or password, bind to 127.0.0.1, or say force-insecure-bind if the network itself is protected'
+    'set password-file or password, bind to 127.0.0.1, or set force-insecure-bind on a trusted network'
   return [{ ...problem(resolved, 'host', message, allowed), kind: 'exposure' }]
 }
 
@@ -36,9 +34,8 @@ function checkEraft(resolved: ResolvedOptions): readonly OptionProblem[] {
   const { host } = resolved.values
   const isOpen = resolved.values['eraft-port'] !== null && !isLoopback(host)
   if (!isOpen || resolved.values['force-insecure-bind']) return []
-  const message = `option eraft-port: eRaft's protocol has no password, and ${host} can be reached from other machines`
-  const allowed =
-    'leave it out, bind to 127.0.0.1, or say force-insecure-bind if the network itself is protected'
+  const message = `option eraft-port: the eRaft protocol has no authentication, and ${host} is reachable from other hosts`
+  const allowed = 'remove the option, bind to 127.0.0.1, or set force-insecure-bind on a trusted network'
   return [{ ...problem(resolved, 'eraft-port', message, allowed), kind: 'exposure' }]
 }
 
@@ -53,16 +50,16 @@ function checkPassword(resolved: ResolvedOptions): readonly OptionProblem[] {
     problem(
       resolved,
       'password-file',
-      `option password-file: there is a password too (${other})`,
-      'give one of them',
+      `option password-file: conflicts with password (${other})`,
+      'set only one of them',
     ),
   ]
 }
 
 function checkBackupKey(resolved: ResolvedOptions): readonly OptionProblem[] {
   if (resolved.values['backup-key'] === null || resolved.values['backup-key-file'] === null) return []
-  const message = `option backup-key-file: there is a backup-key too (${describe(resolved, 'backup-key')})`
-  return [problem(resolved, 'backup-key-file', message, 'give one of them')]
+  const message = `option backup-key-file: conflicts with backup-key (${describe(resolved, 'backup-key')})`
+  return [problem(resolved, 'backup-key-file', message, 'set only one of them')]
 }
 
 function checkTiming(resolved: ResolvedOptions): readonly OptionProblem[] {
@@ -73,8 +70,8 @@ function checkTiming(resolved: ResolvedOptions): readonly OptionProblem[] {
     problem(
       resolved,
       'election-timeout',
-      `option election-timeout: ${showDuration(electionMs)} is too short beside a heartbeat of ` +
-        `${showDuration(heartbeatMs)} (${describe(resolved, 'heartbeat')}): one late message would unseat the leader`,
+      `option election-timeout: ${showDuration(electionMs)} is too short for a heartbeat of ` +
+        `${showDuration(heartbeatMs)} (${describe(resolved, 'heartbeat')}): one late message would trigger an election`,
       `it must be at least three times the heartbeat, ${showDuration(3 * heartbeatMs)}`,
     ),
   ]
@@ -88,7 +85,7 @@ function checkLimits(resolved: ResolvedOptions): readonly OptionProblem[] {
     problem(
       resolved,
       'max-value-size',
-      `option max-value-size: ${showSize(valueBytes)} is too much for a max-memory of ${showSize(memoryBytes)}`,
+      `option max-value-size: ${showSize(valueBytes)} is too large for a max-memory of ${showSize(memoryBytes)}`,
       'it must be at most half of max-memory',
     ),
   ]
@@ -107,8 +104,8 @@ function checkPorts(resolved: ResolvedOptions): readonly OptionProblem[] {
         problem(
           resolved,
           name,
-          `option ${name}: ${port} is the ${owner} too (${other})`,
-          'each needs its own, or 0',
+          `option ${name}: ${port} is also used by ${owner} (${other})`,
+          'use different ports, or 0',
         ),
       )
     }
@@ -121,8 +118,8 @@ function checkReach(resolved: ResolvedOptions): readonly OptionProblem[] {
   const { host, join } = resolved.values
   const far = join?.find((address) => !isLoopback(address.host))
   if (far === undefined || !isLoopback(host) || resolved.values['advertise-host'] !== null) return []
-  const message = `option host: the other nodes (${far.host}) can't reach this one at ${host}`
-  const allowed = 'set host to an address of this machine that they reach, with a password'
+  const message = `option host: peers (${far.host}) cannot reach this node at ${host}`
+  const allowed = 'set host to an address that peers can reach, and set a password'
   return [problem(resolved, 'host', message, allowed)]
 }
 

@@ -71,7 +71,7 @@ test('addresses are split at commas, with IPv6 hosts in brackets', () => {
     { host: 'n2', port: 7401 },
   ])
   assert.deepEqual(addressesKind.parse('[::1]:7400'), [{ host: '::1', port: 7400 }])
-  for (const text of ['', 'n1', 'n1:0', 'n1:65536', 'n1:7400,', '::1:7400', 'n1:7400 n2:7400']) {
+  for (const text of ['', 'n1:', '7400', 'n1:0', 'n1:65536', 'n1:7400,', '::1:7400', 'n1:7400 n2:7400']) {
     assert.equal(addressesKind.parse(text), null, text)
   }
 })
@@ -102,7 +102,8 @@ test('a size tells decimal from binary units', () => {
   assert.equal(kind.parse('1KB'), 1_000)
   assert.equal(kind.parse('1KiB'), 1_024)
   assert.equal(kind.parse('1 GiB'), 2 ** 30)
-  for (const text of ['1', '1kb', '1k', '2000GiB']) assert.equal(kind.parse(text), null, text)
+  for (const text of ['1.5', '1,5GB', '1ib', '1Gbit', '-1', '', '2000GiB'])
+    assert.equal(kind.parse(text), null, text)
 })
 
 test('every duration and size that is shown is read back exactly', () => {
@@ -126,7 +127,7 @@ test('lists of choices take each at most once', () => {
 test('switches, ids and hosts refuse what is nearly right', () => {
   assert.equal(switchKind.parse('true'), true)
   assert.equal(switchKind.parse('0'), false)
-  assert.equal(switchKind.parse('yes'), null)
+  assert.equal(switchKind.parse('ye'), null)
   assert.equal(nodeIdKind.parse('n/1'), null)
   assert.equal(hostKind.parse('127.0.0.1:6379'), null)
 })

@@ -5,11 +5,15 @@
  * `parse` answers null for anything it does not take, never a guess: the caller knows where the
  * text came from and makes the error.
  */
-import assert from 'node:assert/strict'
+import { pathToFileURL } from 'node:url'
 import { isNodeId, type NodeId } from '../../base/ids.ts'
 import type { Address } from '../../env/network.ts'
 import { parseObjectUrl } from '../../env-node/object-store/object-url.ts'
 import { BackupKey } from '../../storage/objects/backup-key.ts'
+import { parseDuration, parseSize, showDuration, showSize } from './quantities.ts'
+import { REPLACEMENT_CHARACTER } from './text-file.ts'
+
+export const DEFAULT_PEER_PORT = 7400
 
 export type YamlType = 'text' | 'number' | 'boolean' | 'list'
 
@@ -18,7 +22,10 @@ export type ValueKind<Value> = {
   readonly placeholder: string
   /** Ends the sentence "… must be". */
   readonly allowed: string
+  /** Text and numbers are accepted for every kind; a number is parsed as written unless `number` is listed. */
   readonly yamlTypes: readonly YamlType[]
+  /** A leading `~` is expanded. */
+  readonly isPath?: true
   parse(text: string): Value | null
   /** As an operator would write it. */
   show(value: Value): string
@@ -32,7 +39,7 @@ export const portKind: ValueKind<number> = integerKind(
   0,
   65_535,
   'PORT',
-  'a port, 0 to 65535 (0: any free one)',
+  'a port from 0 to 65535 (0 picks a free port)',
 )
 
 export const hostKind: ValueKind<string> = {
@@ -53,7 +60,8 @@ export const nodeIdKind: ValueKind<NodeId> = {
 
 export const pathKind: ValueKind<string> = {
   placeholder: 'PATH',
-  allowed: 'a path that is not empty',
+  allowed: 'a non-empty path',
+  isPath: true,
   yamlTypes: ['text'],
   parse: (text) => (text === '' || text.includes('\0') ? null : text),
   show: (value) => value,
@@ -61,15 +69,16 @@ export const pathKind: ValueKind<string> = {
 
 export const secretKind: ValueKind<string> = {
   placeholder: 'PASSWORD',
-  allowed: 'text of 1 to 512 bytes',
+  allowed: '1 to 512 bytes of valid UTF-8',
   yamlTypes: ['text'],
-  parse: (text) => (text === '' || Buffer.byteLength(text) > 512 ? null : text),
+  parse: (text) =>
+    text === '' || Buffer.byteLength(text) > 512 || text.includes(REPLACEMENT_CHARACTER) ? null : text,
   show: () => '(secret)',
 }
 
 export const httpUrlKind: ValueKind<string> = {
   placeholder: 'URL',
-  allowed: 'an http:// or https:// address',
+  allowed: 'an http:// or https:// URL',
   yamlTypes: ['text'],
   parse: (text) => (/^https?:$/.test(URL.parse(text)?.protocol ?? '') ? text : null),
   show: (value) => value,
@@ -91,9 +100,11 @@ export const backupKeyKind: ValueKind<string> = {
 
 export const storeKind: ValueKind<string> = {
   placeholder: 'URL',
-  allowed: 'file:///folder, s3://bucket/prefix, azure://container/prefix?account=name or gs://bucket/prefix',
+  allowed:
+    'a directory, file:///path, s3://bucket/prefix, azure://container/prefix?account=name or gs://bucket/prefix',
   yamlTypes: ['text'],
-  parse: (text) => (isObjectUrl(text) ? text : null),
+  isPath: true,
+  parse: (text) => (isObjectUrl(toStoreUrl(text)) ? toStoreUrl(text) : null),
   show: (value) => value,
 }
 
@@ -101,15 +112,15 @@ export const switchKind: ValueKind<boolean> = {
   placeholder: '',
   allowed: 'true or false',
   yamlTypes: ['boolean'],
-  parse: (text) => (text === 'true' || text === '1' ? true : text === 'false' || text === '0' ? false : null),
+  parse: (text) => (/^(true|yes|on|1)$/i.test(text) ? true : /^(false|no|off|0)$/i.test(text) ? false : null),
   show: (value) => String(value),
 }
 
 export const addressesKind: ValueKind<readonly Address[]> = {
-  placeholder: 'HOST:PORT,…',
-  allowed: 'host:port addresses separated by commas, each with a port from 1 to 65535',
+  placeholder: 'HOST[:PORT],…',
+  allowed: `comma-separated host[:port] addresses (default port ${DEFAULT_PEER_PORT})`,
   yamlTypes: ['text', 'list'],
-  parse: (text) => parseList(text, parseAddress),
+  parse: (text) => parseList(text, (part) => parseAddress(part, DEFAULT_PEER_PORT)),
   show: (value) => value.map(showAddress).join(','),
 }
 
@@ -124,19 +135,24 @@ export function integerKind(
     allowed,
     yamlTypes: ['number'],
     parse: (text) => {
-      const value = /^\d{1,15}$/.test(text) ? Number(text) : null
-      return value !== null && value >= min && value <= max ? value : null
+      return inRange(/^\d{1,15}$/.test(text) ? Number(text) : null, min, max)
     },
     show: (value) => String(value),
   }
 }
 
-export function choiceKind<const Choice extends string>(choices: readonly Choice[]): ValueKind<Choice> {
+export function choiceKind<const Choice extends string>(
+  choices: readonly Choice[],
+  aliases: Readonly<Record<string, NoInfer<Choice>>> = {},
+): ValueKind<Choice> {
   return {
     placeholder: choices.join('|'),
     allowed: `one of ${choices.join(', ')}`,
     yamlTypes: ['text'],
-    parse: (text) => choices.find((choice) => choice === text) ?? null,
+    parse: (text) =>
+      choices.find(
+        (choice) => choice.toLowerCase() === text.toLowerCase() || choice === aliases[text.toLowerCase()],
+      ) ?? null,
     show: (value) => value,
   }
 }
@@ -158,38 +174,31 @@ export function choicesKind<const Choice extends string>(
   }
 }
 
-const DURATION_UNITS: Readonly<Record<string, number>> = { ms: 1, s: 1_000, m: 60_000, h: 3_600_000 }
-
-/** Milliseconds; written with a unit, because `30` alone has been misread by somebody everywhere. */
+/** Milliseconds. The unit is required because a bare `30` is ambiguous. */
 export function durationKind(minMs: number, maxMs: number): ValueKind<number> {
   return {
     placeholder: 'DURATION',
-    allowed: `a duration with its unit (ms, s, m, h), ${showDuration(minMs)} to ${showDuration(maxMs)}`,
+    allowed: `a duration with a unit (ms, s, m, h, d, w) from ${showDuration(minMs)} to ${showDuration(maxMs)}`,
     yamlTypes: ['text'],
-    parse: (text) => parseQuantity(text, DURATION_UNITS, minMs, maxMs),
+    parse: (text) => inRange(parseDuration(text), minMs, maxMs),
     show: showDuration,
   }
-}
-
-const SIZE_UNITS: Readonly<Record<string, number>> = {
-  B: 1,
-  KB: 1_000,
-  MB: 1_000_000,
-  GB: 1_000_000_000,
-  KiB: 1_024,
-  MiB: 1_048_576,
-  GiB: 1_073_741_824,
 }
 
 /** Bytes. */
 export function sizeKind(minBytes: number, maxBytes: number): ValueKind<number> {
   return {
     placeholder: 'SIZE',
-    allowed: `a size with its unit (B, KB, MB, GB, KiB, MiB, GiB), ${showSize(minBytes)} to ${showSize(maxBytes)}`,
+    allowed: `a size in bytes or with a unit (KB, MB, GB, TB, KiB, MiB, GiB, TiB) from ${showSize(minBytes)} to ${showSize(maxBytes)}`,
     yamlTypes: ['text'],
-    parse: (text) => parseQuantity(text, SIZE_UNITS, minBytes, maxBytes),
+    parse: (text) => inRange(parseSize(text), minBytes, maxBytes),
     show: showSize,
   }
+}
+
+/** Converts a directory path to a `file:` URL. Text with a scheme is returned unchanged. */
+export function toStoreUrl(text: string): string {
+  return text === '' || /^[^/]*:/.test(text) ? text : pathToFileURL(text).href
 }
 
 function isObjectUrl(text: string): boolean {
@@ -207,26 +216,17 @@ export function isHost(text: string): boolean {
   return HOST_PATTERN.test(text)
 }
 
-/** `host:port`, with an IPv6 host in brackets. */
-export function parseAddress(text: string): Address | null {
-  const match = /^(?:\[([^\]]+)\]|([^:]+)):(\d{1,5})$/.exec(text)
+/** `host:port`, with an IPv6 host in brackets. The port is optional if there is a default. */
+export function parseAddress(text: string, defaultPort = 0): Address | null {
+  const match = /^(?:\[([^\]]+)\]|([^:]+))(?::(\d{1,5}))?$/.exec(text)
   const host = match?.[1] ?? match?.[2]
-  const port = Number(match?.[3])
+  const port = Number(match?.[3] ?? defaultPort)
   if (host === undefined || !isHost(host) || port < 1 || port > 65_535) return null
   return { host, port }
 }
 
 export function showAddress({ host, port }: Address): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
-}
-
-export function showDuration(milliseconds: number): string {
-  return showQuantity(milliseconds, DURATION_UNITS)
-}
-
-export function showSize(bytes: number): string {
-  const { B, KiB, MiB, GiB } = SIZE_UNITS as { B: number; KiB: number; MiB: number; GiB: number }
-  return showQuantity(bytes, { B, KiB, MiB, GiB })
 }
 
 function isIpv4(text: string): boolean {
@@ -244,24 +244,6 @@ function parseList<Item>(text: string, parseItem: (text: string) => Item | null)
   return items
 }
 
-function parseQuantity(
-  text: string,
-  units: Readonly<Record<string, number>>,
-  min: number,
-  max: number,
-): number | null {
-  const match = /^(\d{1,12}(?:\.\d{1,3})?)\s?([A-Za-z]+)$/.exec(text)
-  const unit = units[match?.[2] ?? '']
-  if (match === null || unit === undefined) return null
-  const value = Math.round(Number(match[1]) * unit)
-  return value >= min && value <= max ? value : null
-}
-
-/** In the largest unit that needs no fraction. */
-function showQuantity(value: number, units: Readonly<Record<string, number>>): string {
-  const [name, size] = Object.entries(units)
-    .sort(([, left], [, right]) => right - left)
-    .find(([, unit]) => value % unit === 0 && value >= unit) ?? ['', 1]
-  assert(name !== '' || value === 0)
-  return `${value / size}${name === '' ? Object.keys(units)[0] : name}`
+function inRange(value: number | null, min: number, max: number): number | null {
+  return value !== null && value >= min && value <= max ? value : null
 }

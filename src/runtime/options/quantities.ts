@@ -1,0 +1,65 @@
+/** Parses and formats durations and sizes. The parsers return null for invalid or ambiguous input. */
+
+type Unit = readonly [name: string, size: number]
+
+const DURATION_UNITS: readonly Unit[] = [
+  ['ms', 1],
+  ['s', 1_000],
+  ['m', 60_000],
+  ['h', 3_600_000],
+  ['d', 86_400_000],
+]
+const SIZE_UNITS: readonly Unit[] = ['B', 'KiB', 'MiB', 'GiB', 'TiB'].map((name, power) => [
+  name,
+  1_024 ** power,
+])
+
+const DURATION_SPELLINGS: readonly (readonly [RegExp, number])[] = [
+  [/^(ms|msecs?|milliseconds?)$/i, 1],
+  [/^(s|secs?|seconds?)$/i, 1_000],
+  // Not `M`: it often means months, and a retention of minutes would delete backups.
+  [/^m$/, 60_000],
+  [/^(mins?|minutes?)$/i, 60_000],
+  [/^(h|hrs?|hours?)$/i, 3_600_000],
+  [/^(d|days?)$/i, 86_400_000],
+  [/^(w|weeks?)$/i, 604_800_000],
+]
+
+/** Milliseconds of `150ms`, `7 days` or `1h30m`. Only zero needs no unit. */
+export function parseDuration(text: string): number | null {
+  if (text === '0') return 0
+  let totalMs = 0
+  let parsedLength = 0
+  let previousUnitMs = Number.POSITIVE_INFINITY
+  for (const [term, count, unit = ''] of text.matchAll(/(\d{1,12}(?:\.\d{1,3})?)\s*([A-Za-z]+)\s*/gy)) {
+    const unitMs = DURATION_SPELLINGS.find(([spelling]) => spelling.test(unit))?.[1]
+    if (unitMs === undefined || unitMs >= previousUnitMs) return null
+    previousUnitMs = unitMs
+    totalMs += Number(count) * unitMs
+    parsedLength += term.length
+  }
+  return text !== '' && parsedLength === text.length ? Math.round(totalMs) : null
+}
+
+/** Bytes. Case is ignored: `G` and `GB` are powers of 1,000, `Gi` and `GiB` powers of 1,024. */
+export function parseSize(text: string): number | null {
+  if (/^\d{1,15}$/.test(text)) return Number(text)
+  const match = /^(\d{1,15}(?:\.\d{1,3})?)\s*(?:b|([kmgt])(i)?b?)$/.exec(text.toLowerCase())
+  if (match === null) return null
+  const [, count, prefix = 'b', binary] = match
+  return Math.round(Number(count) * (binary === undefined ? 1_000 : 1_024) ** 'bkmgt'.indexOf(prefix))
+}
+
+export function showDuration(milliseconds: number): string {
+  return showQuantity(milliseconds, DURATION_UNITS)
+}
+
+export function showSize(bytes: number): string {
+  return showQuantity(bytes, SIZE_UNITS)
+}
+
+/** Uses the largest unit that needs no fraction. */
+function showQuantity(value: number, units: readonly Unit[]): string {
+  const [name, size] = units.findLast(([, unit]) => value >= unit && value % unit === 0) ?? (units[0] as Unit)
+  return `${value / size}${name}`
+}
