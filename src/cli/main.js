@@ -1,15 +1,16 @@
 #!/usr/bin/env node
 /**
- * Where every `holdfast` command begins. Plain JavaScript: what is loaded before the cache is there
- * is compiled at every start, and for TypeScript that takes a compiler which holds 50 MiB for as
- * long as the process lives.
+ * Entry point of every `holdfast` command. It is plain JavaScript for two reasons. TypeScript loaded before the compile
+ * cache is enabled needs a compiler that holds 50 MiB for the life of the process. And an unsupported Node.js must get
+ * as far as the version check, so this file uses no syntax or named import that Node.js 12 lacks.
  */
-import { enableCompileCache } from 'node:module'
+import nodeModule from 'node:module'
 import { fileURLToPath } from 'node:url'
+import { findNodeProblem, findPlatformProblem } from '../runtime/platform-check.js'
 
 /**
- * How glibc keeps memory that a node has given back. Left alone it has a heap for each thread and gives large buffers
- * a place in it for good: a fifth of what a node takes (docs/performance.md).
+ * By default glibc keeps an arena per thread and never returns large freed buffers, which accounts for a fifth of a
+ * node's memory (docs/performance.md).
  */
 const ALLOCATOR = {
   MALLOC_ARENA_MAX: '2',
@@ -18,25 +19,41 @@ const ALLOCATOR = {
 }
 
 /**
- * V8's space for young objects, in MiB. Collecting it copies what is still in use, at worst all of it, and everybody
- * waits meanwhile: a half of V8's own size is a half of the longest wait, for the same rates (docs/performance.md).
+ * V8's young generation, in MiB. A scavenge copies all live objects while the event loop waits, so half of the default
+ * size halves the longest pause at the same throughput (docs/performance.md).
  */
 const YOUNG_SPACE = '--max-semi-space-size=8'
 
-// Read only when a process begins: so this one begins again, under the same number and with the same files open.
+/** Commands that load RocksDB. The others also work on hosts that cannot run a node. */
+const STORAGE_COMMANDS = /^(start|demo|backup restore|cluster unsafe-recover)\b/
+
+function exitOn(problem) {
+  if (problem === null) return
+  process.stderr.write(`${problem}\n`)
+  process.exit(1)
+}
+
+exitOn(findNodeProblem())
+
+// Both settings are read only at process start, so the process re-executes itself, keeping its pid and standard streams.
 const isNode = process.platform === 'linux' && process.argv[2] === 'start' && process.send === undefined
 if (isNode && process.env.MALLOC_ARENA_MAX === undefined) {
   const command = [process.execPath, YOUNG_SPACE, ...process.execArgv, ...process.argv.slice(1)]
   try {
     process.execve(process.execPath, command, { ...ALLOCATOR, ...process.env })
   } catch {
-    // It is forbidden here: the node takes more memory, and works.
+    // Where execve is not permitted, the node still works and uses more memory.
   }
 }
 
-// Inside the package, where nobody else can plant code; where that can't be written, nothing is kept.
+// Inside the package, where other users cannot plant code. If the directory is read-only, nothing is cached.
 const directory = fileURLToPath(new URL('../../node_modules/.cache/holdfast', import.meta.url))
-enableCompileCache(directory)
-// The threads and child processes read it when they begin.
-process.env.NODE_COMPILE_CACHE ??= directory
-await import('./process.ts')
+nodeModule.enableCompileCache(directory)
+// Worker threads and child processes read the variable when they start.
+process.env.NODE_COMPILE_CACHE = process.env.NODE_COMPILE_CACHE || directory
+
+if (STORAGE_COMMANDS.test(process.argv.slice(2).join(' '))) exitOn(findPlatformProblem())
+
+// process.ts exits explicitly. If the event loop drains before that, the command did not finish.
+process.exitCode = 1
+void import('./process.ts')

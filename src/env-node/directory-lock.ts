@@ -12,8 +12,9 @@
 import assert from 'node:assert/strict'
 import { open, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { DatabaseSync } from 'node:sqlite'
+import type { DatabaseSync } from 'node:sqlite'
 import { type StorageError, storageError } from '../base/errors.ts'
+import { openLockFile } from './sqlite-lock-file.ts'
 
 /** Names with a dot: a directory that holds nothing else counts as empty. */
 export const LOCK_FILE = '.lock'
@@ -61,7 +62,7 @@ export async function lockDataDirectory(directory: string, processId: number): P
  */
 async function openDatabase(path: string): Promise<DatabaseSync> {
   try {
-    return new DatabaseSync(path, { timeout: 0 })
+    return openLockFile(path)
   } catch (error) {
     // SQLite only says that it can't open it; the file system says why.
     await (await open(path, 'a', 0o600)).close()

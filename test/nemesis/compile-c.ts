@@ -34,7 +34,8 @@ export async function compileC(source: string, kind: keyof typeof KINDS): Promis
     .update(readFileSync(HEADER))
     .update([...before, ...after].join(' '))
     .digest('hex')
-  const directory = join(tmpdir(), 'holdfast-shim')
+  // One per user: a directory that root created is not writable by the next user who runs the tests.
+  const directory = join(tmpdir(), `holdfast-shim-${process.getuid?.()}`)
   const target = join(directory, `${basename(source, '.c')}-${version.slice(0, 16)}`)
   if (existsSync(target)) return target
   await mkdir(directory, { recursive: true })

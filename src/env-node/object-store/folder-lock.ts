@@ -6,9 +6,10 @@
  * so it ends with the process that has it, and nobody has to guess whether a lock is stale. A holder
  * that is frozen makes the others wait, then fail with `resourceBusy`; he is never overtaken.
  */
-import { DatabaseSync } from 'node:sqlite'
+import type { DatabaseSync } from 'node:sqlite'
 import { setTimeout as delay } from 'node:timers/promises'
 import { storageError } from '../../base/errors.ts'
+import { openLockFile } from '../sqlite-lock-file.ts'
 
 const SQLITE_BUSY = 5
 /** Held for two system calls; who waits longer waits for somebody frozen or for a hanging disk. */
@@ -57,7 +58,7 @@ class SqliteFolderLock implements FolderLock {
     const giveUpMs = performance.now() + WAIT_MS_MAX
     for (;;) {
       try {
-        this.#database ??= new DatabaseSync(this.#path, { timeout: 0 })
+        this.#database ??= openLockFile(this.#path)
         this.#database.exec('BEGIN EXCLUSIVE')
         return this.#database
       } catch (error) {

@@ -1,0 +1,45 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { findNodeProblem, findPlatformProblem, type Host } from './platform-check.js'
+
+function problemOf(linkerError: string, changes: Partial<Host> = {}): string {
+  const problem = findPlatformProblem({
+    nodeVersion: '24.0.0',
+    platform: 'linux',
+    arch: 'x64',
+    glibcVersion: () => '2.34',
+    loadEngine: () => {
+      throw new Error('Cannot load addon', { cause: new Error(`${linkerError}\nRequire stack:`) })
+    },
+    ...changes,
+  })
+  assert(problem !== null)
+  assert.doesNotMatch(problem, /\n|\. /, 'one sentence')
+  return problem
+}
+
+test('the host that runs the tests is supported', () => {
+  assert.equal(findPlatformProblem(), null)
+})
+
+test('Node.js 22.15, 24 and later are accepted', () => {
+  for (const version of ['22.15.0', '24.0.0', '26.10.0', '100.0.0'])
+    assert.equal(findNodeProblem(version), null)
+  for (const nodeVersion of ['12.22.9', '20.19.0', '22.2.0', '22.14.0', '23.0.0']) {
+    assert.match(problemOf('', { nodeVersion }), new RegExp(`22.15 or later.*this is Node.js ${nodeVersion}`))
+  }
+})
+
+test('an unsupported operating system or architecture is named', () => {
+  assert.match(problemOf('', { platform: 'win32' }), /WSL 2/)
+  assert.match(problemOf('', { arch: 'arm' }), /this is linux on arm/)
+})
+
+test('an addon that fails to load is explained by the missing library', () => {
+  assert.match(problemOf('', { glibcVersion: () => undefined }), /needs glibc 2.34.*musl/)
+  assert.match(problemOf('', { glibcVersion: () => '2.31' }), /needs glibc 2.34.*has glibc 2.31/)
+  assert.match(problemOf("version `GLIBCXX_3.4.30' not found"), /needs libstdc\+\+ with GLIBCXX 3.4.30/)
+  assert.match(problemOf('libatomic.so.1: cannot open shared object file'), /libatomic1/)
+  assert.match(problemOf('file too short'), /cannot load RocksDB \(file too short\)/)
+  assert.match(problemOf('bad slice', { platform: 'darwin', glibcVersion: () => undefined }), /bad slice/)
+})

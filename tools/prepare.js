@@ -1,0 +1,34 @@
+/**
+ * The `prepare` script: builds dist/ and fills the compile cache. npm runs it after `npm ci`, before `npm pack`, and
+ * when a project installs Holdfast from a git URL or a path. A failed build fails the installation.
+ *
+ * Plain JavaScript, because the pinned Node.js may not be installed yet.
+ */
+import { spawnSync } from 'node:child_process'
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+
+const ROOT = fileURLToPath(new URL('..', import.meta.url))
+
+const isInstalled = (name) => existsSync(join(ROOT, 'node_modules', name))
+
+function run(command, args) {
+  // Standard output is reserved for the file name that `npm pack` prints.
+  const { status, error } = spawnSync(command, args, { cwd: ROOT, stdio: ['ignore', 2, 2] })
+  if (error !== undefined) throw error
+  if (status !== 0) process.exit(1)
+}
+
+/** The flags override settings that the outer npm command passes down in the environment. */
+const npm = (...args) => run('npm', [...args, '--global=false', '--location=project', '--dry-run=false'])
+
+const isPacking = process.env.npm_command === 'pack'
+if (!isInstalled('commander') || (isPacking && !isInstalled('typescript'))) {
+  // npm installs no dependencies in a checkout that it links or packs. `npm ci` runs this script again.
+  npm('ci', '--include=dev', '--prefix', ROOT)
+} else {
+  // After `npm ci --omit=dev` there is no compiler, and `npm start` runs the sources.
+  if (isInstalled('typescript')) npm('run', '--silent', 'build')
+  if (!isPacking && process.features.typescript) run(process.execPath, ['tools/fill-compile-cache.ts'])
+}
