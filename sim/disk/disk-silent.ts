@@ -3,8 +3,8 @@
  *
  * A lost write is found by what came after it: the log's next frame does not follow. A machine that
  * loses the very last write and then dies can't find anything, and neither can anybody else: its disk is
- * as it was before the write. That is beyond what the store promises (docs/internals/formats/recovery.md, "can't
- * be told from torn"). So the loss becomes real only when a later write of the file is durable; if the
+ * as it was before the write. That is beyond what the store promises (docs/internals/formats/log.md,
+ * "Ambiguous cases"). So the loss becomes real only when a later write of the file is durable; if the
  * machine dies before, the write happens after all.
  */
 import type { Buffer } from 'node:buffer'

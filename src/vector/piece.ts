@@ -1,4 +1,4 @@
-/** What a write to a shard is made of: docs/internals/formats/collections.md, "Pieces", in code. */
+/** What a write to a shard is made of: docs/internals/formats/collections.md, "Record batches", in code. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { MalformedBytes } from '../base/byte-reader.ts'

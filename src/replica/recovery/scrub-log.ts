@@ -1,7 +1,7 @@
 /**
  * Finds what rotted in the node's log while it runs, and repairs it at once: a living replica holds every entry that
  * its log has to hold, so it writes them again, in one piece, into a segment without damage (docs/internals/formats/recovery.md,
- * "Damage found while the process lives").
+ * "Corruption found at run time").
  *
  * Failure model: a crash at any point finds the old log, damaged as it is, or the new one. A replica that can't write at
  * the moment leaves the damage as it is: the next pass finds it again.

@@ -1,6 +1,6 @@
 /**
  * Rebuilds one group from its records, in order, and decides whether what is there can be all that
- * there was (docs/internals/formats/log.md, "Torn or rotten").
+ * there was (docs/internals/formats/log.md, "Torn writes and corruption").
  *
  * Nothing is believed because it came later: entries join only where the entry before them is at
  * hand with the right term (two logs that agree there agree on all before). What does not join is

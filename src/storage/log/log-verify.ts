@@ -1,6 +1,6 @@
 /**
  * Reads the log's files again while the log goes on, and says where they are not what was written
- * (docs/internals/formats/log.md, "Read again").
+ * (docs/internals/formats/log.md, "Scrubbing").
  *
  * What a start would read counts: every frame up to the last one synced; the room behind it, which has to be
  * zeros for a torn frame to be told from a rotten one; and the segment prepared next.

@@ -1,6 +1,6 @@
 /**
  * Reads a segment front to back and says of each place what it is: a good frame, a rotten one, or
- * the end, with or without a torn frame behind it (the rule: docs/internals/formats/log.md, "Torn or rotten").
+ * the end, with or without a torn frame behind it (the rule: docs/internals/formats/log.md, "Torn writes and corruption").
  *
  * Sectors that can't be read (EIO) count as wrong bytes. Any other failure to read is thrown: it
  * says nothing about the bytes.
