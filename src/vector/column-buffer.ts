@@ -2,7 +2,9 @@
  * A column that rows are added to. Room doubles when it is used up, so a row is copied about once more on average; what
  * `column` answered before stays what it was.
  */
+
 import assert from 'node:assert/strict'
+import { allocateLike } from './allocate-like.ts'
 import { setBits } from './bitmap.ts'
 import { type Column, hasValue, kindOf, makeNumbers, type NumberValues, type Validity } from './column.ts'
 import { type DataType, type Field, isDenseVector, vectorBytes } from './schema.ts'
@@ -164,8 +166,7 @@ function makeValues(type: DataType, length: number): Growable {
 /** What was there before stays as it is: others may look at it. */
 function withRoom(values: Growable | Int32Array, length: number): Growable | Int32Array {
   if (length <= values.length) return values
-  const Type = values.constructor as new (length: number) => Growable
-  const grown = new Type(Math.max(FIRST_ROWS, length, values.length * 2))
+  const grown = allocateLike(values, Math.max(FIRST_ROWS, length, values.length * 2))
   grown.set(values as never)
   return grown
 }

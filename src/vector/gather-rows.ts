@@ -1,4 +1,5 @@
 /** Some rows of a column, in any order, as a column of their own: for results, and for cutting what is written. */
+import { allocateLike } from './allocate-like.ts'
 import { type Column, hasValue, type Rows, type Validity } from './column.ts'
 
 /** `rows`: which, in the order wanted; a row may come twice. */
@@ -43,8 +44,7 @@ function gatherValues<Values extends { [index: number]: number | bigint }>(
   values: Values,
   rows: Uint32Array,
 ): Values {
-  const Type = values.constructor as new (length: number) => Values
-  const gathered = new Type(rows.length)
+  const gathered = allocateLike(values, rows.length)
   for (let at = 0; at < rows.length; at++) gathered[at] = values[rows[at] as number] as number
   return gathered
 }

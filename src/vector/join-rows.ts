@@ -1,5 +1,7 @@
 /** Columns of one field behind each other, as one: what many small writes brought becomes one stretch of memory. */
+
 import assert from 'node:assert/strict'
+import { allocateLike } from './allocate-like.ts'
 import { setBits } from './bitmap.ts'
 import { type Column, hasValue, type Rows, type Validity } from './column.ts'
 
@@ -60,8 +62,10 @@ function joinColumns(parts: readonly Column[]): Column {
 }
 
 function joinValues<Type extends Values>(parts: readonly Type[]): Type {
-  const Type = (parts[0] as Type).constructor as new (length: number) => Type
-  const joined = new Type(parts.reduce((sum, { length }) => sum + length, 0))
+  const joined = allocateLike(
+    parts[0] as Type,
+    parts.reduce((sum, { length }) => sum + length, 0),
+  )
   let at = 0
   for (const part of parts) {
     // All are of one type: the kind of the columns says so.
