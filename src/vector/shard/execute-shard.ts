@@ -2,14 +2,17 @@
  * The steps of a shard (docs/internals/formats/collections.md): the part of collections that every replica carries out. It orders
  * writes and keeps them; what they amount to is computed by whoever reads (view/shard-view.ts).
  *
- * Pure. A step that comes too late, because the collection is gone, is answered so; nothing else can be refused here.
+ * Pure. A step on a dropped shard is answered with no bytes.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { type ByteString, bufferToBytes, bytesToBuffer } from '../../base/bytes.ts'
 import type { ShardExecutor, ShardRecords } from '../../base/shard.ts'
 import { type HybridTime, nextHybridTime } from '../hybrid-time.ts'
+import { guardedWrite } from './guarded-write.ts'
+import { RESERVATION_KEY } from './key-reservation.ts'
 import { type MergeOrder, mergeRun } from './merge-run.ts'
+import { listReceipts } from './request-receipts.ts'
 import {
   EMPTY_HEAD,
   formatHead,
@@ -29,6 +32,7 @@ import {
 
 /**
  *   write  rows, pieces …   how many rows the pieces insert
+ *   guardedWrite  rows, guards, pieces …
  *   merge  merges, first, last, field of the primary key, 1 where deletions stay, living rows
  *   want   (that all that is there now be merged)
  *   swept  merges, sequence
@@ -38,6 +42,7 @@ import {
  */
 export const ShardStep = {
   write: 'write',
+  guardedWrite: 'guardedWrite',
   merge: 'merge',
   want: 'want',
   swept: 'swept',
@@ -48,6 +53,9 @@ export const ShardStep = {
 
 /** Records of one merge: decoding and encoding them takes about 3 ms, in which nobody else is served. */
 export const RUN_RECORDS_MAX = 256
+
+/** Receipts are small: in the limit and the reply of `drop`, this many count as one piece. */
+const RECEIPTS_PER_PIECE = 32
 
 /** A write to a shard that was dropped. Nothing else that is answered has no bytes. */
 const DROPPED: ByteString = ''
@@ -64,6 +72,12 @@ export const executeShardStep: ShardExecutor = (records, args, isQuery) => {
   if (step === ShardStep.write) {
     assert(!isQuery, 'a query that writes')
     return write(records, head, rest)
+  }
+  if (step === ShardStep.guardedWrite) {
+    assert(!isQuery, 'a query that writes')
+    if (head.isDropped) return DROPPED
+    const [rows = '0', ...guarded] = rest
+    return guardedWrite(records, head, guarded, (pieces) => write(records, head, [rows, ...pieces]))
   }
   const found = records.get(MERGES_KEY)
   if (found === undefined) return undefined
@@ -128,11 +142,14 @@ function drop(
   limit: number,
 ): ByteString | undefined {
   const pieces = records.range(pieceKey(0), pieceKey(head.next), limit)
-  if (pieces === undefined) return undefined
-  for (const { key, value } of pieces) records.write(key, null, value)
+  const receipts = listReceipts(records, limit * RECEIPTS_PER_PIECE)
+  const reservation = records.get(RESERVATION_KEY)
+  if (pieces === undefined || receipts === undefined || reservation === undefined) return undefined
+  for (const { key, value } of [...pieces, ...receipts]) records.write(key, null, value)
+  if (reservation !== null) records.write(RESERVATION_KEY, null, reservation)
   if (hasMerges) records.write(MERGES_KEY, null)
   if (!head.isDropped) records.write(HEAD_KEY, formatHead({ ...head, isDropped: true }))
-  return u64Bytes(BigInt(pieces.length))
+  return u64Bytes(BigInt(Math.max(pieces.length, Math.floor(receipts.length / RECEIPTS_PER_PIECE))))
 }
 
 export type MergeRequest = MergeOrder & {
@@ -179,7 +196,7 @@ export function parseDropped(reply: ByteString): number {
   return Number(readU64(reply, 0))
 }
 
-/** Steps that leave more on the disk than there was. */
+/** Whether the step inserts rows. Tombstones do not count: a full disk must accept them. */
 export function makesShardGrow(args: readonly ByteString[]): boolean {
-  return args[0] === ShardStep.write
+  return (args[0] === ShardStep.write || args[0] === ShardStep.guardedWrite) && args[1] !== '0'
 }

@@ -1,0 +1,113 @@
+/**
+ * The `guardedWrite` step (docs/internals/formats/collections.md, "Guarded writes"): appends all of its pieces or none, unless the
+ * request was applied before, its keys are reserved, or they changed after the gateway read them. Requires cluster version 2.
+ *
+ * Pure. Every read precedes the first write, because the step runs again when a record was not in memory.
+ */
+import assert from 'node:assert/strict'
+import type { ByteString } from '../../base/bytes.ts'
+import type { ShardRecords } from '../../base/shard.ts'
+import type { HybridTime } from '../hybrid-time.ts'
+import {
+  coversAnyKey,
+  formatReservation,
+  type KeyReservation,
+  keyFilter,
+  parseReservation,
+  RESERVATION_KEY,
+} from './key-reservation.ts'
+import { lookUpReceipt, type RequestTag } from './request-receipts.ts'
+import { readU64, type ShardHead, u64Bytes } from './shard-records.ts'
+import { CHECKED_BYTES_MAX, keysOfPieces, keysWrittenBetween, shareAnyKey } from './written-keys.ts'
+
+export type WriteGuards = {
+  /** The field id of the primary key. */
+  readonly keyField: number
+  /** The write conflicts if a piece with this sequence or a later one wrote one of its keys. */
+  readonly unchangedSince?: number
+  /** On a conflict the write reserves its keys; on success it releases them. */
+  readonly reserve?: { readonly owner: number; readonly leaseMs: number }
+  /** The gateway has waited long enough for reservations. */
+  readonly ignoresReservation?: boolean
+  /** `result` is stored with the receipt, and returned to retries. */
+  readonly request?: RequestTag & { readonly result: number }
+}
+
+export type GuardedOutcome =
+  /** `duplicate`: an earlier transmission of the request was applied, with this result. */
+  | { readonly kind: 'applied' | 'duplicate'; readonly time: HybridTime; readonly result: number }
+  | { readonly kind: 'conflict' }
+  | { readonly kind: 'reserved' }
+  | { readonly kind: 'dropped' }
+
+const Reply = { applied: 'a', duplicate: 'd', conflict: 'c', reserved: 'r' } as const
+
+/** `append` stores the pieces and returns their encoded time. A write without pieces only leaves a receipt or releases keys. */
+export function guardedWrite(
+  records: ShardRecords,
+  head: ShardHead,
+  [guardsJson, ...pieces]: readonly ByteString[],
+  append: (pieces: readonly ByteString[]) => ByteString,
+): ByteString | undefined {
+  assert(guardsJson !== undefined, 'a guarded write has guards')
+  const guards = JSON.parse(guardsJson) as WriteGuards
+  const stored = records.get(RESERVATION_KEY)
+  const receipt = guards.request === undefined ? null : lookUpReceipt(records, guards.request)
+  if (stored === undefined || receipt === undefined) return undefined
+  const reservation = stored === null ? null : parseReservation(stored)
+  const isOwn = reservation !== null && reservation.owner === guards.reserve?.owner
+  const foreign = reservation !== null && !isOwn && records.timeMs < reservation.untilMs ? reservation : null
+  const earlier = receipt?.result ?? null
+  const isAppending = earlier === null && pieces.length > 0
+  if (isAppending) {
+    if (foreign !== null && mustWait(foreign, guards, pieces)) return Reply.reserved
+    const hasConflict = detectConflict(records, head, guards, pieces, isOwn)
+    if (hasConflict === undefined) return undefined
+    if (hasConflict) return Reply.conflict
+  }
+  if (stored !== null && foreign === null) records.write(RESERVATION_KEY, null, stored)
+  const result = earlier ?? guards.request?.result ?? 0
+  receipt?.save(result)
+  const time = isAppending ? append(pieces) : u64Bytes(head.time)
+  return (earlier === null ? Reply.applied : Reply.duplicate) + time + u64Bytes(BigInt(result))
+}
+
+function mustWait(reservation: KeyReservation, guards: WriteGuards, pieces: readonly ByteString[]): boolean {
+  if (guards.ignoresReservation === true) return false
+  // A shard has one reservation at a time.
+  if (guards.reserve !== undefined) return true
+  // A write too large to check would fail the owner's conflict check, whatever its keys.
+  if (pieces.reduce((sum, { length }) => sum + length, 0) > CHECKED_BYTES_MAX) return true
+  return coversAnyKey(reservation, keysOfPieces(pieces, guards.keyField))
+}
+
+/** Also takes or extends the reservation, if there is a conflict and the guards ask for one. */
+function detectConflict(
+  records: ShardRecords,
+  { next }: ShardHead,
+  { keyField, unchangedSince = next, reserve }: WriteGuards,
+  pieces: readonly ByteString[],
+  holdsReservation: boolean,
+): boolean | undefined {
+  if (unchangedSince === next) return false
+  const changed = keysWrittenBetween(records, unchangedSince, next, keyField)
+  if (changed === undefined) return undefined
+  // If the other writes could not be checked, only a pause of all of them helps.
+  const keys = changed === 'any' ? changed : keysOfPieces(pieces, keyField)
+  if (!shareAnyKey(changed, keys)) return false
+  if (reserve !== undefined) {
+    const untilMs = records.timeMs + reserve.leaseMs
+    // A conflict under the owner's reservation means that its keys vary between attempts.
+    const filter = keyFilter(holdsReservation ? 'any' : keys)
+    records.write(RESERVATION_KEY, formatReservation({ owner: reserve.owner, untilMs, filter }))
+  }
+  return true
+}
+
+export function parseGuardedOutcome(reply: ByteString): GuardedOutcome {
+  if (reply === '') return { kind: 'dropped' }
+  if (reply === Reply.conflict) return { kind: 'conflict' }
+  if (reply === Reply.reserved) return { kind: 'reserved' }
+  const kind = reply.startsWith(Reply.applied) ? 'applied' : 'duplicate'
+  return { kind, time: readU64(reply, 1), result: Number(readU64(reply, 9)) }
+}

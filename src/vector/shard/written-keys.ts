@@ -1,0 +1,81 @@
+/** Finds the primary keys that pieces write, so that a guarded write can detect conflicts without a view of the rows. Pure. */
+import assert from 'node:assert/strict'
+import type { ByteString } from '../../base/bytes.ts'
+import type { ShardRecords } from '../../base/shard.ts'
+import type { Column } from '../column.ts'
+import { decodeStoredPiece, SECONDS_FIELD, takeOutPiece } from '../piece.ts'
+import { createKeyIndex, NO_ROW } from '../view/key-index.ts'
+import { pieceKey, u64Bytes } from './shard-records.ts'
+
+/** `'any'`: the keys are unknown, so every key counts as written. */
+export type WrittenKeys = readonly Column[] | 'any'
+
+/** These bound the CPU time of one conflict check. They decide apply results, so they are part of the format. */
+export const CHECKED_RECORDS_MAX = 512
+export const CHECKED_BYTES_MAX: number = 4 * 1024 * 1024
+/** Records requested from the engine at a time. */
+const FETCH_RECORDS = 32
+const NO_TIME = u64Bytes(0n)
+
+/** The keys written by the stored pieces in [from, to). Undefined: a record is not in memory. */
+export function keysWrittenBetween(
+  records: ShardRecords,
+  from: number,
+  to: number,
+  keyField: number,
+): WrittenKeys | undefined {
+  if (to - from > CHECKED_RECORDS_MAX) return 'any'
+  const found: ByteString[] = []
+  let bytes = 0
+  for (let first = from; first < to; first += FETCH_RECORDS) {
+    const length = Math.min(FETCH_RECORDS, to - first)
+    const batch = Array.from({ length }, (_, at) => records.get(pieceKey(first + at)))
+    if (batch.includes(undefined)) return undefined
+    for (const record of batch) {
+      // Compaction removed the record, perhaps with a tombstone in it.
+      if (typeof record !== 'string') return 'any'
+      bytes += record.length
+      found.push(record)
+    }
+    if (bytes > CHECKED_BYTES_MAX) return 'any'
+  }
+  return keysOfRecords(found, keyField)
+}
+
+/** The keys of encoded pieces that are not stored yet. */
+export function keysOfPieces(pieces: readonly ByteString[], keyField: number): WrittenKeys {
+  return keysOfRecords(
+    pieces.map((piece) => NO_TIME + piece),
+    keyField,
+  )
+}
+
+function keysOfRecords(records: readonly ByteString[], keyField: number): WrittenKeys {
+  const keys: Column[] = []
+  for (const record of records) {
+    const { piece } = decodeStoredPiece(takeOutPiece(0, record))
+    // Readers hide expired rows by the clock, so this piece changes nothing that they see.
+    if (piece.kind === 'expiry') continue
+    if (piece.kind === 'droppedPartition') return 'any'
+    // Compaction wrote the record, and may have discarded tombstones.
+    if (piece.kind === 'several' || piece.rows.columns.has(SECONDS_FIELD)) return 'any'
+    keys.push(piece.rows.columns.get(keyField) ?? assert.fail('rows without their primary key'))
+  }
+  return keys
+}
+
+export function shareAnyKey(left: WrittenKeys, right: WrittenKeys): boolean {
+  if (left === 'any' || right === 'any') return true
+  const [fewer, more] = countKeys(left) <= countKeys(right) ? [left, right] : [right, left]
+  const [first] = fewer
+  if (first === undefined) return false
+  const index = createKeyIndex(first.kind)
+  for (const keys of fewer) for (let row = 0; row < keys.length; row++) index.set(keys, row, 0)
+  for (const keys of more)
+    for (let row = 0; row < keys.length; row++) if (index.get(keys, row) !== NO_ROW) return true
+  return false
+}
+
+function countKeys(columns: readonly Column[]): number {
+  return columns.reduce((sum, { length }) => sum + length, 0)
+}
