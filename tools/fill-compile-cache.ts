@@ -1,7 +1,7 @@
 /**
- * Runs once after `npm ci`: starts a node on an empty directory and stops it, so that the compiled
- * form of every module it needs is kept. A node that must compile itself starts later and holds
- * 50 MiB more. Only a convenience: when it fails, it says so, and the first node to stop does it.
+ * Fills the compile cache after `npm ci` by starting a node on an empty directory and stopping it. A node that has to
+ * compile its sources starts later and holds 50 MiB more. A failure is only a warning: the first node that stops
+ * cleanly fills the cache too.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -12,8 +12,18 @@ import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 
 const MAIN = path.join(import.meta.dirname, '../src/cli/main.js')
+const MILVUS_SDK = path.join(import.meta.dirname, '../node_modules/@zilliz/milvus2-sdk-node')
 const START_MS_MAX = 20_000
 const LOOK_EVERY_MS = 50
+
+/** A node loads the Milvus service and the search thread on first use. */
+async function searchOnce(data: string): Promise<void> {
+  const { withClients } = await import('../test/fixtures/clients.ts')
+  await withClients(data, async (_redis, milvus) => {
+    await milvus.createCollection({ collection_name: 'warm_up', dimension: 2 })
+    await milvus.search({ collection_name: 'warm_up', data: [1, 2] })
+  })
+}
 
 async function startAndStop(directory: string): Promise<void> {
   const data = path.join(directory, 'data')
@@ -27,6 +37,7 @@ async function startAndStop(directory: string): Promise<void> {
       if (waitedMs >= START_MS_MAX) throw new Error(`it did not serve within ${START_MS_MAX} ms`)
       await sleep(LOOK_EVERY_MS)
     }
+    if (existsSync(MILVUS_SDK)) await searchOnce(data)
     node.kill('SIGTERM')
     await ended
   } finally {

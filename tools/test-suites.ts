@@ -2,15 +2,16 @@
  * Which test runs when. `npm test` must end within five minutes on two cores, so the slow files that it can best
  * spare are named here, and run with `npm run test:long`. Every other file belongs to the suite of its folder.
  */
-import { globSync } from 'node:fs'
+import { globSync, readFileSync } from 'node:fs'
+import path from 'node:path'
 import { PROJECT_ROOT } from './source-files.ts'
 
 /** Paths relative to the root, sorted. No file is in two. */
 export type TestSuites = {
-  /** Unit tests of one part. */
-  readonly parts: readonly string[]
-  /** Unit tests of the layers that join the parts, and of the simulator. They take about as long as `parts`. */
-  readonly joined: readonly string[]
+  /** Unit tests that use no real clock, socket or process, so a slow CPU cannot fail them. They run at low priority. */
+  readonly virtualTime: readonly string[]
+  /** All other unit tests. */
+  readonly realTime: readonly string[]
   /** Start real nodes. */
   readonly process: readonly string[]
   /** One fault at every place in turn, or hundreds at random places. */
@@ -19,7 +20,12 @@ export type TestSuites = {
   readonly scenarios: readonly string[]
 }
 
-const JOINED = /^(sim|src\/replica|src\/server|test\/scripts)\//
+/** Directories whose code runs on a simulated environment or needs none. */
+const SIMULATED =
+  /^(sim|test\/scripts|src\/(base|cluster|env|kv|milvus|raft|redis|replica|server|storage|vector))\//
+/** Signs that a test in those directories depends on real time all the same. */
+const REAL_TIME =
+  /performance\.now|Date\.now|hrtime|timeout: \d|node:(timers|net|child_process)|env-node\/|(seed-runner|trial|object-store-suite)\.ts/
 
 const SWEEPS = [
   'sim/faults/damage-log.test.ts',
@@ -48,12 +54,16 @@ const SCENARIOS = [
 export function findTestSuites(): TestSuites {
   const unit = findShort(['{src,sim,tools,bench}/**/*.test.ts', 'test/scripts/**/*.test.ts'])
   return {
-    parts: unit.filter((file) => !JOINED.test(file)),
-    joined: unit.filter((file) => JOINED.test(file)),
+    virtualTime: unit.filter(usesVirtualTime),
+    realTime: unit.filter((file) => !usesVirtualTime(file)),
     process: findShort(['test/integration/**/*.test.ts']),
     sweeps: SWEEPS,
     scenarios: SCENARIOS,
   }
+}
+
+function usesVirtualTime(file: string): boolean {
+  return SIMULATED.test(file) && !REAL_TIME.test(readFileSync(path.join(PROJECT_ROOT, file), 'utf8'))
 }
 
 function findShort(patterns: readonly string[]): readonly string[] {

@@ -1,154 +1,173 @@
 /**
- * Everything that must hold before a change is taken: format, lint, types, layers, house style,
- * dead code, unit tests, tests with processes. What `npm test` runs; with `--long`, the tests that
- * it has no time for (`npm run test:long`). Never writes.
+ * `npm test`: format, lint, types, layers, house style, dead code, unit tests and process tests. Changes no source file.
  *
- * All steps run, so that one look shows all that is wrong; any failure makes the exit code 1. A
- * step that checked nothing counts as failed.
+ *   --long         the slow suites instead (`npm run test:long`)
+ *   --only REGEXP  only the checks and test files whose names match
+ *   --timings      also print the duration of each job
+ *
+ * Every step runs even if another fails, and a job that checked nothing fails. The last line is `N passed, N failed`.
+ * It counts tests; a static check that fails, or a test process that crashes, adds one failure.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { statSync } from 'node:fs'
 import path from 'node:path'
 import { text } from 'node:stream/consumers'
 import { parseArgs } from 'node:util'
 import { V8_FLAGS } from '../sim/seeds/v8-flags.ts'
-import { checkLayers } from './layers.ts'
-import { PROJECT_ROOT, readSourceFiles } from './source-files.ts'
+import { runJobs } from './job-scheduler.ts'
+import { PROJECT_ROOT } from './source-files.ts'
 import { findTestSuites } from './test-suites.ts'
 import { parseTestSummary } from './test-summary.ts'
-import { tidy } from './tidy.ts'
 
-type Outcome = { readonly isGood: boolean; readonly count: string; readonly details: string }
-type Step = { readonly name: string; readonly run: () => Promise<Outcome> }
+type Outcome = {
+  readonly passed: number
+  readonly failed: number
+  readonly skipped: number
+  /** What a static check covered. */
+  readonly coverage?: string
+  readonly details: string
+}
 
-/** Steps that hang are ended. Twice what the longest takes on the slowest machine seen: slowness is no failure. */
-const STEP_MS_MAX = 600_000
+type Job = {
+  readonly step: string
+  readonly label: string
+  readonly isRealTime: boolean
+  readonly command: readonly string[]
+  readonly environment?: Readonly<Record<string, string>>
+  readonly evaluate: (code: number | null, output: string) => Outcome
+}
 
-const SUITES = findTestSuites()
+/** Ends only a job that hangs: a slow host is not a failure. */
+const JOB_TIMEOUT_MS = 600_000
+/** Background jobs yield the CPU to the tests that depend on real time. */
+const LOW_PRIORITY = ['nice', '-n', '10']
+const NODE_TEST = [process.execPath, '--test', '--test-reporter=spec']
+/** Enough for the workers to finish together; each further batch repeats module loading and JIT warm-up. */
+const VIRTUAL_TIME_BATCHES = 10
+const COMPILE_CACHE = path.join(PROJECT_ROOT, 'node_modules/.cache/holdfast')
 
-const STEPS: readonly Step[] = [
-  { name: 'format', run: () => command('biome', ['check'], /Checked (\d+ files)/) },
-  {
-    name: 'lint',
-    run: () => command('oxlint', ['--type-aware', '--format=default'], /on (\d+ files with \d+ rules)/),
-  },
-  { name: 'types', run: () => command('tsc', ['-p', '.', '--pretty', 'false']) },
-  { name: 'layers', run: layers },
-  { name: 'tidy', run: style },
-  { name: 'dead code', run: () => command('knip', ['--no-progress', '--no-config-hints']) },
-  { name: 'unit tests', run: () => sideBySide([SUITES.parts, SUITES.joined]) },
-  { name: 'process tests', run: () => twoAtATime(SUITES.process) },
-]
+const { values: flags } = parseArgs({
+  options: { long: { type: 'boolean' }, only: { type: 'string' }, timings: { type: 'boolean' } },
+})
+const isSelected = (name: string): boolean => new RegExp(flags.only ?? '').test(name)
 
-const LONG_STEPS: readonly Step[] = [
-  { name: 'sweeps', run: () => twoAtATime(SUITES.sweeps) },
-  { name: 'scenarios', run: () => twoAtATime(SUITES.scenarios) },
-]
+function planJobs(): readonly Job[] {
+  const suites = findTestSuites()
+  if (flags.long === true)
+    return [...perFile('sweeps', suites.sweeps), ...perFile('scenarios', suites.scenarios)]
+  const bin = (name: string): string => path.join(PROJECT_ROOT, 'node_modules/.bin', name)
+  const checks = [
+    check('format', [bin('biome'), 'check'], /Checked (\d+ files)/),
+    check('lint', [bin('oxlint'), '--type-aware', '--format=default'], /on (\d+ files with \d+ rules)/),
+    check('types', [bin('tsc'), '-p', '.', '--pretty', 'false']),
+    check('layers', [process.execPath, 'tools/layers.ts'], /^(\d+ modules, \d+ imports)/m),
+    check('tidy', [process.execPath, 'tools/tidy.ts'], /^(\d+ files)/m),
+    check('dead code', [bin('knip'), '--no-progress', '--no-config-hints']),
+  ]
+  return [
+    ...checks.filter(({ step }) => isSelected(step)),
+    ...unitBatches(suites.virtualTime, VIRTUAL_TIME_BATCHES, false),
+    ...unitBatches(suites.realTime, 1, true),
+    ...perFile('process tests', suites.process),
+  ]
+}
 
-async function command(name: string, args: readonly string[], countIn?: RegExp): Promise<Outcome> {
-  const { code, output } = await run(path.join(PROJECT_ROOT, 'node_modules', '.bin', name), args)
-  const count = countIn?.exec(output)?.[1]
-  const sawNothing = countIn !== undefined && (count === undefined || count.startsWith('0 '))
-  return {
-    isGood: code === 0 && !sawNothing,
-    count: count ?? '',
-    details: sawNothing && code === 0 ? `checked nothing:\n${output}` : output,
+function check(step: string, command: readonly string[], coverageIn?: RegExp): Job {
+  const evaluate = (code: number | null, output: string): Outcome => {
+    const coverage = coverageIn?.exec(output)?.[1] ?? ''
+    const checkedNothing = coverageIn !== undefined && !/^[1-9]/.test(coverage)
+    const details = checkedNothing && code === 0 ? `checked nothing:\n${output}` : output
+    return { passed: 0, failed: code !== 0 || checkedNothing ? 1 : 0, skipped: 0, coverage, details }
   }
+  return { step, label: step, isRealTime: false, command, evaluate }
 }
 
-async function layers(): Promise<Outcome> {
-  const { modules, dependencies, violations } = await checkLayers()
-  return {
-    isGood: violations.length === 0,
-    count: `${modules} modules, ${dependencies} imports`,
-    details: violations.join('\n'),
-  }
+/** A process per file would cost more than most unit test files do. The simulator's V8 flags save a sixth of the time. */
+function unitBatches(suite: readonly string[], count: number, isRealTime: boolean): readonly Job[] {
+  const size = Math.ceil(suite.length / count)
+  return Array.from({ length: count }, (_, at) => suite.slice(at * size, (at + 1) * size).filter(isSelected))
+    .filter((files) => files.length > 0)
+    .map((files) => ({
+      step: 'unit tests',
+      label: `${files[0]} to ${files.at(-1)}`,
+      isRealTime,
+      command: [...NODE_TEST, ...V8_FLAGS, '--test-isolation=none', ...files],
+      environment: { NODE_COMPILE_CACHE: COMPILE_CACHE },
+      evaluate: evaluateTests,
+    }))
 }
 
-async function style(): Promise<Outcome> {
-  const files = readSourceFiles()
-  const findings = tidy(files)
-  return {
-    isGood: files.length > 0 && findings.length === 0,
-    count: `${files.length} files`,
-    details: findings.join('\n'),
-  }
+/** Large files tend to run longest, so they start first. */
+function perFile(step: string, files: readonly string[]): readonly Job[] {
+  const sizeOf = (file: string): number => statSync(path.join(PROJECT_ROOT, file)).size
+  return files
+    .filter(isSelected)
+    .toSorted((left, right) => sizeOf(right) - sizeOf(left))
+    .map((label) => ({
+      step,
+      label,
+      isRealTime: true,
+      command: [...NODE_TEST, label],
+      evaluate: evaluateTests,
+    }))
 }
 
-/** A process per file costs more than most files do: one for each suite. The simulator's flags save a sixth of the time. */
-function sideBySide(suites: readonly (readonly string[])[]): Promise<Outcome> {
-  return tests(suites.map((files) => [...V8_FLAGS, '--test-isolation=none', ...files]))
-}
-
-/** Each file in a process of its own. */
-function twoAtATime(files: readonly string[]): Promise<Outcome> {
-  return tests([['--test-concurrency=2', ...files]])
-}
-
-/** One run for each list of arguments, all at the same time. */
-async function tests(runs: readonly (readonly string[])[]): Promise<Outcome> {
-  const ended = await Promise.all(
-    runs.map((args) => run(process.execPath, ['--test', '--test-reporter=spec', ...args])),
-  )
-  const total = { tests: 0, passed: 0, skipped: 0 }
-  let bad = ''
-  for (const { code, output } of ended) {
-    const summary = parseTestSummary(output)
-    const isGood = code === 0 && summary !== null && summary.passed > 0 && summary.failed === 0
-    total.tests += summary?.tests ?? 0
-    total.passed += summary?.passed ?? 0
-    total.skipped += summary?.skipped ?? 0
-    if (!isGood) bad += `${summary === null ? `no summary, exit code ${code}\n` : ''}${failures(output)}\n`
-  }
-  const skipped = total.skipped > 0 ? `, ${total.skipped} skipped` : ''
-  return { isGood: bad === '', count: `${total.passed} of ${total.tests} passed${skipped}`, details: bad }
-}
-
-/** The end of the spec reporter repeats each failure in full. */
-function failures(output: string): string {
+function evaluateTests(code: number | null, output: string): Outcome {
+  const { tests = 0, passed = 0, failed = 0, skipped = 0 } = parseTestSummary(output) ?? {}
+  // The spec reporter repeats each failure in full at the end.
   const at = output.lastIndexOf('✖ failing tests:')
-  return at === -1 ? output.split('\n').slice(-60).join('\n') : output.slice(at)
+  const details = at === -1 ? output.split('\n').slice(-60).join('\n') : output.slice(at)
+  return { passed, failed: Math.max(failed, code !== 0 || tests === 0 ? 1 : 0), skipped, details }
 }
 
-async function run(file: string, args: readonly string[]): Promise<{ code: number | null; output: string }> {
+async function execute(job: Job): Promise<Outcome> {
+  const [file = '', ...args] = job.isRealTime ? job.command : [...LOW_PRIORITY, ...job.command]
   const child = spawn(file, args, {
     cwd: PROJECT_ROOT,
     stdio: ['ignore', 'pipe', 'pipe'],
-    env: { ...process.env, FORCE_COLOR: '0', NO_COLOR: '1' },
-    timeout: STEP_MS_MAX,
+    env: { ...process.env, ...job.environment, FORCE_COLOR: '0', NO_COLOR: '1' },
+    timeout: JOB_TIMEOUT_MS,
   })
-  const [out, errors, [code]] = await Promise.all([
-    text(child.stdout),
-    text(child.stderr),
-    once(child, 'close'),
-  ])
-  const ended = child.killed
-    ? `\nended after ${STEP_MS_MAX / 1_000} s: what was under way counts as failed`
-    : ''
-  return { code: code as number | null, output: out + errors + ended }
-}
-
-async function attempt(step: Step): Promise<Outcome> {
   try {
-    return await step.run()
+    const [out, errors] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')])
+    if (child.killed)
+      return job.evaluate(null, `${out}${errors}\ntimed out after ${JOB_TIMEOUT_MS / 1_000} s`)
+    return job.evaluate(child.exitCode, `${out}${errors}\nexit status ${child.exitCode ?? child.signalCode}`)
   } catch (error) {
-    return { isGood: false, count: '', details: String(error) }
+    return job.evaluate(null, String(error))
   }
 }
 
-if (import.meta.main) {
-  const { values } = parseArgs({ options: { long: { type: 'boolean' } } })
-  const failed: string[] = []
-  for (const step of values.long === true ? LONG_STEPS : STEPS) {
-    const startedMs = performance.now()
-    process.stdout.write(`${step.name.padEnd(14)}`)
-    const { isGood, count, details } = await attempt(step)
-    const seconds = ((performance.now() - startedMs) / 1000).toFixed(1)
-    console.log(`${isGood ? 'ok    ' : 'FAILED'} ${seconds.padStart(6)} s  ${count}`)
-    if (isGood) continue
-    failed.push(step.name)
-    console.log(details.trimEnd().replace(/^/gm, '    '))
-  }
-  console.log(failed.length === 0 ? 'all good' : `failed: ${failed.join(', ')}`)
-  process.exitCode = failed.length === 0 ? 0 : 1
+function total(outcomes: readonly Outcome[], count: 'passed' | 'failed' | 'skipped'): number {
+  return outcomes.reduce((sum, outcome) => sum + outcome[count], 0)
 }
+
+function secondsSince(startedMs: number): string {
+  return `${((performance.now() - startedMs) / 1_000).toFixed(1).padStart(6)} s`
+}
+
+/** Steps overlap, so the time is that since the start of the run. */
+function printStep(step: string, outcomes: readonly Outcome[]): void {
+  const passed = total(outcomes, 'passed')
+  const failed = total(outcomes, 'failed')
+  const skipped = total(outcomes, 'skipped')
+  const tests = `${passed} of ${passed + failed + skipped} passed${skipped > 0 ? `, ${skipped} skipped` : ''}`
+  const verdict = failed === 0 ? 'ok    ' : 'FAILED'
+  console.log(`${step.padEnd(14)}${verdict} at ${secondsSince(0)}  ${outcomes[0]?.coverage ?? tests}`)
+}
+
+const jobs = planJobs()
+const finished = new Map<Job, Outcome>()
+await runJobs(jobs, async (job) => {
+  const startedMs = performance.now()
+  const outcome = await execute(job)
+  finished.set(job, outcome)
+  if (flags.timings === true) console.log(`  ${secondsSince(startedMs)}  ${job.label}`)
+  if (outcome.failed > 0) console.log(`FAILED: ${job.label}\n${outcome.details.replace(/^/gm, '    ')}`)
+  const outcomes = jobs.filter(({ step }) => step === job.step).map((each) => finished.get(each))
+  if (outcomes.every((each) => each !== undefined)) printStep(job.step, outcomes)
+})
+const all = [...finished.values()]
+console.log(`${total(all, 'passed')} passed, ${total(all, 'failed')} failed`)
+process.exitCode = jobs.length > 0 && total(all, 'failed') === 0 ? 0 : 1
