@@ -5,5 +5,5 @@
  * is let in at the edge can be carried on by every layer below it.
  */
 
-/** A log segment is closed when it holds this much. */
-export const LOG_SEGMENT_BYTES = 64 * 1024 * 1024
+/** Size of a WAL segment; smaller on a small filesystem. */
+export const LOG_SEGMENT_BYTES = 32 * 1024 * 1024

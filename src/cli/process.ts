@@ -2,11 +2,12 @@
 import { EXIT_FAILED, EXIT_OK } from './command-context.ts'
 import { runProgram } from './program.ts'
 
-// `holdfast status | head` closes the pipe early: an end like any other, not an error.
+// A node keeps serving when its output is unwritable. Other commands exit, and `holdfast status | head` is no error.
+const isServer = process.argv[2] === 'start'
 for (const stream of [process.stdout, process.stderr]) {
-  stream.on('error', (error: NodeJS.ErrnoException) =>
-    process.exit(error.code === 'EPIPE' ? EXIT_OK : EXIT_FAILED),
-  )
+  stream.on('error', (error: NodeJS.ErrnoException) => {
+    if (!isServer) process.exit(error.code === 'EPIPE' ? EXIT_OK : EXIT_FAILED)
+  })
 }
 
 const context = {

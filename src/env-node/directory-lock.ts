@@ -39,8 +39,9 @@ export async function lockDataDirectory(directory: string, processId: number): P
   const path = join(directory, LOCK_FILE)
   const database = await openDatabase(path)
   try {
-    database.exec('BEGIN EXCLUSIVE')
-    await writeFile(join(directory, LOCK_HOLDER_FILE), `${processId}\n`)
+    // Without a journal file the lock needs no free space.
+    database.exec('PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE')
+    await writeHolder(directory, processId)
   } catch (error) {
     database.close()
     const { errcode } = error as { errcode?: unknown }
@@ -88,6 +89,15 @@ export function isAlive(processId: number): boolean {
     return true
   } catch (error) {
     return (error as { readonly code?: unknown }).code === 'EPERM'
+  }
+}
+
+/** The holder file is only a hint, so a full disk does not fail the lock. */
+async function writeHolder(directory: string, processId: number): Promise<void> {
+  try {
+    await writeFile(join(directory, LOCK_HOLDER_FILE), `${processId}\n`)
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error
   }
 }
 

@@ -6,6 +6,7 @@
  * operating system answers is what the caller gets, as a `DiskFault` with the errno's name. An
  * error without an errno is a mistake in this program and passes through unchanged.
  */
+
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { constants } from 'node:fs'
@@ -19,6 +20,7 @@ import {
   type FreeSpace,
   type OpenOptions,
 } from '../env/disk.ts'
+import { readFreeSpace } from './free-space.ts'
 import { createLogLane, type LogLane } from './log-lane.ts'
 
 export type NodeDiskOptions = {
@@ -124,15 +126,8 @@ class DirectoryDisk implements NodeDisk {
     })
   }
 
-  async freeSpace(): Promise<FreeSpace> {
-    const status = await attempt('freeSpace', '', () => fs.statfs(this.#directory))
-    return {
-      freeBytes: status.bavail * status.bsize,
-      totalBytes: status.blocks * status.bsize,
-      // Some file systems make inodes as they need them and count none.
-      freeInodes: status.files === 0 ? Number.MAX_SAFE_INTEGER : status.ffree,
-      totalInodes: status.files === 0 ? Number.MAX_SAFE_INTEGER : status.files,
-    }
+  freeSpace(): Promise<FreeSpace> {
+    return attempt('freeSpace', '', () => readFreeSpace(this.#directory))
   }
 
   async close(): Promise<void> {

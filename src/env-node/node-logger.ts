@@ -1,17 +1,12 @@
 /**
  * Log lines of the process, by pino: one JSON object per line, or one readable line per entry on a
- * terminal. Lines go out in the background: a reader that stalls (a full pipe, a hung terminal)
- * costs lines, never time, and how many were lost is said in the next line that gets through.
+ * terminal. Lines are written in the background: a full pipe or an unwritable file costs lines, never time, and the number
+ * of dropped lines is logged once writing works again.
  */
-import {
-  type DestinationStream,
-  destination,
-  type LoggerOptions,
-  type Logger as Pino,
-  pino,
-  stdSerializers,
-} from 'pino'
+
+import { type DestinationStream, type LoggerOptions, type Logger as Pino, pino, stdSerializers } from 'pino'
 import type { LogFields, Logger } from '../env/logger.ts'
+import { LogSink } from './log-sink.ts'
 import { formatPrettyLine } from './pretty-line.ts'
 
 export type LogLevel = 'debug' | 'info' | 'warning' | 'error'
@@ -20,8 +15,8 @@ export type NodeLoggerOptions = {
   readonly level: LogLevel
   /** For people: one short line per entry instead of JSON. */
   readonly isPretty?: boolean
-  /** A file's path or a descriptor; standard error when absent, so that standard output stays the command's own. */
-  readonly target?: string | number
+  /** A file descriptor; standard error when absent, so that standard output stays the command's own. */
+  readonly target?: number
   /** In every line; the node's id, say. */
   readonly fields?: LogFields
 }
@@ -33,9 +28,6 @@ export interface NodeLogger extends Logger {
    */
   flushSync(): void
 }
-
-/** Lines waiting for a slow reader beyond this are lost. */
-export const MAX_WAITING_BYTES = 16 * 1024 * 1024
 
 const STANDARD_ERROR = 2
 const REDACTED_FIELDS = [
@@ -49,24 +41,12 @@ const REDACTED_FIELDS = [
 ]
 
 export function createNodeLogger(options: NodeLoggerOptions): NodeLogger {
-  const sink = destination({
-    dest: options.target ?? STANDARD_ERROR,
-    sync: false,
-    mkdir: false,
-    maxLength: MAX_WAITING_BYTES,
-  })
+  const sink = new LogSink(options.target ?? STANDARD_ERROR, (lostLines) =>
+    logger.warn({ lostLines }, 'log lines were dropped because the log output was slow or unwritable'),
+  )
   const stream: DestinationStream =
-    options.isPretty === true ? { write: (line) => void sink.write(formatPrettyLine(line)) } : sink
-  const logger = pino(pinoOptions(options), stream)
-  let lostLines = 0
-  sink.on('drop', () => {
-    lostLines++
-  })
-  sink.on('drain', () => {
-    if (lostLines === 0) return
-    logger.warn({ lostLines }, 'log lines were lost because their reader was too slow')
-    lostLines = 0
-  })
+    options.isPretty === true ? { write: (line) => sink.write(formatPrettyLine(line)) } : sink
+  const logger: Pino = pino(pinoOptions(options), stream)
   return { ...wrap(logger), flushSync: () => sink.flushSync() }
 }
 

@@ -121,3 +121,9 @@ export class EngineFault extends Error {
     this.errno = detail.errno ?? null
   }
 }
+
+/**
+ * `persist` did not start a flush, because compaction is failing and the flush would wait for it indefinitely. Unlike after
+ * any other fault, the engine still takes writes: deletes are what lets compaction succeed again.
+ */
+export class FlushDeferred extends EngineFault {}

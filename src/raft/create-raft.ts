@@ -227,6 +227,10 @@ function describe(core: Core): RaftStatus {
     membership: core.memberships.current,
     membershipPending: isJoint(core.memberships.current) || core.memberships.currentIndex > core.applied,
     uncommittedBytes: log.bytesBetween(core.commit, log.lastIndex),
+    unappliedBytes: log.bytesBetween(
+      Math.min(Math.max(core.applied, log.base.index), log.lastIndex) as LogIndex,
+      log.lastIndex,
+    ),
     logBytes: log.bytesBetween(log.base.index, log.lastIndex),
     repair: describeRepair(core),
     progress: core.role === 'leader' ? describePeers(core) : null,

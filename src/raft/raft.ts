@@ -129,6 +129,7 @@ export type RaftStatus = {
   readonly membership: Membership
   readonly membershipPending: boolean
   readonly uncommittedBytes: number
+  readonly unappliedBytes: number
   /** Bytes of payload held in memory. */
   readonly logBytes: number
   /** Not null while the log is damaged. */

@@ -40,8 +40,8 @@ export type AdmissionFacts = {
   readonly servesReads: () => boolean
   /** Why the log takes nothing; null: it does. */
   readonly logFailure: () => Error | null
-  /** Why nothing may make the state grow; null: it may. */
-  readonly shortage: () => StorageError | null
+  /** Charges a write that adds data to the space budget, or returns why it is rejected. */
+  readonly admitGrowth: (bytes: number) => StorageError | null
 }
 
 /** Where `true` is answered, the command was taken and the group must be scheduled. */
@@ -55,7 +55,7 @@ export class Admission<Command, Reply> {
   }
 
   propose(command: Command, bytes: number, responder: Responder<Reply>): boolean {
-    const refusal = this.#writeRefusal() ?? this.#growthRefusal(command)
+    const refusal = this.#writeRefusal() ?? this.#growthRefusal(command, bytes)
     if (refusal !== null) return this.#refuse(responder, refusal)
     return (
       this.#parts.proposer.add(command, bytes, responder) || this.#refuse(responder, { kind: 'overloaded' })
@@ -74,7 +74,7 @@ export class Admission<Command, Reply> {
       if (!isFit) return 'unhealthy'
       if (isBehind) return 'behind'
       if (command === null) return null
-      if (this.#growthRefusal(command) !== null) return 'unhealthy'
+      if (this.#growthRefusal(command, bytes) !== null) return 'unhealthy'
       return proposer.addForeign(command, bytes, id, first + at) ? null : 'overloaded'
     })
   }
@@ -133,9 +133,9 @@ export class Admission<Command, Reply> {
     return role === 'leader' ? null : { kind: 'notLeader', leader }
   }
 
-  #growthRefusal(command: Command): Failure | null {
-    const error = this.#facts.shortage()
-    if (error === null || !this.#parts.makesStateGrow(command)) return null
+  #growthRefusal(command: Command, bytes: number): Failure | null {
+    const error = this.#parts.makesStateGrow(command) ? this.#facts.admitGrowth(bytes) : null
+    if (error === null) return null
     return { kind: 'unhealthy', reason: error.message, error }
   }
 

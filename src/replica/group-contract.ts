@@ -17,6 +17,12 @@ import type { StateStore } from './state/state-store.ts'
 import type { Transport } from './transport/transport.ts'
 import type { Trouble } from './trouble.ts'
 
+/** The node's disk space budget, as a replica sees it (docs/disk-space.md). */
+export interface SpaceGate {
+  /** Charges a write that adds data to the budget, or returns why it does not fit. */
+  admit(group: GroupId, bytes: number): StorageError | null
+}
+
 export type GroupWorld = {
   readonly clock: Clock
   readonly random: Random
@@ -29,6 +35,7 @@ export type GroupWorld = {
   readonly nextStream: () => number
   /** Why nothing may make the state grow at the moment; null: it may. */
   readonly shortage: () => StorageError | null
+  readonly space?: SpaceGate
   readonly latencies?: OperationLatencies
 }
 

@@ -10,7 +10,7 @@ import { createRaft } from '../raft/create-raft.ts'
 import type { Raft, RaftOptions, RaftState } from '../raft/raft.ts'
 import type { RecoveredGroup, SharedLog } from '../storage/log/shared-log.ts'
 import { Group } from './group.ts'
-import type { GroupCallbacks } from './group-contract.ts'
+import type { GroupCallbacks, SpaceGate } from './group-contract.ts'
 import type { GroupMachine } from './group-machine.ts'
 import { type GroupOptions, shareOf } from './group-options.ts'
 import { groupEngineName, type OpenedState } from './open-group.ts'
@@ -35,6 +35,7 @@ export type GroupFactoryWorld = {
   readonly incarnation: number
   /** Makes a group's consensus core; the simulator puts its checker around it. */
   readonly makeRaft?: MakeRaft
+  readonly space?: SpaceGate
   readonly latencies?: OperationLatencies
 }
 

@@ -220,8 +220,9 @@ export class GroupHost {
 
   /** Disk or memory are short, or (null) there is enough again. Leadership is offered now, and again while it lasts. */
   setShortage(trouble: StorageError | null): void {
+    const hasBegun = trouble !== null && this.#shortage === null
     this.#shortage = trouble
-    if (trouble !== null) for (const group of this.#groups.values()) group.handOver()
+    if (hasBegun) for (const group of this.#groups.values()) group.handOver()
   }
 
   /**

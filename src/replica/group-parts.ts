@@ -116,7 +116,7 @@ export function makeGroupParts<Command, Reply>(
       health: hooks.health,
       servesReads: hooks.servesReads,
       logFailure: () => persister.failure,
-      shortage: world.shortage,
+      admitGrowth: (bytes) => world.shortage() ?? world.space?.admit(id, bytes) ?? null,
     },
   )
   const receiver = makeReceiver(opened, store, world, hooks)

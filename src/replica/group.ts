@@ -196,6 +196,12 @@ export class Group<Command, Reply> {
     return isStaying(this.raft)
   }
 
+  /** Accepted writes that have not reached the engine. */
+  get backlogBytes(): number {
+    if (!this.#isFit) return 0
+    return this.#proposer.pendingBytes + this.raft.status().unappliedBytes + this.store.unflushedBytes
+  }
+
   get #isFit(): boolean {
     return !this.#isStopped && this.#fitness.isWhole
   }
@@ -326,7 +332,7 @@ export class Group<Command, Reply> {
     this.schedule()
   }
 
-  /** The log's files take more room than its entries: fewer of them are kept. */
+  /** Compacts the Raft log early because the WAL is large. */
   shortenLog(): void {
     if (this.#isFit && !this.#runner.isInstalling && !this.#persister.hasFailed) this.#compactor.shorten()
   }

@@ -87,6 +87,10 @@ export class Proposer<Command, Reply> {
     return this.#pending.length
   }
 
+  get pendingBytes(): number {
+    return this.#pendingBytes
+  }
+
   get inflightEntries(): number {
     return this.#inflight.length - this.#inflightHead + this.#displaced.length
   }

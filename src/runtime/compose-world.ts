@@ -67,6 +67,7 @@ export function composeWorld(parts: WorldParts): ComposedWorld {
     network,
     ...(peerNetwork === null ? {} : { peerNetwork }),
     engines: timedEngines(engines, measurements.openCalls),
+    engineSpace: engines,
     logger,
     http: createHttpClient(),
     measurements,

@@ -1,5 +1,7 @@
 /** Readings of this process for `/metrics`. */
+
 import type { EventLoopMonitor } from '../env-node/event-loop-monitor.ts'
+import { droppedLogLines } from '../env-node/log-sink.ts'
 import { processMemory } from '../env-node/process-memory.ts'
 import type { Metric } from '../server/monitoring/metrics-text.ts'
 
@@ -18,6 +20,12 @@ export function makeProcessMetrics(loop: EventLoopMonitor): () => readonly Metri
         'process_cpu_seconds_total',
         'Time the processors spent on the process',
         (user + system) / 1e6,
+      ),
+      single(
+        'counter',
+        'holdfast_log_lines_dropped_total',
+        'Log lines dropped because the log output was slow or unwritable',
+        droppedLogLines(),
       ),
       {
         name: 'holdfast_event_loop_delay_seconds',

@@ -10,6 +10,7 @@ import type { NodeId } from '../base/ids.ts'
 import type { Clock } from '../env/clock.ts'
 import type { Disk } from '../env/disk.ts'
 import type { EngineStore } from '../env/engine.ts'
+import type { EngineSpace } from '../env/engine-space.ts'
 import type { HttpClient } from '../env/http.ts'
 import type { Logger } from '../env/logger.ts'
 import type { Address, Network } from '../env/network.ts'
@@ -35,6 +36,10 @@ export type World = {
   /** Between the nodes. Absent: as everywhere. */
   readonly peerNetwork?: Network
   readonly engines: EngineStore
+  /** Absent when the engines use no disk space. */
+  readonly engineSpace?: EngineSpace
+  /** Told after each measurement how much of the space budget is left for index files. */
+  readonly onDiskAvailable?: (bytes: number) => void
   readonly logger: Logger
   /** For the alert webhook; absent: the node sends no requests. */
   readonly http?: HttpClient

@@ -27,11 +27,11 @@ import { buildStatus } from './monitoring/build-status.ts'
 import type { Metric } from './monitoring/metrics-text.ts'
 import { NodeMonitor } from './monitoring/node-monitor.ts'
 import type { DatedHealth, NodeState, NodeStatus } from './monitoring/node-status.ts'
-import { StorageMonitor } from './monitoring/storage-monitor.ts'
 import type { NodeEndpoints, NodeOptions, RunningNode } from './node-options.ts'
 import { interrupted } from './quorum-loss/interrupted.ts'
 import { type ScrubPart, scrubParts } from './scrub/scrub-parts.ts'
 import { Scrubber } from './scrub/scrubber.ts'
+import { SpaceService } from './space/space-service.ts'
 import { NodeContext, type NodeWorld } from './wiring/node-context.ts'
 import { wireBackups, wireFrozenStates } from './wiring/wire-backups.ts'
 import { wireCollections } from './wiring/wire-collections.ts'
@@ -50,7 +50,7 @@ export class NodeParts implements RunningNode {
   readonly transport: Transport
   readonly failed: Promise<Error>
   readonly #node: NodeContext
-  readonly #storage: StorageMonitor
+  readonly #space: SpaceService
   readonly #scrubber: Scrubber
   readonly #redis: RedisGateway
   readonly #monitor: NodeMonitor
@@ -70,12 +70,7 @@ export class NodeParts implements RunningNode {
     this.nodeId = identity.nodeId
     this.transport = node.transport
     this.failed = node.failed
-    this.#storage = new StorageMonitor(world, {
-      minFreeBytes: options.minFreeBytes,
-      availableMemoryBytes: () => this.#node.availableMemoryBytes(),
-      minFreeMemoryBytes: options.minFreeMemoryBytes ?? 0,
-      onChange: (shortage) => this.#node.host?.setShortage(shortage),
-    })
+    this.#space = new SpaceService(node)
     const scrubOptions = { intervalMs: options.scrubIntervalMs, bytesPerSecond: options.scrubBytesPerSecond }
     this.#scrubber = new Scrubber(world, scrubOptions, () => this.#scrubParts())
     this.#monitor = new NodeMonitor(world, options, world.measurements, this.nodeId, () => this.status())
@@ -137,7 +132,7 @@ export class NodeParts implements RunningNode {
     this.#node.clusterId = clusterId
     this.#node.self = self
     this.transport.identify(this.#node.transportIdentity(this.endpoints.peer))
-    const host = wireGroupHost(this.#node, self, this.#storage, this.#collections)
+    const host = wireGroupHost(this.#node, self, this.#space, this.#collections)
     this.#node.host = host
     const expected = seed === null ? (founding?.groups.length ?? 1) - 1 : groupsOf(seed, self).length
     host.expectDataGroups(expected)
@@ -146,6 +141,7 @@ export class NodeParts implements RunningNode {
     for (const group of founding?.groups ?? []) {
       if (!host.groups.has(group)) await host.found(group, (founding as Founding).founding)
     }
+    await this.#space.start()
     this.#node.routers = wireRouters(this.#node, self)
     this.#node.control = wireControl(this.#node, this.facts)
     this.#node.cluster.begin(this.#node.control)
@@ -166,7 +162,6 @@ export class NodeParts implements RunningNode {
     this.#maintenance.start()
     this.#node.moves = wireMoves(this.#node)
     this.#collections.start()
-    this.#storage.start()
     this.#backups?.start()
     this.#scrubber.start()
   }
@@ -196,8 +191,8 @@ export class NodeParts implements RunningNode {
       transport: this.transport,
       log: this.#node.log.metrics(),
       logFailure: this.#node.logFailure,
-      space: this.#storage.space,
-      shortage: this.#storage.shortage,
+      space: this.#space.monitor.space,
+      shortage: this.#space.monitor.shortage,
       scrub: this.#scrubber.status,
       clients: this.#clientStatus(),
       alerts: this.#monitor.alerts(),
@@ -223,7 +218,7 @@ export class NodeParts implements RunningNode {
   async close(): Promise<void> {
     this.#node.isStopping = true
     this.#stopping ??= Promise.resolve()
-    this.#storage.stop()
+    const spaceStopped = this.#space.stop()
     this.#monitor.stop()
     this.#maintenance?.stop()
     this.#node.moves?.stop()
@@ -234,6 +229,7 @@ export class NodeParts implements RunningNode {
     this.#node.routers?.stop()
     await this.#redis.service.close()
     await controlStopped
+    await spaceStopped
     await this.#scrubber.stop()
     await this.#node.host?.stop()
     await this.transport.stop()
@@ -259,7 +255,7 @@ export class NodeParts implements RunningNode {
   }
 
   async #resumeStorage(): Promise<StorageError | null> {
-    await this.#storage.look()
+    await this.#space.monitor.check()
     await this.#node.host?.resume()
     const { troubles } = this.status().storage
     const worst = troubles.find((trouble) => !trouble.healsByItself) ?? troubles[0]

@@ -4,6 +4,7 @@
  * Start: take the identity, open log and ports, found or join or recover, serve. Stop: hand over
  * every leadership, answer what was asked, flush, close. The simulator runs the same code.
  */
+
 import assert from 'node:assert/strict'
 import { storageError } from '../base/errors.ts'
 import { CONTROL_GROUP, makeGroupId, makeReplicaId } from '../base/ids.ts'
@@ -12,6 +13,7 @@ import { NO_MEMBERSHIP } from '../replica/open-group.ts'
 import { ClusterClock } from '../replica/transport/cluster-clock.ts'
 import { assignReplica, type Identity, openIdentity } from '../storage/identity.ts'
 import { openSharedLog } from '../storage/log/open-shared-log.ts'
+import { prepareStart } from '../storage/space/prepare-start.ts'
 import { joinCluster } from './control/join-request.ts'
 import { refuseLostLog } from './lost-log.ts'
 import { countingLogger, createMeasurements } from './monitoring/measurements.ts'
@@ -23,6 +25,7 @@ const READY_POLL_MS = 5
 const WAITING_WARNING_MS = 5_000
 
 export async function startNode(world: World, options: NodeOptions): Promise<RunningNode> {
+  const { segmentBytes } = await prepareStart(world.disk, world.logger)
   const identity = await openIdentity(world.disk, world.random, {
     nodeId: options.nodeId,
     joins: options.join.length > 0,
@@ -38,7 +41,7 @@ export async function startNode(world: World, options: NodeOptions): Promise<Run
     clock: world.clock,
     random: world.random,
     logger,
-    ...(options.logSegmentBytes === undefined ? {} : { segmentBytes: options.logSegmentBytes }),
+    segmentBytes: options.logSegmentBytes ?? segmentBytes,
   })
   const parts = new NodeParts(
     { ...world, clock: new ClusterClock(world.clock, logger), logger, measurements },

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimDisk, type SimDiskCall, type SimDiskFault } from '../../sim/disk/disk.ts'
 import { createSimRandom } from '../../sim/world/random.ts'
-import { PROBE_ROOM_BYTES, StorageProbe } from './probe.ts'
+import { StorageProbe } from './probe.ts'
 
 function fixture() {
   const sim = createSimDisk({ random: createSimRandom(7) })
@@ -17,9 +17,10 @@ test('a disk that is well takes it, and keeps nothing of it', async () => {
 
 test('too little room is told before anything is written', async () => {
   const { sim, probe } = fixture()
-  sim.setCapacity(PROBE_ROOM_BYTES - 1)
+  sim.setCapacity(6_400_000)
+  sim.putFile('ballast', new Uint8Array(6_300_001))
   await assert.rejects(probe.run(), { name: 'diskFull' })
-  assert.equal(sim.paths().length, 0)
+  assert.deepEqual(sim.paths(), ['ballast'])
 })
 
 const FAULTS: readonly (readonly [string, SimDiskCall['operation'], SimDiskFault, string])[] = [

@@ -10,8 +10,10 @@ import type { Random } from '../env/random.ts'
 
 const FOLDER = 'probe'
 const PROBE_BYTES = 64 * 1024
-/** An engine that is opened needs about as much; with less it would fail again, and could not be read meanwhile. */
-export const PROBE_ROOM_BYTES = 16 * 1024 * 1024
+/** Reopening an engine needs about this much; with less it would fail again, and be unreadable meanwhile. */
+const FREE_BYTES_MIN = 16 * 1024 * 1024
+/** Engines use smaller buffers on a small filesystem. */
+const FREE_SHARE_MAX = 1 / 64
 
 type ProbedDisk = Pick<Disk, 'open' | 'makeDirectory' | 'freeSpace' | 'removeDirectory'>
 
@@ -31,10 +33,11 @@ export class StorageProbe {
 
   /** Fails with what the operating system says where that is known. */
   async run(): Promise<void> {
-    const { freeBytes } = await this.#disk.freeSpace()
-    if (freeBytes < PROBE_ROOM_BYTES) {
+    const { freeBytes, totalBytes } = await this.#disk.freeSpace()
+    const neededBytes = Math.ceil(Math.min(FREE_BYTES_MIN, totalBytes * FREE_SHARE_MAX))
+    if (freeBytes < neededBytes) {
       throw storageError('diskFull', {
-        message: `${freeBytes} bytes are free where the data directory is; it takes ${PROBE_ROOM_BYTES} to go on`,
+        message: `${freeBytes} bytes are free on the data directory's filesystem; recovery needs ${neededBytes}`,
       })
     }
     this.#running += 1

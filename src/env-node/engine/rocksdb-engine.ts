@@ -13,11 +13,15 @@
  *
  * Failure. The first failed write or flush is final: RocksDB may heal from a full disk by itself, and
  * a later batch would then survive an earlier one that failed. Only a new `open` ends it.
+ *
+ * Stalls. While level 0 has too many files, RocksDB blocks flushes and then writes inside the native call, which cannot be
+ * cancelled and keeps the process from exiting. So the engine waits before the call, and gives up when compaction is failing.
  */
 
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import type RocksDB from 'rocksdb-native'
 import type { RocksWriteBatch } from 'rocksdb-native'
 import { backoff } from '../../base/backoff.ts'
@@ -31,17 +35,29 @@ import {
   EngineFault,
   type EngineOperation,
   type EngineSnapshot,
+  FlushDeferred,
   type VerifyPace,
 } from '../../env/engine.ts'
+import type { CompactionOutcome, EngineUsage } from '../../env/engine-space.ts'
 import { hasWitness, listFiles, sizeOf, sumManifest, type Witness, writeWitness } from './engine-files.ts'
 import { sumTables, VerifyCount, verifyIdentity, verifyLog, verifyTables } from './engine-verify.ts'
 import { faultOf } from './rocksdb-fault.ts'
 import { readMany, readRange } from './rocksdb-reader.ts'
+import {
+  compactionFits,
+  compactionSlices,
+  measureUsage,
+  readCounter,
+  wouldFlushStall,
+} from './rocksdb-space.ts'
 
 /** Between two looks for tables that compactions wrote: soon after a flush, then ever more seldom. */
 const WATCH_MS_MIN = 1_000
 const WATCH_MS_MAX = 60_000
-/** Nobody writes it. */
+const POLL_MS = 20
+/** How long a compaction waits for the snapshots that were open when it was requested. */
+const SNAPSHOT_WAIT_MS = 1_000
+/** A key that is never stored. */
 const NO_KEY = '\xff\xff\xff\xff\xff'
 
 export type RocksEngineOptions = {
@@ -49,6 +65,7 @@ export type RocksEngineOptions = {
   readonly folder: string
   /** Written bytes after which the engine persists on its own account, so that opening it stays quick. */
   readonly flushBytes: number
+  readonly writeBufferBytes: number
   /** As it is on disk. */
   readonly witness: Witness
   readonly onClosed: () => void
@@ -66,6 +83,10 @@ export class RocksEngine implements Engine {
   #unflushedBytes = 0
   #persistDone: Promise<void> = Promise.resolve()
   #witness: Witness
+  readonly #snapshots = new Set<RocksDB>()
+  #rangeDeletedBytes = 0
+  /** Level 0 may have enough files to stop writes. */
+  #mayStall = true
   #watching: NodeJS.Timeout | undefined
   #watchPauseMs = WATCH_MS_MIN
 
@@ -92,9 +113,10 @@ export class RocksEngine implements Engine {
     assert(this.#writesPending < ENGINE_WRITES_PENDING_MAX, 'too many writes wait for the engine')
     if (operations.length === 0) return this.#writesDone ?? Promise.resolve()
     const { batch, bytes } = this.#encode(operations)
+    const ranges = operations.filter((operation) => operation.kind === 'deleteRange')
     this.#writesPending++
     const before = this.#writesDone
-    const written = this.#track(this.#writeAfter(before, batch, bytes))
+    const written = this.#track(this.#writeAfter(before, batch, bytes, ranges))
     const done = written.then(ignore, ignore).then(() => {
       this.#writesPending--
       assert(this.#writesPending >= 0)
@@ -109,7 +131,8 @@ export class RocksEngine implements Engine {
       const frozen = database.snapshot()
       const read = <Result>(run: (database: RocksDB) => Promise<Result>): Promise<Result> =>
         this.#readFrom(frozen, null, run)
-      return new RocksSnapshot(this.#options.name, frozen, read)
+      this.#snapshots.add(frozen)
+      return new RocksSnapshot(this.#options.name, frozen, read, () => this.#snapshots.delete(frozen))
     })
   }
 
@@ -122,6 +145,62 @@ export class RocksEngine implements Engine {
   verify(pace: VerifyPace = () => undefined): Promise<readonly string[]> {
     if (this.#closing !== null) return Promise.reject(this.#closedFault())
     return this.#track(this.#verify(pace))
+  }
+
+  /** Null while the engine is closing. */
+  async usage(): Promise<EngineUsage | null> {
+    if (this.#closing !== null) return null
+    const { folder, writeBufferBytes } = this.#options
+    const usage = await this.#track(measureUsage(this.#database, folder, writeBufferBytes))
+    return { ...usage, rangeDeletedBytes: this.#rangeDeletedBytes }
+  }
+
+  /** See `EngineSpace.compact`. */
+  compact(freeBytes: number): Promise<CompactionOutcome> {
+    return this.#track(this.#compact(freeBytes)).catch((error: unknown) => {
+      throw this.#closing === null ? this.#fail(error) : this.#closedFault()
+    })
+  }
+
+  async #compact(freeBytes: number): Promise<CompactionOutcome> {
+    const checkOpen = (): void => {
+      const refusal = this.#refusal()
+      if (refusal !== null) throw refusal
+    }
+    checkOpen()
+    await this.#writesDone
+    const pinning = [...this.#snapshots]
+    for (let waitedMs = 0; pinning.some((one) => this.#snapshots.has(one)); waitedMs += POLL_MS) {
+      if (waitedMs >= SNAPSHOT_WAIT_MS) return 'pinned'
+      await sleep(POLL_MS)
+      checkOpen()
+    }
+    if (!(await compactionFits(this.#database, freeBytes, checkOpen))) return 'noSpace'
+    // Reopening clears RocksDB's background error and flushes the tombstones without waiting for level 0.
+    await this.#persistInTurn().catch((error: unknown) => {
+      throw error instanceof FlushDeferred ? this.#stallFault(EngineFault) : error
+    })
+    for (const [from, to] of await compactionSlices(this.#database)) {
+      checkOpen()
+      await this.#database.compactRange(from, to, { exclusive: false })
+    }
+    await this.#inPersistTurn(() => this.#testify())
+    return 'compacted'
+  }
+
+  /** False: compaction has failed, so the stall may never end. */
+  async #waitForCompaction(isStalled: () => Promise<boolean>): Promise<boolean> {
+    while (await isStalled()) {
+      this.#mayStall = true
+      if ((await readCounter(this.#database, 'background-errors')) > 0) return false
+      await sleep(POLL_MS)
+    }
+    return true
+  }
+
+  #stallFault(Fault: typeof EngineFault): EngineFault {
+    const message = 'compaction is failing and level 0 has too many files'
+    return new Fault('io', this.#options.name, message, { errno: 'ENOSPC' })
   }
 
   close(): Promise<void> {
@@ -198,20 +277,38 @@ export class RocksEngine implements Engine {
     return { batch, bytes }
   }
 
-  async #writeAfter(before: Promise<void> | null, batch: RocksWriteBatch, bytes: number): Promise<void> {
+  async #writeAfter(
+    before: Promise<void> | null,
+    batch: RocksWriteBatch,
+    bytes: number,
+    deletedRanges: readonly Pick<KeyRange, 'from' | 'to'>[],
+  ): Promise<void> {
     if (before !== null) await before
+    if (this.#mayStall) {
+      const isStopped = async (): Promise<boolean> =>
+        (await readCounter(this.#database, 'is-write-stopped')) > 0
+      if (!(await this.#waitForCompaction(isStopped))) this.#fail(this.#stallFault(EngineFault))
+      this.#mayStall = await wouldFlushStall(this.#database)
+    }
     if (this.#failure !== null) {
       batch.destroy()
       throw this.#failure
     }
     try {
       await batch.flush()
+      for (const { from, to } of deletedRanges) {
+        if (from >= to) continue
+        const bounds = [Buffer.from(from, 'latin1'), Buffer.from(to, 'latin1')] as const
+        this.#rangeDeletedBytes += await this.#database.approximateSize(...bounds, { includeMemtables: true })
+      }
     } catch (error) {
       throw this.#fail(error)
     }
     this.#unflushedBytes += bytes
     // Its failure is kept and answers the next write; this one has succeeded.
-    if (this.#unflushedBytes >= this.#options.flushBytes) this.#track(this.#persistInTurn()).catch(ignore)
+    if (this.#unflushedBytes < this.#options.flushBytes) return
+    this.#unflushedBytes = 0
+    this.#track(this.#persistInTurn()).catch(ignore)
   }
 
   #fail(error: unknown): EngineFault {
@@ -225,6 +322,8 @@ export class RocksEngine implements Engine {
     const turn = this.#persistDone.then(async () => {
       if (writes !== null) await writes
       if (this.#failure !== null) throw this.#failure
+      if (!(await this.#waitForCompaction(() => wouldFlushStall(this.#database))))
+        throw this.#stallFault(FlushDeferred)
       this.#unflushedBytes = 0
       try {
         await this.#database.flush()
@@ -328,13 +427,16 @@ class RocksSnapshot implements EngineSnapshot {
   readonly #name: string
   readonly #frozen: RocksDB
   readonly #read: <Result>(run: (database: RocksDB) => Promise<Result>) => Promise<Result>
+  readonly #onClosed: () => void
   #isClosed = false
 
   constructor(
     name: string,
     frozen: RocksDB,
     read: <Result>(run: (database: RocksDB) => Promise<Result>) => Promise<Result>,
+    onClosed: () => void,
   ) {
+    this.#onClosed = onClosed
     this.#name = name
     this.#frozen = frozen
     this.#read = read
@@ -355,6 +457,7 @@ class RocksSnapshot implements EngineSnapshot {
   async close(): Promise<void> {
     if (this.#isClosed) return
     this.#isClosed = true
+    this.#onClosed()
     await this.#frozen.close()
   }
 }

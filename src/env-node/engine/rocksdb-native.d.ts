@@ -35,6 +35,13 @@ declare module 'rocksdb-native' {
     iterator(range: RocksRange, options: { readonly capacity: number }): RocksIterator
     snapshot(): RocksDB
     flush(): Promise<void>
+    /** An empty bound is open. */
+    compactRange(from: Buffer, to: Buffer, options: { readonly exclusive: boolean }): Promise<void>
+    approximateSize(
+      from: Buffer,
+      to: Buffer,
+      options: { readonly includeMemtables: boolean },
+    ): Promise<number>
     getProperty(name: string): Promise<string | null>
   }
 }

@@ -5,17 +5,21 @@
  * throws a corruption fault, touches nothing, and the folder stays as it is, as evidence. A folder is
  * destroyed by renaming it first, so that a crash leaves either the engine or nothing.
  */
+
 import assert from 'node:assert/strict'
 import type { Dirent } from 'node:fs'
 import { mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
-import type { Engine, EngineStore } from '../../env/engine.ts'
+import { type Engine, EngineFault, type EngineStore } from '../../env/engine.ts'
+import type { CompactionOutcome, EngineSpace, EngineUsage } from '../../env/engine-space.ts'
 import type { Logger } from '../../env/logger.ts'
+import { readFreeSpace } from '../free-space.ts'
 import { syncFolder } from '../sync-folder.ts'
 import { checkIdentity, readWitness, removeLeftovers, sumManifest, writeWitness } from './engine-files.ts'
 import { sumTables } from './engine-verify.ts'
 import { RocksEngine } from './rocksdb-engine.ts'
 import { faultOf } from './rocksdb-fault.ts'
+import { writeBufferBytesFor } from './rocksdb-space.ts'
 
 const TABLE_BLOCK_BYTES = 4096
 const FLUSH_BYTES_DEFAULT = 16 * 1024 * 1024
@@ -35,17 +39,18 @@ export type RocksEngineStoreOptions = {
   readonly log?: Logger
 }
 
-export function createRocksEngineStore(options: RocksEngineStoreOptions): EngineStore {
+export function createRocksEngineStore(options: RocksEngineStoreOptions): EngineStore & EngineSpace {
   assert(options.directory !== '')
   return new RocksStore(resolve(options.directory), options)
 }
 
-class RocksStore implements EngineStore {
+class RocksStore implements EngineStore, EngineSpace {
   readonly #directory: string
   readonly #flushBytes: number
   readonly #log: Logger | undefined
   /** Open, or being opened or destroyed. */
   readonly #inUse = new Set<string>()
+  readonly #engines = new Map<string, RocksEngine>()
 
   constructor(directory: string, options: RocksEngineStoreOptions) {
     this.#directory = directory
@@ -103,6 +108,21 @@ class RocksStore implements EngineStore {
     }
   }
 
+  async usage(): Promise<ReadonlyMap<string, EngineUsage>> {
+    const usages = new Map<string, EngineUsage>()
+    for (const [name, engine] of this.#engines) {
+      const usage = await engine.usage()
+      if (usage !== null) usages.set(name, usage)
+    }
+    return usages
+  }
+
+  async compact(name: string, freeBytes: number): Promise<CompactionOutcome> {
+    const engine = this.#engines.get(name)
+    if (engine === undefined) throw new EngineFault('closed', name, 'is not open')
+    return engine.compact(freeBytes)
+  }
+
   async #alone<Result>(name: string, staysInUse: boolean, run: () => Promise<Result>): Promise<Result> {
     assert(/^\w[\w.-]*$/.test(name), `"${name}" is no name for an engine`)
     assert(!this.#inUse.has(name), `engine ${name} is open`)
@@ -127,14 +147,18 @@ class RocksStore implements EngineStore {
     await rm(join(this.#directory, DESTROYED_PREFIX + name), { recursive: true, force: true })
     const { witness, isUnreadable } = await readWitness(folder)
     if (isUnreadable)
-      this.#log?.warning('the witness of an engine is unreadable and is written anew', { engine: name })
+      this.#log?.warning('the WITNESS file of an engine is unreadable; rewriting it', { engine: name })
     await checkIdentity(folder, name, witness)
     await removeLeftovers(folder)
     // Loaded here and not before: only a node that stores needs the native library.
     const { default: RocksDB } = await import('rocksdb-native')
+    const writeBufferBytes = Math.min(
+      this.#flushBytes * WRITE_BUFFER_FACTOR,
+      writeBufferBytesFor(await readFreeSpace(folder)),
+    )
     const database = new RocksDB(folder, {
       tableBlockSize: TABLE_BLOCK_BYTES,
-      writeBufferSize: this.#flushBytes * WRITE_BUFFER_FACTOR,
+      writeBufferSize: writeBufferBytes,
       maxBackgroundJobs: BACKGROUND_JOBS_MAX,
       walRecoveryMode: RocksDB.constants.walRecoveryMode.POINT_IN_TIME,
     })
@@ -143,14 +167,19 @@ class RocksStore implements EngineStore {
       const tables = await sumTables({ folder, name }, witness?.tables ?? new Map())
       const present = { ...(await sumManifest(folder)), tables }
       await writeWitness(folder, present)
-      const onClosed = () => this.#inUse.delete(name)
-      return new RocksEngine(database, {
+      const engine = new RocksEngine(database, {
         name,
         folder,
-        flushBytes: this.#flushBytes,
+        flushBytes: Math.min(this.#flushBytes, writeBufferBytes / 2),
+        writeBufferBytes,
         witness: present,
-        onClosed,
+        onClosed: () => {
+          this.#inUse.delete(name)
+          this.#engines.delete(name)
+        },
       })
+      this.#engines.set(name, engine)
+      return engine
     } catch (error) {
       await database.close()
       throw error

@@ -4,8 +4,9 @@
  * The thread asks for a batch and sleeps until it is there, because the library takes vectors from a loop; so whoever has the
  * vectors never holds more than one batch twice.
  */
+
 import { Worker } from 'node:worker_threads'
-import { toStorageError } from '../../base/errors.ts'
+import { type StorageError, storageError, toStorageError } from '../../base/errors.ts'
 import type {
   BuildReport,
   IndexBase,
@@ -13,6 +14,7 @@ import type {
   IndexShape,
   VectorBatch,
 } from '../../env/nearest-index.ts'
+import { INDEX_SETTINGS } from '../../env/nearest-index.ts'
 import { workerUrl } from '../worker-url.ts'
 
 export type BuildOrder = {
@@ -27,11 +29,16 @@ export type FromBuilder =
   | { readonly kind: 'failed'; readonly error: unknown }
 export type ToBuilder = { readonly batch: VectorBatch | null }
 
-export function createIndexBuilder(): IndexBuilder {
+/** A build is abandoned with `diskFull` as soon as its file would not fit into `availableDiskBytes`. */
+export function createIndexBuilder(
+  availableDiskBytes: () => number = () => Number.POSITIVE_INFINITY,
+): IndexBuilder {
   let worker: Worker | null = null
   let last: Promise<unknown> = Promise.resolve()
   const run = (order: BuildOrder, next: () => VectorBatch | null): Promise<BuildReport> =>
     new Promise((resolve, reject) => {
+      const refusal = checkSpace(order.shape, availableDiskBytes())
+      if (refusal !== null) return reject(refusal)
       const builder = new Worker(workerUrl(import.meta.url, 'index-builder-worker'), { workerData: order })
       worker = builder
       const signal = new Int32Array(order.signal)
@@ -39,6 +46,12 @@ export function createIndexBuilder(): IndexBuilder {
         if (message.kind === 'built') resolve(message.report)
         else if (message.kind === 'failed') reject(toStorageError(message.error))
         else {
+          const shortage = checkSpace(order.shape, availableDiskBytes())
+          if (shortage !== null) {
+            reject(shortage)
+            void builder.terminate()
+            return
+          }
           const batch = next()
           builder.postMessage({ batch } satisfies ToBuilder, batch === null ? [] : buffersOf(batch))
           Atomics.add(signal, 0, 1)
@@ -47,8 +60,8 @@ export function createIndexBuilder(): IndexBuilder {
       })
       builder.on('error', reject)
       builder.on('exit', () => {
-        worker = null
-        reject(new Error('the thread that built an index has ended'))
+        if (worker === builder) worker = null
+        reject(new Error('the index builder thread exited'))
       })
     })
   return {
@@ -61,6 +74,16 @@ export function createIndexBuilder(): IndexBuilder {
       await worker?.terminate()
     },
   }
+}
+
+function checkSpace({ metric, dimension, count }: IndexShape, availableBytes: number): StorageError | null {
+  const vectorBytes = metric === 'HAMMING' ? Math.ceil(dimension / 8) : 2 * dimension
+  // Twice `connectivity` links of 4 bytes in the base layer; the key and the upper layers fit into the rest.
+  const fileBytes = count * (vectorBytes + 9 * INDEX_SETTINGS.connectivity)
+  if (fileBytes <= availableBytes) return null
+  return storageError('diskFull', {
+    message: `a vector index needs ${fileBytes} bytes of disk space, and ${availableBytes} are available`,
+  })
 }
 
 function buffersOf({ rows, vectors }: VectorBatch): ArrayBuffer[] {

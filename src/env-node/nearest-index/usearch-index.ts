@@ -7,10 +7,13 @@
  *   - It has no `close`, and V8 knows nothing of the memory behind its objects: see `unload`.
  *   - Told to open a file that it can't, it closes descriptor 0, whoever has that: it is only ever given files that are there.
  *   - It takes vectors with numbers that are none, and then the graph around them is broken: `build` refuses them.
+ *   - `save` ignores errors of `fclose`, so a full disk leaves a truncated file: every saved file is loaded before it is used.
  */
+
 import assert from 'node:assert/strict'
-import { closeSync, existsSync, fsyncSync, openSync, renameSync, rmSync } from 'node:fs'
+import { closeSync, fsyncSync, openSync, renameSync, rmSync, statSync } from 'node:fs'
 import path from 'node:path'
+import { threadId } from 'node:worker_threads'
 import { Index, MetricKind, ScalarKind } from 'usearch'
 import { storageError } from '../../base/errors.ts'
 import {
@@ -37,7 +40,7 @@ const METRIC_KINDS = {
 
 const SCALAR_KINDS = { bf16: ScalarKind.BF16, f16: ScalarKind.F16, f32: ScalarKind.F32 } as const
 
-/** Beside the indexes: one of nothing. */
+/** An index without vectors, stored beside the others: see `unload`. */
 const EMPTY = 'empty.usearch'
 
 export function createUsearchIndexes(): NearestIndexes {
@@ -56,6 +59,7 @@ function build(
   const temporary = `${file}.tmp`
   try {
     rmSync(temporary, { force: true })
+    if (!loadEmpty(makeEmpty(), path.dirname(file))) saveEmpty(path.dirname(file))
     const sample = writeGraph(temporary, shape, batches, base, settings)
     const sizeBytes = sealIndexFile(temporary, shape)
     // Of the file and not of the graph in memory: so the file is known to open.
@@ -175,12 +179,39 @@ function makeIndex({ metric, dimension }: IndexShape, settings: IndexSettings): 
   })
 }
 
-/** Frees the graph and unmaps the file at once, by taking in an index of nothing in their place. */
+/**
+ * Frees the graph and unmaps its file at once, by loading the empty index in their place. It writes nothing, so it works on a
+ * full disk. Without a valid empty index the garbage collector frees them later, and the next build rewrites that file.
+ */
 function unload(index: Index, folder: string): void {
-  const empty = path.join(folder, EMPTY)
-  if (!existsSync(empty)) makeIndex({ metric: 'L2', dimension: 1, count: 0 }, INDEX_SETTINGS).save(empty)
-  index.load(empty)
-  assert.equal(index.size(), 0)
+  if (loadEmpty(index, folder)) assert.equal(index.size(), 0)
+}
+
+function makeEmpty(): Index {
+  return makeIndex({ metric: 'L2', dimension: 1, count: 0 }, INDEX_SETTINGS)
+}
+
+/** False if the file is missing, truncated or corrupt. */
+function loadEmpty(index: Index, folder: string): boolean {
+  const file = path.join(folder, EMPTY)
+  if ((statSync(file, { throwIfNoEntry: false })?.size ?? 0) === 0) return false
+  try {
+    index.load(file)
+    return true
+  } catch {
+    return false
+  }
+}
+
+function saveEmpty(folder: string): void {
+  const temporary = path.join(folder, `${EMPTY}.${threadId}.tmp`)
+  try {
+    makeEmpty().save(temporary)
+    makeEmpty().load(temporary)
+    renameSync(temporary, path.join(folder, EMPTY))
+  } finally {
+    rmSync(temporary, { force: true })
+  }
 }
 
 function syncFolderOf(file: string): void {

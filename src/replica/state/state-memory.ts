@@ -48,6 +48,7 @@ export class StateMemory {
   #nextEpoch: number
   /** Data epochs whose records the next batch removes. */
   #clearedEpochs: number[] = []
+  #deletedBytes = 0
 
   constructor(found: { readonly applied: AppliedRecord; readonly hash: StoredHash }, cacheBytes: number) {
     const { epochs } = found.applied
@@ -78,6 +79,14 @@ export class StateMemory {
 
   get activeRecords(): number {
     return this.#overlay.activeRecords
+  }
+
+  get deletedBytes(): number {
+    return this.#deletedBytes
+  }
+
+  get hasUnflushedClear(): boolean {
+    return this.#clearedEpochs.length > 0
   }
 
   /** A batch was begun and has not ended. */
@@ -145,6 +154,7 @@ export class StateMemory {
       assert(before !== undefined, 'a write without its old value would spoil the state hash')
       if (before === write.value) continue
       if (before !== null) this.#hash.subtract(write.partition, write.key, before)
+      if (before !== null) this.#deletedBytes += bytesFreedBy(write, before)
       if (write.value !== null) this.#hash.add(write.partition, write.key, write.value)
       if (write.value !== null) this.#emptyStretches.put(write.key)
       this.#overlay.set(write.key, write.value, hash)
@@ -300,4 +310,8 @@ export class StateMemory {
     operations.push({ kind: 'put', key: APPLIED_KEY, value: encodeApplied(applied) })
     return operations
   }
+}
+
+function bytesFreedBy({ key, value }: Write, before: ByteString): number {
+  return value === null ? key.length + before.length : Math.max(0, before.length - value.length)
 }

@@ -17,7 +17,13 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import type { LogIndex, LogPosition } from '../../base/log-entry.ts'
 import type { KeyRange, KeyValue, Write } from '../../base/machine.ts'
-import type { Engine, EngineOperation, EngineSnapshot } from '../../env/engine.ts'
+import {
+  type Engine,
+  type EngineFault,
+  type EngineOperation,
+  type EngineSnapshot,
+  FlushDeferred,
+} from '../../env/engine.ts'
 import { type Fetched, fetchOnce, TRIPS, type TripLimits } from './engine-fetch.ts'
 import {
   APPLIED_KEY,
@@ -133,6 +139,25 @@ export class StateStore {
 
   get memoryBytes(): number {
     return this.#memory.bytes
+  }
+
+  get unflushedBytes(): number {
+    return this.#memory.activeBytes
+  }
+
+  /** Bytes of records deleted or shortened since the store was opened. Clearing all data is not included. */
+  get deletedBytes(): number {
+    return this.#memory.deletedBytes
+  }
+
+  /** All data was cleared, and the engine has not received the range deletion yet. */
+  get hasUnflushedClear(): boolean {
+    return this.#memory.hasUnflushedClear
+  }
+
+  /** Reports a fault of an engine operation that did not go through this store. */
+  engineFailed(fault: EngineFault): void {
+    this.#fail(fault)
   }
 
   /** True when applying must wait for the flush under way, or for a fetch that holds it back. */
@@ -341,8 +366,8 @@ export class StateStore {
     try {
       await this.#engine.persist()
     } catch (error) {
-      // The engine takes no more writes after this.
-      this.#fail(error)
+      // The engine takes no more writes after any other fault.
+      if (!(error instanceof FlushDeferred)) this.#fail(error)
       throw error
     }
     return point

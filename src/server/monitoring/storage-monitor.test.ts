@@ -2,79 +2,104 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimDisk } from '../../../sim/disk/disk.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
-import { HandClock, recordingLogger } from '../../../test/replica-parts.ts'
-import type { Disk } from '../../env/disk.ts'
+import { recordingLogger } from '../../../test/replica-parts.ts'
+import type { Clock } from '../../env/clock.ts'
+import type { EngineUsage } from '../../env/engine-space.ts'
+import { RESERVE_FILE } from '../../storage/space/reserve-file.ts'
 import { StorageMonitor } from './storage-monitor.ts'
 
 const MIB = 1024 * 1024
+/** Timers fire at once. */
+const clock: Clock = {
+  wallMs: () => 0,
+  monotonicMs: () => 0,
+  endOfTurn: queueMicrotask,
+  setTimer: (_delayMs, run) => {
+    queueMicrotask(run)
+    return { cancel: () => {} }
+  },
+}
 
-function fixture(availableMib: { now: number }) {
-  const disk = createSimDisk({ random: createSimRandom(1), capacityBytes: 100_000 * MIB })
-  const clock = new HandClock()
-  const told: string[] = []
-  const watch = new StorageMonitor(
-    { clock, random: createSimRandom(2), disk: disk.disk(), logger: recordingLogger([]) },
+/** On 60 MiB the slack is 3 MiB, the WAL's share 5 MiB, the reserve 3.75 MiB and the resume margin 1.5 MiB. */
+async function fixture(totalMib = 60) {
+  const now = { freeMib: totalMib, inodes: 1e6, memoryMib: 1_000, dataMib: 0, temporaryMib: 0 }
+  const sim = createSimDisk({ random: createSimRandom(1) })
+  const disk = sim.disk()
+  disk.freeSpace = async () => ({
+    freeBytes: now.freeMib * MIB,
+    totalBytes: totalMib * MIB,
+    freeInodes: now.inodes,
+    totalInodes: 1e6,
+  })
+  const usage = (): EngineUsage => ({
+    dataBytes: now.dataMib * MIB,
+    compactionBytes: now.dataMib * MIB,
+    temporaryBytes: now.temporaryMib * MIB,
+    flushBytes: 0,
+    rangeDeletedBytes: 0,
+  })
+  const engineSpace = { usage: async () => new Map([['group-1', usage()]]), compact: () => assert.fail() }
+  const monitor = new StorageMonitor(
+    { clock, random: createSimRandom(2), disk, engineSpace, logger: recordingLogger([]) },
     {
       minFreeBytes: 256 * MIB,
-      availableMemoryBytes: () => availableMib.now * MIB,
+      walBytes: () => 0,
+      backlogBytes: () => 0,
+      availableMemoryBytes: () => now.memoryMib * MIB,
       minFreeMemoryBytes: 64 * MIB,
-      onChange: (shortage) => told.push(shortage?.name ?? 'enough'),
+      onChecked: () => {},
     },
   )
-  return { disk, watch, told }
+  const check = async (change: Partial<typeof now>): Promise<string> => {
+    Object.assign(now, change)
+    await monitor.check()
+    return monitor.shortage?.message ?? 'enough'
+  }
+  assert.equal(await check({}), 'enough')
+  return { sim, monitor, check }
 }
 
 test('a disk with room and without inodes takes no more either', async () => {
-  const disk = createSimDisk({ random: createSimRandom(1) }).disk()
-  let freeInodes = 900
-  const freeSpace: Disk['freeSpace'] = async () => ({ ...(await disk.freeSpace()), freeInodes })
-  const told: string[] = []
-  const watch = new StorageMonitor(
-    {
-      clock: new HandClock(),
-      random: createSimRandom(2),
-      disk: { ...disk, freeSpace },
-      logger: recordingLogger([]),
-    },
-    {
-      minFreeBytes: 0,
-      availableMemoryBytes: () => 1,
-      minFreeMemoryBytes: 0,
-      onChange: (shortage) => told.push(shortage?.message ?? 'enough'),
-    },
-  )
-  await watch.look()
-  freeInodes = 1_499
-  await watch.look()
-  freeInodes = 1_500
-  await watch.look()
-  assert.equal(told.length, 2)
-  assert.match(told[0] ?? '', /^900 more files can be made .* less than the 1000 /)
-  assert.equal(told[1], 'enough')
+  const { check } = await fixture()
+  assert.match(await check({ inodes: 900 }), /^900 inodes are free .* need 1500$/)
+  assert.match(await check({ inodes: 1_499 }), /^1499 inodes/)
+  assert.equal(await check({ inodes: 1_500 }), 'enough')
 })
 
 test('a disk that is nearly full, then a process that may take no more memory, then enough of both', async () => {
-  const availableMib = { now: 1_000 }
-  const { disk, watch, told } = fixture(availableMib)
-  await watch.look()
-  disk.setCapacity(2 * MIB)
-  await watch.look()
-  // Of a small disk a twentieth is all that must be free.
-  assert.deepEqual([told, watch.shortage], [[], null])
-  disk.putFile('ballast', new Uint8Array(1.95 * MIB))
-  await watch.look()
-  availableMib.now = 63
-  await watch.look()
-  assert.match(
-    watch.shortage?.message ?? '',
-    /^0\.1 MiB are free where the data directory is, less than the 0\.1 MiB/,
-  )
-  disk.setCapacity(100_000 * MIB)
-  await watch.look()
-  availableMib.now = 90
-  await watch.look()
-  availableMib.now = 100
-  await watch.look()
-  await watch.look()
-  assert.deepEqual(told, ['diskFull', 'memoryExhausted', 'enough'])
+  const { check } = await fixture()
+  assert.equal(await check({ freeMib: 8 }), 'enough')
+  assert.match(await check({ freeMib: 7.9 }), /^7\.9 MiB are free .* need 9\.5 MiB/)
+  assert.match(await check({ freeMib: 4, memoryMib: 63 }), /^4\.0 MiB are free/)
+  assert.match(await check({ freeMib: 9.4 }), /^9\.4 MiB are free/)
+  assert.match(await check({ freeMib: 9.5, memoryMib: 90 }), /^90 MiB of memory/)
+  assert.equal(await check({ memoryMib: 100 }), 'enough')
+})
+
+test('the budget keeps headroom for a compaction, and a running compaction does not count twice', async () => {
+  const { check } = await fixture()
+  assert.equal(await check({ dataMib: 20, freeMib: 28 }), 'enough')
+  assert.equal(await check({ temporaryMib: 19, freeMib: 9 }), 'enough')
+  assert.match(await check({ temporaryMib: 0, dataMib: 21, freeMib: 27 }), /^27 MiB are free/)
+})
+
+test('writes between two measurements cannot overdraw the budget', async () => {
+  const { check, monitor } = await fixture()
+  await check({ freeMib: 15 })
+  const outcomes = [3, 1, 1, 1, 1, 1].map((mib) => monitor.budget.admit(mib * MIB)?.name ?? 'admitted')
+  assert.deepEqual(outcomes, ['diskFull', 'admitted', 'admitted', 'admitted', 'admitted', 'diskFull'])
+})
+
+test('a running node releases half of the reserve, and restores it when space returns', async () => {
+  const { sim, check } = await fixture()
+  const sizes: number[] = []
+  for (const freeMib of [30, 0, 0, 30]) {
+    await check({ freeMib })
+    sizes.push(sim.bytes(RESERVE_FILE).length / MIB)
+  }
+  assert.deepEqual(sizes, [3.75, 1.875, 1.875, 3.75])
+})
+
+test('a start on a large disk does not write the reserve', async () => {
+  assert.deepEqual((await fixture(100_000)).sim.paths(), [])
 })

@@ -1,127 +1,139 @@
 /**
- * Looks after the data directory and the room there is: once a second at the disk, its inodes and the memory that are left, and says
- * why nothing may make the data grow when one of them is short (what deletes, and the log itself, go on). It also has the
- * probe that finds out whether a disk that failed takes writes again, and removes what that leaves.
+ * Watches disk space, inodes and memory, and reports why writes that add data are rejected while one of them is short. Reads
+ * and deletes continue. Also owns the probe that tests whether a failed disk takes writes again.
+ *
+ * Failure model: a check that fails is logged and repeated at the next interval.
  */
-
 import { type StorageError, storageError } from '../../base/errors.ts'
-import type { Clock, Timer } from '../../env/clock.ts'
-import type { Disk, FreeSpace } from '../../env/disk.ts'
-import type { Logger } from '../../env/logger.ts'
+import type { Timer } from '../../env/clock.ts'
+import type { FreeSpace } from '../../env/disk.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
-import type { Random } from '../../env/random.ts'
 import { StorageProbe } from '../../storage/probe.ts'
-import { RoomWatch } from '../../storage/room-watch.ts'
+import { LowWatermark } from '../../storage/space/low-watermark.ts'
+import { DiskBudget, type DiskBudgetSources, type DiskBudgetWorld, formatMib } from '../space/disk-budget.ts'
 
-/** Little enough to be written meanwhile must be kept free. */
-const POLL_MS = 1_000
-/** On a small file system the limit is this part of it. */
-const DISK_SHARE_MAX = 0.05
-/** A log segment, a table of an engine and a backup's part are files: enough for those that come meanwhile. */
+const CHECK_INTERVAL_MS = 1_000
+/** While entries are being applied and the budget is tight. */
+const BUSY_INTERVAL_MS = 100
+/** Enough for the WAL segments and table files that are created between two checks. */
 const FREE_INODES_MIN = 1_000
-const MIB = 1024 * 1024
+const FREE_INODES_SHARE_MAX = 0.05
 
-export type StorageMonitorOptions = {
-  readonly minFreeBytes: number
-  /** What the process may still take of the machine, or of what it is allowed to. */
+export type StorageMonitorOptions = DiskBudgetSources & {
+  /** Memory that the process can still allocate. */
   readonly availableMemoryBytes: () => number
-  /** What requests that are under way may still take. */
+  /** Memory kept for requests in progress. */
   readonly minFreeMemoryBytes: number
-  readonly onChange: (shortage: StorageError | null) => void
-}
-
-export type StorageMonitorWorld = {
-  readonly clock: Clock
-  readonly random: Random
-  readonly disk: Disk
-  readonly logger: Logger
+  /** Called after every check. */
+  readonly onChecked: (shortage: StorageError | null) => void
 }
 
 export class StorageMonitor {
-  readonly #world: StorageMonitorWorld
+  readonly budget: DiskBudget
+  readonly #world: DiskBudgetWorld
   readonly #options: StorageMonitorOptions
   readonly #probe: StorageProbe
-  readonly #disk = new RoomWatch(diskShortage)
-  readonly #inodes = new RoomWatch(inodeShortage)
-  readonly #memory = new RoomWatch(memoryShortage)
-  #space: FreeSpace | null = null
-  #known: StorageError | null = null
+  readonly #inodes = new LowWatermark(inodeShortage)
+  readonly #memory = new LowWatermark(memoryShortage)
+  #shortage: StorageError | null = null
   #timer: Timer | null = null
+  #checking: Promise<void> | null = null
+  #checkedMs = 0
+  #isStopped = false
 
-  constructor(world: StorageMonitorWorld, options: StorageMonitorOptions) {
+  constructor(world: DiskBudgetWorld, options: StorageMonitorOptions) {
     this.#world = world
     this.#options = options
     this.#probe = new StorageProbe(world.disk, world.random)
+    this.budget = new DiskBudget(world, options)
   }
 
-  /** As it was seen last; null before the first look. */
+  /** Null before the first check. */
   get space(): FreeSpace | null {
-    return this.#space
+    return this.budget.latest?.space ?? null
   }
 
-  /** Null: there is enough of everything. */
+  /** Null when nothing is short. */
   get shortage(): StorageError | null {
-    return this.#known
+    return this.#shortage
   }
 
-  /** Fails while the disk takes no writes. */
+  /** Rejects while the disk takes no writes. */
   probe(): Promise<void> {
     return this.#probe.run()
   }
 
-  start(): void {
+  /** Resolves after the first check. */
+  start(): Promise<void> {
     const { clock, logger } = this.#world
-    const poll = (): void => {
-      this.look().catch((error: unknown) => logger.warning('free space could not be read', { error }))
-      this.#probe
-        .sweep()
-        .catch((error: unknown) => logger.warning('probe files could not be removed', { error }))
-    }
-    poll()
-    this.#timer = startPeriodicTask(clock, POLL_MS, poll)
+    this.#timer = startPeriodicTask(clock, CHECK_INTERVAL_MS, () => {
+      this.#probe.sweep().catch((error: unknown) => logger.warning('removing probe files failed', { error }))
+      return this.#begin()
+    })
+    return this.#begin()
   }
 
-  stop(): void {
+  async stop(): Promise<void> {
+    this.#isStopped = true
     this.#timer?.cancel()
+    await this.#checking
   }
 
-  async look(): Promise<void> {
-    const { minFreeBytes, availableMemoryBytes, minFreeMemoryBytes, onChange } = this.#options
-    this.#memory.look(availableMemoryBytes(), minFreeMemoryBytes)
-    const space = await this.#world.disk.freeSpace()
-    this.#space = space
-    this.#disk.look(space.freeBytes, Math.min(minFreeBytes, space.totalBytes * DISK_SHARE_MAX))
-    this.#inodes.look(space.freeInodes, Math.min(FREE_INODES_MIN, space.totalInodes * DISK_SHARE_MAX))
-    const found = this.#disk.trouble ?? this.#inodes.trouble ?? this.#memory.trouble
-    if (found === this.#known) return
-    this.#known = found
-    if (found === null) this.#world.logger.warning('there is room again: all writes go on')
-    else this.#world.logger.error('what makes data grow is refused', { error: found })
-    onChange(found)
+  /** Resolves after a check that began after this call. Never rejects. */
+  async check(): Promise<void> {
+    await this.#checking
+    await this.#begin()
+  }
+
+  /** Called for every applied entry. */
+  onApplied(): void {
+    if (!this.budget.isTight || this.#checking !== null) return
+    const isStale = this.#shortage === null && this.budget.isStale
+    const intervalMs = isStale ? BUSY_INTERVAL_MS / 10 : BUSY_INTERVAL_MS
+    if (this.#world.clock.monotonicMs() - this.#checkedMs >= intervalMs) void this.#begin()
+  }
+
+  #begin(): Promise<void> {
+    if (this.#isStopped) return Promise.resolve()
+    const { clock, logger } = this.#world
+    this.#checking ??= this.#check()
+      .catch((error: unknown) => logger.warning('measuring free disk space failed', { error }))
+      .finally(() => {
+        this.#checking = null
+        this.#checkedMs = clock.monotonicMs()
+      })
+    return this.#checking
+  }
+
+  async #check(): Promise<void> {
+    const { availableMemoryBytes, minFreeMemoryBytes, onChecked } = this.#options
+    const { space } = await this.budget.update()
+    if (this.#isStopped) return
+    this.#memory.update(availableMemoryBytes(), minFreeMemoryBytes)
+    this.#inodes.update(
+      space.freeInodes,
+      Math.min(FREE_INODES_MIN, space.totalInodes * FREE_INODES_SHARE_MAX),
+    )
+    const found = this.budget.shortage ?? this.#inodes.shortage ?? this.#memory.shortage
+    if (found?.name !== this.#shortage?.name) {
+      if (found === null) this.#world.logger.warning('the shortage has ended; accepting all writes')
+      else this.#world.logger.error('rejecting writes that add data', { error: found })
+    }
+    this.#shortage = found
+    onChecked(found)
   }
 }
 
-function diskShortage(freeBytes: number, limitBytes: number): StorageError {
+function inodeShortage(free: number, needed: number): StorageError {
   return storageError('diskFull', {
-    message: `${mib(freeBytes)} MiB are free where the data directory is, less than the ${mib(limitBytes)} MiB that are kept for the log`,
-    hint: 'Reads and deletes go on. Free or add space: writes resume by themselves within seconds.',
+    message: `${free} inodes are free on the data directory's filesystem; writes need ${Math.ceil(needed)}`,
+    hint: 'Reads and deletes go on. Remove files from that filesystem; writes then resume automatically.',
   })
 }
 
-function inodeShortage(free: number, limit: number): StorageError {
-  return storageError('diskFull', {
-    message: `${free} more files can be made where the data directory is, less than the ${Math.ceil(limit)} that are kept for the log: its inodes are used up`,
-    hint: 'Reads and deletes go on. Remove small files there: writes resume by themselves within seconds.',
-  })
-}
-
-function memoryShortage(freeBytes: number, limitBytes: number): StorageError {
+function memoryShortage(freeBytes: number, neededBytes: number): StorageError {
   return storageError('memoryExhausted', {
-    message: `the process may take ${mib(freeBytes)} MiB more of memory, and ${mib(limitBytes)} MiB are kept for requests under way`,
-    hint: 'Reads and deletes go on. Lower max-memory or the load, or give the process more memory: writes resume by themselves.',
+    message: `${formatMib(freeBytes)} MiB of memory are available to the process; writes need ${formatMib(neededBytes)} MiB`,
+    hint: 'Reads and deletes go on. Lower max-memory or the load, or give the process more memory; writes then resume automatically.',
   })
-}
-
-function mib(bytes: number): string {
-  return (bytes / MIB).toFixed(bytes < 10 * MIB ? 1 : 0)
 }

@@ -4,15 +4,15 @@ import { CONTROL_GROUP } from '../../base/ids.ts'
 import { hasEnded } from '../../cluster/groups.ts'
 import { GroupHost } from '../../replica/group-host.ts'
 import type { CollectionService } from '../collections/collection-service.ts'
-import type { StorageMonitor } from '../monitoring/storage-monitor.ts'
 import { groupOptionsOf } from '../node-groups.ts'
 import { Routers } from '../routing/routers.ts'
+import type { SpaceService } from '../space/space-service.ts'
 import type { NodeContext } from './node-context.ts'
 
 export function wireGroupHost(
   node: NodeContext,
   self: ReplicaId,
-  storage: StorageMonitor,
+  space: SpaceService,
   collections: CollectionService,
 ): GroupHost {
   return new GroupHost(
@@ -22,7 +22,8 @@ export function wireGroupHost(
       log: node.log,
       transport: node.transport,
       incarnation: node.identity.incarnation,
-      probe: () => storage.probe(),
+      probe: () => space.monitor.probe(),
+      space,
       latencies: node.world.measurements.latencies,
     },
     groupOptionsOf(node.options),
@@ -31,6 +32,7 @@ export function wireGroupHost(
       mayCreate: (group) => group === CONTROL_GROUP || node.cluster.mayBelongTo(group),
       onChange: (group) => node.routers?.leaderChanged(group),
       onApplied: (group) => {
+        space.monitor.onApplied()
         node.control?.onApplied(group)
         collections.onApplied(group, node.groupHere(group))
       },

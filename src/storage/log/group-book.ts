@@ -28,6 +28,13 @@ export class GroupBook {
     this.damagedGroups = damagedGroups
   }
 
+  /** The groups that need this segment or an older one. */
+  groupsUpTo(segment: number): readonly GroupId[] {
+    return [...this.groups.values()]
+      .filter((index) => index.oldestSegment() <= segment)
+      .map(({ group }) => group)
+  }
+
   /** No fewer bytes than the records will take in a frame, if they are put next. */
   boundOf(records: readonly LogRecord[]): number {
     let bytes = 0

@@ -7,7 +7,7 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { storageError } from '../../base/errors.ts'
-import type { Disk, DiskFile } from '../../env/disk.ts'
+import { type Disk, DiskFault, type DiskFile } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Random } from '../../env/random.ts'
 import type { SegmentIdentity } from './log-format.ts'
@@ -26,6 +26,8 @@ const CUT_GAIN_SHARE = 8
 const ZERO_CHUNK_BYTES = 1024 * 1024
 /** Zeros are synced in steps, so that the log's own syncs never wait behind all of them. */
 const ZERO_SYNC_BYTES = 4 * ZERO_CHUNK_BYTES
+/** With free space for fewer segments than this, a segment is created sparse and leaves the space to the engines. */
+const PREALLOCATION_SEGMENTS_MIN = 4
 const ZERO_CHUNK = Buffer.alloc(ZERO_CHUNK_BYTES)
 
 /** Ready for its first frame. */
@@ -71,17 +73,31 @@ export class SegmentFiles {
     encodeSegmentHeader(header, identity)
     const file = await this.#disk.open(preparing, 'create')
     try {
-      for (let at = 0; at < this.#segmentBytes; at += ZERO_CHUNK_BYTES) {
-        const length = Math.min(ZERO_CHUNK_BYTES, this.#segmentBytes - at)
-        await file.write([ZERO_CHUNK.subarray(0, length)], at)
-        if ((at + length) % ZERO_SYNC_BYTES === 0) await file.datasync()
-      }
+      await this.#allocate(file)
       await file.writeAndSync([header], 0)
+    } catch (error) {
+      // A partial file would hold the last free space. If removing it fails too, that error is thrown.
+      if (error instanceof DiskFault && error.errno === 'ENOSPC') await this.#disk.remove(preparing)
+      throw error
     } finally {
       await file.close()
     }
     await this.#disk.rename(preparing, this.path(number))
     return this.use(number)
+  }
+
+  async #allocate(file: DiskFile): Promise<void> {
+    const bytes = this.#segmentBytes
+    if (
+      bytes >= ZERO_CHUNK_BYTES &&
+      (await this.#disk.freeSpace()).freeBytes < PREALLOCATION_SEGMENTS_MIN * bytes
+    )
+      return file.truncate(bytes)
+    for (let at = 0; at < bytes; at += ZERO_CHUNK_BYTES) {
+      const length = Math.min(ZERO_CHUNK_BYTES, bytes - at)
+      await file.write([ZERO_CHUNK.subarray(0, length)], at)
+      if ((at + length) % ZERO_SYNC_BYTES === 0) await file.datasync()
+    }
   }
 
   /** Opens a segment that is complete and unused. */

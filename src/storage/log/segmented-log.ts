@@ -253,8 +253,7 @@ export class SegmentedLog implements SharedLog {
     }
     this.#leftSegment = Math.max(this.#leftSegment, number)
     if (number === (this.#active as FreshSegment).identity.number) await this.#appended(() => {}, 0)
-    const groups = [...this.#book.groups.values()]
-    return groups.filter((index) => index.oldestSegment() <= number).map((index) => index.group)
+    return this.#book.groupsUpTo(number)
   }
 
   /** It will be kept as evidence, and no further frame is begun in it. */
@@ -298,6 +297,10 @@ export class SegmentedLog implements SharedLog {
       this.#garbage = null
     })
     return this.#garbage
+  }
+
+  groupsInOldestSegment(): readonly GroupId[] {
+    return this.#book.groupsUpTo(this.#segments[0]?.number ?? 0)
   }
 
   metrics(): LogMetrics {

@@ -159,6 +159,8 @@ export interface SharedLog {
    * Does nothing while a damaged group is not repaired.
    */
   collectGarbage(): Promise<void>
+  /** The groups whose records keep the oldest segment from being removed. */
+  groupsInOldestSegment(): readonly GroupId[]
   metrics(): LogMetrics
   /** Waits for what was appended, then closes. */
   close(): Promise<void>

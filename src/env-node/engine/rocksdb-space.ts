@@ -1,0 +1,126 @@
+/**
+ * How RocksDB uses disk space (docs/disk-space.md). The binding exposes none of its compaction settings, so the
+ * constants here are RocksDB's defaults.
+ */
+import { Buffer } from 'node:buffer'
+import { readdir, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import type RocksDB from 'rocksdb-native'
+import type { FreeSpace } from '../../env/disk.ts'
+import type { EngineUsage } from '../../env/engine-space.ts'
+import { readRange } from './rocksdb-reader.ts'
+
+const MIB = 1024 * 1024
+/** `max_compaction_bytes`. A compaction keeps all its input until all its output is written. */
+const COMPACTION_BYTES_MAX = 1_600 * MIB
+/** RocksDB preallocates each of its WAL files at this multiple of the write buffer. */
+const WAL_PREALLOCATION_FACTOR = 1.1
+/** One below `level0_slowdown_writes_trigger`: from here on a flush blocks its thread until a compaction succeeds. */
+const FLUSH_STALL_FILES = 19
+const WRITE_BUFFER_BYTES_MIN = MIB
+const WRITE_BUFFER_BYTES_MAX = 64 * MIB
+/** A manual compaction cannot be cancelled, so it runs in slices of about this size. */
+const SLICE_BYTES = 256 * MIB
+const SCAN_PAGE = { limit: 1_000, bytesMax: MIB }
+const STAT_BLOCK_BYTES = 512
+const TABLE_LINE = /^ (\d+):(\d+)\[[^\]]*\]\['([0-9A-F]*)'/gm
+
+type Table = { readonly number: number; readonly bytes: number; readonly firstKeyHex: string }
+
+/** Smaller on a small or nearly full filesystem, where WAL preallocation would take the last free space. */
+export function writeBufferBytesFor({ totalBytes, freeBytes }: FreeSpace): number {
+  const bytes = Math.min(WRITE_BUFFER_BYTES_MAX, totalBytes / 64, freeBytes / 16)
+  return Math.max(WRITE_BUFFER_BYTES_MIN, Math.floor(bytes))
+}
+
+export async function readCounter(database: RocksDB, name: string): Promise<number> {
+  return Number(await database.getProperty(`rocksdb.${name}`))
+}
+
+export async function wouldFlushStall(database: RocksDB): Promise<boolean> {
+  return (await readCounter(database, 'num-files-at-level0')) >= FLUSH_STALL_FILES
+}
+
+export async function measureUsage(
+  database: RocksDB,
+  folder: string,
+  writeBufferBytes: number,
+): Promise<Omit<EngineUsage, 'rangeDeletedBytes'>> {
+  const tables = await listTables(database)
+  const memtableBytes = await readCounter(database, 'cur-size-all-mem-tables')
+  const live = new Set(tables.map(({ number }) => number))
+  let temporaryBytes = 0
+  let walBytes = 0
+  for (const file of await readdir(folder)) {
+    if (file.endsWith('.log')) walBytes += await allocatedBytes(join(folder, file))
+    else if (file.endsWith('.sst') && !live.has(Number.parseInt(file, 10)))
+      temporaryBytes += await allocatedBytes(join(folder, file))
+  }
+  const dataBytes = tables.reduce((sum, { bytes }) => sum + bytes, memtableBytes)
+  return {
+    dataBytes,
+    flushBytes: memtableBytes + Math.ceil(writeBufferBytes * WAL_PREALLOCATION_FACTOR) - walBytes,
+    compactionBytes: Math.min(dataBytes, COMPACTION_BYTES_MAX),
+    temporaryBytes,
+  }
+}
+
+/**
+ * A compaction writes only live records. When the worst case does not fit, this counts them, reading at most `freeBytes`.
+ * `checkOpen` throws to cancel the scan.
+ */
+export async function compactionFits(
+  database: RocksDB,
+  freeBytes: number,
+  checkOpen: () => void,
+): Promise<boolean> {
+  if (Math.min(await readCounter(database, 'live-sst-files-size'), COMPACTION_BYTES_MAX) <= freeBytes)
+    return true
+  for (let from = '\x00', liveBytes = 0; liveBytes <= freeBytes; ) {
+    checkOpen()
+    const page = await readRange(database, { from, to: '\xff', ...SCAN_PAGE })
+    const last = page.at(-1)
+    if (last === undefined) return true
+    for (const { key, value } of page) liveBytes += key.length + value.length
+    from = `${last.key}\x00`
+  }
+  return false
+}
+
+/** Key ranges that cover the database; an empty bound is open. */
+export async function compactionSlices(database: RocksDB): Promise<readonly (readonly [Buffer, Buffer])[]> {
+  const tables = await listTables(database)
+  tables.sort((left, right) => (left.firstKeyHex < right.firstKeyHex ? -1 : 1))
+  const slices: [Buffer, Buffer][] = []
+  let from = Buffer.alloc(0)
+  let bytes = 0
+  for (const table of tables) {
+    if (bytes >= SLICE_BYTES) {
+      const to = Buffer.from(table.firstKeyHex, 'hex')
+      slices.push([from, to])
+      from = to
+      bytes = 0
+    }
+    bytes += table.bytes
+  }
+  return [...slices, [from, Buffer.alloc(0)]]
+}
+
+async function listTables(database: RocksDB): Promise<Table[]> {
+  const text = (await database.getProperty('rocksdb.sstables')) ?? ''
+  return [...text.matchAll(TABLE_LINE)].map(([, number, bytes, firstKeyHex = '']) => ({
+    number: Number(number),
+    bytes: Number(bytes),
+    firstKeyHex,
+  }))
+}
+
+/** Includes preallocated blocks. Zero for a file that RocksDB has just removed. */
+async function allocatedBytes(path: string): Promise<number> {
+  try {
+    return (await stat(path)).blocks * STAT_BLOCK_BYTES
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return 0
+    throw error
+  }
+}

@@ -1,0 +1,27 @@
+/** The disk usage of a node's open engines, and the compaction that returns deleted data to the filesystem. */
+
+export type EngineUsage = {
+  /** Table files and the memtable, including deleted data that is not compacted yet. */
+  readonly dataBytes: number
+  /** Space that the next flush and the engine's own WAL need beyond what they occupy now. May be negative. */
+  readonly flushBytes: number
+  /** The most temporary space that one compaction can need. */
+  readonly compactionBytes: number
+  /** Output of a running compaction, and input files that are about to be removed. */
+  readonly temporaryBytes: number
+  /** Data covered by range deletions since the engine was opened. Never decreases. */
+  readonly rangeDeletedBytes: number
+}
+
+/** `pinned`: an open snapshot still needs the deleted data. `noSpace`: the output would not fit. */
+export type CompactionOutcome = 'compacted' | 'pinned' | 'noSpace'
+
+export interface EngineSpace {
+  /** By engine name. */
+  usage(): Promise<ReadonlyMap<string, EngineUsage>>
+  /**
+   * Drops deleted and overwritten data, unless that needs more than `freeBytes` of temporary space. Rejects with an
+   * `EngineFault`; the engine then takes no writes until it is reopened.
+   */
+  compact(name: string, freeBytes: number): Promise<CompactionOutcome>
+}

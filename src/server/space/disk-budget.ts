@@ -1,0 +1,173 @@
+/**
+ * Measures the disk against the space budget (docs/disk-space.md), admits writes against it, and maintains the reserve file.
+ *
+ * Failure model: a measurement that fails rejects and leaves the previous one in force.
+ */
+import { type StorageError, storageError } from '../../base/errors.ts'
+import { type Clock, sleep } from '../../env/clock.ts'
+import type { Disk, FreeSpace } from '../../env/disk.ts'
+import type { EngineSpace, EngineUsage } from '../../env/engine-space.ts'
+import type { Logger } from '../../env/logger.ts'
+import type { Random } from '../../env/random.ts'
+import { ReserveFile } from '../../storage/space/reserve-file.ts'
+import {
+  computeBudget,
+  planSpace,
+  type SpaceBudget,
+  STORED_COST_FACTOR,
+} from '../../storage/space/space-budget.ts'
+
+const MIB = 1024 * 1024
+/** A measurement is not atomic, and one taken as a compaction ends is far off. A change of state is measured again. */
+const CONFIRMATIONS = 2
+const CONFIRM_DELAY_MS = 25
+/** With this much available the reserve is not urgent, so a short-lived node never writes it. */
+const AMPLE_BYTES = 4_096 * MIB
+const RESERVE_DELAY_MS = 60_000
+/** While it is being stored, a write is also in the node's WAL and in the engine's. */
+const PEAK_COST_FACTOR = STORED_COST_FACTOR + 2
+const HINT = 'Reads and deletes go on. Delete data or add disk space; writes then resume automatically.'
+
+export type DiskBudgetWorld = {
+  readonly clock: Clock
+  readonly random: Random
+  readonly disk: Disk
+  readonly logger: Logger
+  readonly engineSpace?: EngineSpace
+}
+
+export type DiskBudgetSources = {
+  readonly minFreeBytes: number
+  readonly walBytes: () => number
+  /** Accepted writes that have not reached an engine. */
+  readonly backlogBytes: () => number
+}
+
+export type Measurement = SpaceBudget & {
+  readonly space: FreeSpace
+  readonly engines: ReadonlyMap<string, EngineUsage>
+  readonly reserveBytes: number
+  /** The running total of admitted bytes that this measurement covers. */
+  readonly admittedBytes: number
+}
+
+export class DiskBudget {
+  readonly #world: DiskBudgetWorld
+  readonly #sources: DiskBudgetSources
+  readonly #reserve: ReserveFile
+  readonly #createdMs: number
+  #latest: Measurement | null = null
+  #shortage: StorageError | null = null
+  #admittedBytes = 0
+
+  constructor(world: DiskBudgetWorld, sources: DiskBudgetSources) {
+    this.#world = world
+    this.#sources = sources
+    this.#reserve = new ReserveFile(world.disk, world.random)
+    this.#createdMs = world.clock.monotonicMs()
+  }
+
+  get latest(): Measurement | null {
+    return this.#latest
+  }
+
+  /** Non-null while the disk is full. Carries the figures of the latest measurement. */
+  get shortage(): StorageError | null {
+    return this.#shortage
+  }
+
+  /** A second of writes could use up a large part of the budget. */
+  get isTight(): boolean {
+    return this.#latest !== null && this.#latest.availableBytes < AMPLE_BYTES
+  }
+
+  /** The writes admitted since the latest measurement may have used up half of what was available. */
+  get isStale(): boolean {
+    return this.#latest !== null && 2 * this.#unmeasuredBytes(this.#latest) > this.#latest.availableBytes
+  }
+
+  /** Charges a write to the budget, or returns why it does not fit. */
+  admit(bytes: number): StorageError | null {
+    const latest = this.#latest
+    if (latest === null) return null
+    const leftBytes = latest.availableBytes + latest.slackBytes - this.#unmeasuredBytes(latest)
+    if (PEAK_COST_FACTOR * bytes <= leftBytes) {
+      this.#admittedBytes += bytes
+      return null
+    }
+    return storageError('diskFull', {
+      message: `a write of ${bytes} bytes needs ${formatMib(PEAK_COST_FACTOR * bytes)} MiB of disk space while it is stored, and ${formatMib(Math.max(0, leftBytes))} MiB are available`,
+      hint: HINT,
+    })
+  }
+
+  /** Calls must not overlap. */
+  async update(): Promise<Measurement> {
+    const wasFull = this.#shortage !== null
+    const isFull = (one: Measurement): boolean => one.availableBytes < (wasFull ? resumeMarginOf(one) : 0)
+    let found = await this.#measure()
+    for (let count = 0; count < CONFIRMATIONS && isFull(found) !== wasFull; count++) {
+      await sleep(this.#world.clock, CONFIRM_DELAY_MS)
+      found = await this.#measure()
+    }
+    this.#latest = found
+    this.#shortage = isFull(found) ? diskFull(found) : null
+    await this.#resizeReserve(found).catch((error: unknown) =>
+      this.#world.logger.warning('resizing the disk reserve failed; retrying', { error }),
+    )
+    return found
+  }
+
+  #unmeasuredBytes({ admittedBytes }: Measurement): number {
+    return STORED_COST_FACTOR * (this.#admittedBytes - admittedBytes)
+  }
+
+  async #measure(): Promise<Measurement> {
+    const { disk, engineSpace } = this.#world
+    const admittedBytes = this.#admittedBytes
+    const backlogBytes = this.#sources.backlogBytes()
+    const engines = (await engineSpace?.usage()) ?? new Map<string, EngineUsage>()
+    const space = await disk.freeSpace()
+    const walBytes = this.#sources.walBytes()
+    const reserveBytes = planSpace(space.totalBytes).reserveBytes === 0 ? 0 : await this.#reserve.size()
+    const usage = { space, engines: [...engines.values()], walBytes, reserveBytes, backlogBytes }
+    return {
+      ...computeBudget(usage, this.#sources.minFreeBytes),
+      space,
+      engines,
+      reserveBytes,
+      admittedBytes,
+    }
+  }
+
+  async #resizeReserve({ space: { freeBytes, totalBytes }, reserveBytes }: Measurement): Promise<void> {
+    const { clock, logger } = this.#world
+    const fullBytes = planSpace(totalBytes).reserveBytes
+    const halfBytes = Math.floor(fullBytes / 2)
+    if (freeBytes < halfBytes && reserveBytes > halfBytes) {
+      await this.#reserve.resize(halfBytes)
+      logger.warning('the disk is nearly full; released half of the reserve', { freeBytes })
+      return
+    }
+    const targetBytes = this.#shortage === null ? fullBytes : halfBytes
+    const isDue = this.isTight || clock.monotonicMs() - this.#createdMs >= RESERVE_DELAY_MS
+    if (isDue && reserveBytes < targetBytes && freeBytes - (targetBytes - reserveBytes) >= fullBytes)
+      await this.#reserve.resize(targetBytes)
+  }
+}
+
+function resumeMarginOf({ space }: Measurement): number {
+  return planSpace(space.totalBytes).resumeMarginBytes
+}
+
+function diskFull(found: Measurement): StorageError {
+  const neededBytes = found.requiredBytes + resumeMarginOf(found)
+  return storageError('diskFull', {
+    message: `${formatMib(found.space.freeBytes)} MiB are free on the data directory's filesystem; writes need ${formatMib(neededBytes)} MiB free for the WAL, flushes and compaction`,
+    hint: HINT,
+  })
+}
+
+export function formatMib(bytes: number): string {
+  return (bytes / MIB).toFixed(bytes < 10 * MIB ? 1 : 0)
+}

@@ -1,0 +1,139 @@
+/**
+ * Returns the space of deleted data to the filesystem (docs/disk-space.md). RocksDB compacts only as new data arrives, and a
+ * full disk admits none, so the node requests compactions itself: on every replica, one engine at a time.
+ *
+ * Failure model: a compaction that fails makes its replica reopen the engine. The next attempt is delayed with backoff.
+ */
+import { backoff } from '../../base/backoff.ts'
+import type { Clock } from '../../env/clock.ts'
+import { EngineFault } from '../../env/engine.ts'
+import type { EngineSpace, EngineUsage } from '../../env/engine-space.ts'
+import type { Logger } from '../../env/logger.ts'
+import type { AnyGroup } from '../../replica/group-factory.ts'
+import { groupEngineName } from '../../replica/open-group.ts'
+import { planSpace } from '../../storage/space/space-budget.ts'
+import type { DiskBudget, Measurement } from './disk-budget.ts'
+
+/** With space available, an engine is compacted when this share of it, and half a WAL segment, has been deleted. */
+const GARBAGE_SHARE = 1 / 4
+/** On a full disk, deleting this share of the resume margin is enough. */
+const FULL_GARBAGE_SHARE = 1 / 64
+/** With space available, the pause after a compaction as a multiple of its duration. */
+const PAUSE_FACTOR = 4
+const RETRY_MS_MIN = 1_000
+const RETRY_MS_MAX = 30_000
+
+export type ReclaimerSources = {
+  readonly clock: Clock
+  readonly logger: Logger
+  readonly engineSpace: EngineSpace
+  readonly budget: Pick<DiskBudget, 'latest' | 'shortage'>
+  readonly groups: () => Iterable<AnyGroup>
+  /** Takes a new measurement. */
+  readonly measure: () => Promise<void>
+}
+
+/** The state at the start of a replica's latest attempt. */
+type Attempt = {
+  readonly deletedBytes: number
+  /** Free space with which the output did not fit; null if the engine was compacted. */
+  readonly lackedAtBytes: number | null
+  readonly episode: number
+}
+
+export class SpaceReclaimer {
+  readonly #sources: ReclaimerSources
+  readonly #attempts = new WeakMap<AnyGroup, Attempt>()
+  /** Advances while the disk is not full, so each period of a full disk has its own number. */
+  #episode = 1
+  #pausedUntilMs = 0
+  #retryAtMs = 0
+  #failures = 0
+  #isCompacting = false
+
+  constructor(sources: ReclaimerSources) {
+    this.#sources = sources
+  }
+
+  get isCompacting(): boolean {
+    return this.#isCompacting
+  }
+
+  /** Compacts every engine that is due. Calls must not overlap. */
+  async run(): Promise<void> {
+    const { clock, budget, groups } = this.#sources
+    if (budget.shortage === null) this.#episode += 1
+    for (const group of groups()) {
+      if (!group.isRunning || group.health.kind !== 'healthy') continue
+      // An idle group would keep FLUSHALL in memory indefinitely.
+      if (group.store.hasUnflushedClear) group.store.flush()
+      const found = budget.latest
+      const usage = found?.engines.get(groupEngineName(group.id))
+      if (found === null || usage === undefined || clock.monotonicMs() < this.#retryAtMs) continue
+      if (this.#isDue(group, usage, found)) await this.#compact(group, usage, found)
+    }
+  }
+
+  #garbageOf(group: AnyGroup, usage: EngineUsage): number {
+    return deletedBytesOf(group, usage) - (this.#attempts.get(group)?.deletedBytes ?? 0)
+  }
+
+  #isDue(group: AnyGroup, usage: EngineUsage, { space }: Measurement): boolean {
+    const { clock, budget } = this.#sources
+    const plan = planSpace(space.totalBytes)
+    const last = this.#attempts.get(group)
+    const garbageBytes = this.#garbageOf(group, usage)
+    if (space.freeBytes > (last?.lackedAtBytes ?? Number.POSITIVE_INFINITY) + plan.resumeMarginBytes)
+      return true
+    if (budget.shortage === null) {
+      const bytesMin = Math.max(usage.dataBytes * GARBAGE_SHARE, plan.segmentBytes / 2)
+      return garbageBytes >= bytesMin && clock.monotonicMs() >= this.#pausedUntilMs
+    }
+    // Overwritten values, and deletes from before a restart, are not counted: each episode starts with one compaction.
+    const candidateBytes = last?.episode === this.#episode ? garbageBytes : usage.dataBytes
+    return candidateBytes >= plan.resumeMarginBytes * FULL_GARBAGE_SHARE
+  }
+
+  async #compact(group: AnyGroup, usage: EngineUsage, { space }: Measurement): Promise<void> {
+    const { clock, logger, engineSpace, measure } = this.#sources
+    const startMs = clock.monotonicMs()
+    const deletedBytes = deletedBytesOf(group, usage)
+    const freeBytes = space.freeBytes + usage.temporaryBytes
+    // A large range deletion mostly drops whole files, so it is worth trying even if the live data would not fit.
+    const isForced =
+      Math.min(usage.rangeDeletedBytes, this.#garbageOf(group, usage)) >= usage.dataBytes * GARBAGE_SHARE
+    this.#isCompacting = true
+    try {
+      await group.store.flushAll()
+      const limitBytes = isForced && this.#failures === 0 ? Number.POSITIVE_INFINITY : freeBytes
+      const outcome = await engineSpace.compact(groupEngineName(group.id), limitBytes)
+      if (outcome === 'pinned') return
+      const lackedAtBytes = outcome === 'noSpace' ? freeBytes : null
+      this.#attempts.set(group, { deletedBytes, lackedAtBytes, episode: this.#episode })
+      const tookMs = Math.round(clock.monotonicMs() - startMs)
+      this.#pausedUntilMs = clock.monotonicMs() + PAUSE_FACTOR * tookMs
+      if (outcome === 'noSpace') {
+        logger.warning('compaction does not fit; delete more data or add disk space', {
+          group: group.id,
+          freeBytes,
+        })
+        return
+      }
+      this.#failures = 0
+      group.shortenLog()
+      logger.info('compacted an engine to reclaim disk space', { group: group.id, tookMs })
+    } catch (error) {
+      if (!group.isRunning || group.health.kind !== 'healthy') return
+      if (!(error instanceof EngineFault)) throw error
+      this.#retryAtMs = clock.monotonicMs() + backoff(RETRY_MS_MIN, RETRY_MS_MAX, this.#failures++)
+      group.store.engineFailed(error)
+    } finally {
+      await measure()
+      this.#isCompacting = false
+    }
+  }
+}
+
+function deletedBytesOf(group: AnyGroup, usage: EngineUsage): number {
+  return group.store.deletedBytes + usage.rangeDeletedBytes
+}
