@@ -24,10 +24,10 @@ const DASH = '–'
 
 export function renderReport(report: Report, rounds: Rounds): string {
   return [
-    table(['circumstance', ''], report.circumstances),
+    table(['Environment', ''], report.circumstances),
     diskLine(report.disk),
     table(
-      ['store', 'what an answered write means', 'CPU without load, ms/s'],
+      ['store', 'durability of an acknowledged write', 'idle CPU, ms/s'],
       report.subjects.map((name) => [name, SUBJECTS[name], report.idleCpuMs[name]?.toFixed(1) ?? DASH]),
     ),
     ...report.loads.map((load) => loadTable(load, report.subjects, rounds)),
@@ -50,7 +50,7 @@ function diskLine(disk: readonly DiskRate[]): string {
   const rate = summarize(disk.map(({ syncsPerSecond }) => syncsPerSecond))
   const p50 = summarize(disk.map(({ p50Us }) => p50Us))
   const p99 = summarize(disk.map(({ p99Us }) => p99Us))
-  return `The disk itself, 128 bytes appended and synced (fdatasync) in turn, once in each round: ${spread(rate, 0)} syncs/s, p50 ${p50.median.toFixed(0)} µs, p99 ${p99.median.toFixed(0)} µs.\n`
+  return `Disk baseline (128-byte append and fdatasync, measured each round): ${spread(rate, 0)} syncs/s, p50 ${p50.median.toFixed(0)} µs, p99 ${p99.median.toFixed(0)} µs.\n`
 }
 
 function loadTable(
@@ -127,12 +127,12 @@ function crossCheckTable(checks: readonly CrossCheck[], rounds: Rounds): string 
     'load',
     'client',
     'requests/s',
-    '/ our loop',
+    'ratio to main run',
     'p50 ms',
     'p99 ms',
     'server CPU, µs/request',
   ]
-  return `### The same with the clients of the others\n\n${table(headings, rows)}`
+  return `### Cross-check with the Redis and etcd benchmark clients\n\n${table(headings, rows)}`
 }
 
 function spread(summary: Summary | null, digits: number): string {

@@ -25,16 +25,15 @@ export type Subject = {
 
 /** In the order of the tables. */
 export const SUBJECTS = {
-  'redis-memory': 'redis-server, no persistence: an answered write is in the memory of one process',
-  'redis-always': 'redis-server, `appendfsync always`: on the disk of one machine',
+  'redis-memory': 'redis-server, no persistence: in memory only',
+  'redis-always': 'redis-server, `appendfsync always`: on one disk',
   'redis-wait-1':
-    'redis-server with two replicas, all `appendfsync always`, `WAIT 1` after each batch of writes: on the disk of one machine and in the memory of another; a failover may still lose it',
-  'etcd-1': 'etcd, one member, its defaults: on the disk of one machine; reads are linearizable',
-  'etcd-3': 'etcd, three members, through the leader: on the disks of two of three; reads are linearizable',
-  'holdfast-1': 'Holdfast, one node: on the disk of one machine; reads are linearizable',
-  'holdfast-3':
-    'Holdfast, three nodes, through the leader: on the disks of two of three; reads are linearizable',
-  'holdfast-3-follower': 'the same three nodes through a follower: the same promise',
+    'redis-server with two replicas, all `appendfsync always`, `WAIT 1` after each batch of writes: on one disk and in memory on a replica; a failover may still lose it',
+  'etcd-1': 'etcd, one member, default settings: on one disk; reads are linearizable',
+  'etcd-3': 'etcd, three members, through the leader: on two of three disks; reads are linearizable',
+  'holdfast-1': 'Holdfast, one node: on one disk; reads are linearizable',
+  'holdfast-3': 'Holdfast, three nodes, through the leader: on two of three disks; reads are linearizable',
+  'holdfast-3-follower': 'the same three nodes through a follower: the same guarantee',
 } as const satisfies Readonly<Record<string, string>>
 
 export type SubjectName = keyof typeof SUBJECTS

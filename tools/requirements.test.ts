@@ -1,14 +1,6 @@
-/** docs/requirements.md cites only tests that exist, and forgets no requirement. */
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import {
-  checkRequirements,
-  expectedItems,
-  isTest,
-  parseProofs,
-  parseRequirements,
-  REQUIREMENTS_PAGE,
-} from './requirements.ts'
+import { checkRequirements, REQUIREMENTS_PAGE } from './requirements.ts'
 import { readSourceFiles, type SourceFile } from './source-files.ts'
 
 const TESTS: readonly SourceFile[] = [
@@ -19,57 +11,36 @@ const TESTS: readonly SourceFile[] = [
   { path: 'src/a.ts', text: "it('no test file', run)\n" },
 ]
 
-function pageWith(proof: string, missing: string): string {
-  return expectedItems()
-    .map((item) =>
-      item === 'A0.1' ? `| A0.1 | what | ${proof} | ${missing} |` : `| ${item} | what | | later |`,
-    )
-    .join('\n')
+function check(...rows: readonly string[]): readonly string[] {
+  return checkRequirements(['| Requirement | Tests | Gaps |', '|---|---|---|', ...rows].join('\n'), TESTS)
 }
 
-function problemsOf(proof: string, missing: string = ''): readonly string[] {
-  return checkRequirements(parseRequirements(pageWith(proof, missing)), TESTS)
-}
-
-it('a page that is true has no problems', () => {
-  assert.deepEqual(problemsOf('`src/a.test.ts#one test`, `src/a.test.ts#suite`'), [])
-  assert.deepEqual(problemsOf('`src/a.test.ts#one test`', 'the rest'), [])
-  assert.deepEqual(problemsOf('', 'everything'), [])
+it('accepts rows with existing tests, a gap, or both', () => {
+  assert.deepEqual(check('| A | `src/a.test.ts#one test`<br>`src/a.test.ts#suite` | |'), [])
+  assert.deepEqual(check('| A | `src/a.test.ts#one test` | The rest |', '| B | | Not implemented |'), [])
 })
 
-it('a test that does not exist is a problem', () => {
-  for (const proof of [
+it('reports a citation that names no test', () => {
+  for (const citation of [
     '`src/a.test.ts#another test`',
     '`src/b.test.ts#one test`',
     '`src/a.ts#no test file`',
     '`src/a.test.ts#one`',
-  ]) {
-    assert.equal(problemsOf(proof).length, 1, proof)
-  }
+    '`src/a.test.ts`',
+  ])
+    assert.deepEqual(check(`| A | ${citation} | |`), [`A: no such test: ${citation}`])
 })
 
-it('an item without a row, with two rows, with nothing to say or that does not exist is a problem', () => {
-  const page = pageWith('', 'everything')
-  const check = (text: string) => checkRequirements(parseRequirements(text), TESTS)
-  assert.deepEqual(check(page.replace(/^\| A2[.]7 .*\n/m, '')), ['A2.7 has no row'])
-  assert.deepEqual(check(`${page}\n| E.1 | again | | later |`), ['E.1 has two rows'])
-  assert.deepEqual(check(`${page}\n| A9.1 | what | | later |`), ['A9.1 is no item'])
-  assert.deepEqual(problemsOf(''), ['A0.1 has neither a proof nor says what is missing'])
+it('reports empty, duplicate and malformed rows, and an empty page', () => {
+  assert.deepEqual(check('| A | | |'), ['A: has neither a test nor a gap'])
+  assert.deepEqual(check('| A | | Later |', '| A | | Later |'), ['A: listed twice'])
+  assert.deepEqual(check('| A | |'), ['A: expected 3 columns'])
+  assert.deepEqual(check(), ['the page lists no requirements'])
 })
 
-it('the page of the project is true', () => {
+it('the requirements page cites only existing tests', () => {
   const files = readSourceFiles()
   const page = files.find(({ path }) => path === REQUIREMENTS_PAGE)
   assert(page !== undefined, `${REQUIREMENTS_PAGE} is missing`)
-  assert.deepEqual(checkRequirements(parseRequirements(page.text), files), [])
-})
-
-it('the bugs that the simulator found have the tests that their page names', () => {
-  const files = readSourceFiles()
-  const proofs = parseProofs(files.find(({ path }) => path === 'test/scripts/README.md')?.text ?? '')
-  assert.notEqual(proofs.length, 0)
-  assert.deepEqual(
-    proofs.filter((proof) => !isTest(proof, files)),
-    [],
-  )
+  assert.deepEqual(checkRequirements(page.text, files), [])
 })

@@ -36,8 +36,8 @@ export const FILTERS = {
   half: '50 % of the rows, at random',
   tenth: '10 % of the rows, at random',
   hundredth: '1 % of the rows, at random',
-  ownClass: 'the class of the picture that is searched by (10 %, near it)',
-  otherClass: 'another class (10 %, far from it)',
+  ownClass: 'same class as the query (10 %)',
+  otherClass: 'different class from the query (10 %)',
 } as const satisfies Readonly<Record<string, string>>
 export type FilterName = keyof typeof FILTERS
 export const FILTER_NAMES = Object.keys(FILTERS) as readonly FilterName[]

@@ -21,10 +21,10 @@ const GIB = 1024 ** 3
 export function renderFigures(figures: RunFigures, circumstances: Circumstances): string {
   const kinds = SEARCH_KINDS.filter(({ lanes }) => lanes === 1)
   return [
-    table(['circumstance', ''], describe(circumstances)),
+    table(['Environment', ''], describe(circumstances)),
     '### Targets\n',
     targetTable(figures, circumstances.rows),
-    '### Filling\n',
+    '### Ingestion\n',
     buildTable(figures, circumstances.rows),
     ...kinds.flatMap((kind) => [headingOf(kind), searchTable(figures, kind)]),
   ].join('\n')
@@ -48,7 +48,7 @@ function describe({ rows, rounds, measureMs, loadBefore }: Circumstances): reado
     ],
     ['load average before, after', `${loads(loadBefore)}, ${loads(loadavg())}`],
     ['Node', process.version],
-    ['rows', `${rows} pictures of Fashion-MNIST, 784 numbers each`],
+    ['rows', `${rows} Fashion-MNIST images, 784 dimensions`],
     ['rounds', `${rounds}, ${measureMs} ms for each figure`],
   ]
 }
@@ -86,7 +86,7 @@ function buildTable(figures: RunFigures, rows: number): string {
   })
   const headings = [
     'store',
-    'how it is used',
+    'configuration',
     'durable rows/s',
     'insert, s',
     'then index, s',
@@ -112,7 +112,7 @@ function searchTable(figures: RunFigures, kind: SearchKind): string {
     return [several === undefined ? own : [...own, ...cells(figures, name, several)]]
   })
   const headings = (lanes: number): readonly string[] => [
-    `${lanes} at one time: /s`,
+    `${lanes} concurrent: /s`,
     'p50 ms',
     'p99 ms',
     'CPU, µs',

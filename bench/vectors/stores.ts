@@ -39,30 +39,30 @@ export const STORES = {
   holdfast: {
     ...common,
     driver: holdfast,
-    settings: 'one node, a process of its own, asked with @zilliz/milvus2-sdk-node; AUTOINDEX, `ef` given',
+    settings: 'one node in a separate process, through @zilliz/milvus2-sdk-node; AUTOINDEX, explicit `ef`',
     isPeer: false,
   },
   'holdfast-encoded': {
     ...common,
     driver: holdfastEncoded,
-    settings: 'the same node, asked with requests that were encoded before, through @grpc/grpc-js',
+    settings: 'the same node with pre-encoded requests, through @grpc/grpc-js',
     isPeer: false,
   },
   lancedb: {
     ...common,
     driver: lancedb,
     settings:
-      'in the process; HNSW_SQ in one partition, `ef` given, `refineFactor` 1, BTREE and BITMAP for filters',
+      'in-process; HNSW_SQ in one partition, explicit `ef`, `refineFactor` 1, BTREE and BITMAP for filters',
   },
   zvec: {
     ...common,
     driver: zvec,
-    settings: 'in the process; HNSW with its defaults, `ef` given, inverted indexes for filters',
+    settings: 'in-process; HNSW with default settings, explicit `ef`, inverted indexes for filters',
   },
   'sqlite-vec': {
     ...common,
     driver: sqliteVec,
-    settings: 'in the process, through node:sqlite; always exact; metadata columns for filters',
+    settings: 'in-process, through node:sqlite; always exact; metadata columns for filters',
     efforts: [0],
     queries: 50,
     isSynchronous: true,
@@ -70,15 +70,13 @@ export const STORES = {
   hnswlib: {
     ...common,
     driver: hnswlib,
-    settings:
-      'hnswlib-node, in the process; an index without a store: nothing is durable but the file at the end',
+    settings: 'hnswlib-node, in-process; index only, not durable until saved',
     isSynchronous: true,
   },
   usearch: {
     ...common,
     driver: usearch,
-    settings:
-      'in the process; the library under Holdfast’s indexes, with the same settings and nothing around it',
+    settings: 'in-process; index only, with Holdfast’s settings',
     isSynchronous: true,
     hasFilters: false,
     isPeer: false,

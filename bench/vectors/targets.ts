@@ -25,19 +25,19 @@ const unfiltered = (lanes: number): SearchKind => ({ filter: 'none', recall: 0.9
 export const TARGETS: readonly Target[] = [
   ...[1, 8].map(
     (lanes): Target => ({
-      what: `searches/s / lancedb’s, ${lanes} at one time`,
+      what: `search rate / lancedb, ${lanes} concurrent`,
       bound: { least: 6 },
       measure: (figures) => figures.ratio(NODE, 'lancedb', unfiltered(lanes), 'perSecond'),
     }),
   ),
   {
-    what: 'processor time of the node for a search, µs, 8 at one time',
+    what: 'server CPU time per search, µs, 8 concurrent',
     bound: { most: 200 },
     measure: (figures) => figures.median(NODE, unfiltered(8), 'cpuUs'),
   },
   ...SEARCH_KINDS.filter(({ filter }) => filter !== 'none').flatMap((kind): readonly Target[] => [
     {
-      what: `processor time of the node for a search, ms, filter \`${kind.filter}\``,
+      what: `server CPU time per search, ms, filter \`${kind.filter}\``,
       bound: { most: 3 },
       measure: (figures) => {
         const cpuUs = figures.median(NODE, kind, 'cpuUs')
@@ -45,13 +45,13 @@ export const TARGETS: readonly Target[] = [
       },
     },
     {
-      what: `its recall`,
+      what: `recall with that filter`,
       bound: { least: 0.95 },
       measure: (figures) => figures.find(NODE, kind)?.recall ?? null,
     },
   ]),
   {
-    what: 'from the first row until all are indexed / usearch’s time to build',
+    what: 'insert and index time / usearch build time',
     bound: { most: 1.15 },
     measure: (figures) => {
       const ours = figures.builds.get(NODE)
@@ -70,7 +70,7 @@ export const TARGETS: readonly Target[] = [
     },
   },
   {
-    what: 'resident memory / bytes of the vectors',
+    what: 'RSS / raw vector size',
     bound: { most: 1.5 },
     measure: (figures, rows) => {
       const resident = figures.residentMib.get(NODE)

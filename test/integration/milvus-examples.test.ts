@@ -25,9 +25,9 @@ test('the quick start, twice in a row', async () => {
 })
 
 test('a question finds the passages that answer it', async () => {
-  const prompt = await ask(address, 'my machine never comes back, how do I replace it?')
-  assert.match(prompt, /## Replace a machine that never comes back/)
-  assert.match(prompt, /Question: my machine/)
+  const prompt = await ask(address, 'my host has failed, how do I replace it?')
+  assert.match(prompt, /## Replace a failed node/)
+  assert.match(prompt, /Question: my host/)
   const lines = (await readFile(new URL('../../examples/rag.ts', import.meta.url), 'utf8')).split('\n')
   assert(lines.length <= 61, 'it is short enough to be read at once')
 })

@@ -1,5 +1,5 @@
 /**
- * docs/operations/trouble.md, "The network is cut", on three real nodes of which one hears nobody but clients: `holdfast doctor`
+ * docs/operations/trouble.md, "Network partition", on three real nodes of which one hears nobody but clients: `holdfast doctor`
  * must say so, the others must go on, and all must be well when the network is.
  *
  *   node test/operations/partition-drill.ts

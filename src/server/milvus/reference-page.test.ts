@@ -12,7 +12,7 @@ const page = readFileSync(new URL('../../../docs/reference/milvus.md', import.me
 function namesIn(section: string): readonly string[] {
   const [, text = ''] = page.split(`\n## ${section}\n`)
   const rows = text.split('\n## ')[0]?.split('\n') ?? []
-  const cells = rows.filter((row) => row.startsWith('|')).map((row) => row.replace(/ef` of a.*/, ''))
+  const cells = rows.filter((row) => row.startsWith('|'))
   return [...cells.join('\n').matchAll(/`(\w+)`/g)].map(([, name = '']) => name)
 }
 
