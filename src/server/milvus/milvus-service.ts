@@ -22,6 +22,8 @@ export type Metadata = (name: string) => string | undefined
 
 export interface MilvusService {
   call(method: string, request: unknown, metadata: Metadata): Promise<unknown>
+  /** As `call`, for callers in the process: rejects with the error itself instead of encoding it in the reply. */
+  execute(method: string, request: unknown, metadata?: Metadata): Promise<unknown>
   /** The reply to whoever may not call anything; null: he may. */
   refuse(metadata: Metadata): object | null
 }
@@ -54,26 +56,30 @@ export function createMilvusService(
   configuration: { readonly password: ByteString },
 ): MilvusService {
   const failedInserts = new FailedInserts()
+  const execute: MilvusService['execute'] = async (name, request, metadata = () => undefined) => {
+    const method = METHODS.get(name)
+    if (method === undefined)
+      throw new MilvusError(
+        'unimplemented',
+        `${name} is not supported by this server; docs/reference/milvus.md lists what is`,
+      )
+    const ready = parts()
+    if (ready === null) throw storageError('groupUnavailable', { message: 'the node is starting' })
+    const call: Call = {
+      ...ready,
+      database: metadata('dbname') || DEFAULT_DATABASE,
+      origin: originOf(metadata),
+      failedInserts,
+    }
+    return callTwiceIfBehind(method as Method<unknown>, call, request)
+  }
   return {
+    execute,
     refuse: (metadata) =>
       isRoot(configuration.password, metadata('authorization')) ? null : failedReply(NOT_AUTHENTICATED),
     call: async (name, request, metadata) => {
       try {
-        const method = METHODS.get(name)
-        if (method === undefined)
-          throw new MilvusError(
-            'unimplemented',
-            `${name} is not supported by this server; docs/reference/milvus.md lists what is`,
-          )
-        const ready = parts()
-        if (ready === null) throw storageError('groupUnavailable', { message: 'the node is starting' })
-        const call: Call = {
-          ...ready,
-          database: metadata('dbname') || DEFAULT_DATABASE,
-          origin: originOf(metadata),
-          failedInserts,
-        }
-        return await callTwiceIfBehind(method as Method<unknown>, call, request)
+        return await execute(name, request, metadata)
       } catch (error) {
         return answerTo(error)
       }
