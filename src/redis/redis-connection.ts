@@ -1,19 +1,15 @@
 /**
- * One client connection as a state machine without a socket: bytes in, bytes out.
+ * One Redis client connection as a state machine without a socket: bytes in, bytes out.
  *
- * Requests are carried out in the order they came. Those of the key machine may be answered later
- * and in any order; replies leave in the order of the requests (reply-queue.ts).
+ * Requests are dispatched in arrival order. Data commands may complete later and out of order; replies are
+ * sent in request order (reply-queue.ts).
  *
- * Back-pressure: when `maxPipelined` replies are owed, or more than `maxOutputBytes` wait to be
- * sent, no further request is read and the owner is told to pause the socket.
+ * Backpressure: with `maxPipelined` replies pending, or more than `maxOutputBytes` buffered, parsing stops
+ * and the owner is told to pause the socket. After `REQUESTS_PER_TURN` consecutive requests the connection
+ * yields to the others. A half-closed connection receives its pending replies before closing.
  *
- * Fairness: after `REQUESTS_PER_TURN` requests in a row the rest of what was read waits until the other
- * connections had their turn.
- *
- * A client that sends nothing more gets all it asked for answered, then the connection closes.
- *
- * Failure: bytes that are no request are answered with Redis' error once everything before them
- * is answered, then the connection closes. A handler that throws is a bug and is not caught.
+ * Failure model: a protocol error is reported after all earlier replies, then the connection closes. An
+ * exception from a handler is a bug and is not caught.
  */
 import assert from 'node:assert/strict'
 import type { Buffer } from 'node:buffer'

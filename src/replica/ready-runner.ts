@@ -1,12 +1,10 @@
 /**
- * Carries out what consensus wants: sends, logs, applies, installs snapshots. Sending, logging and applying
- * run side by side; what must wait for what is written in raft/raft.ts.
+ * Performs each Raft Ready: sends messages, appends to the WAL, applies entries and installs snapshots. The
+ * first three run concurrently, under the ordering rules in raft/raft.ts. No Ready is taken during a snapshot
+ * install, when neither the old state nor the new one is usable.
  *
- * While a snapshot is being installed nothing is taken from the core: the state is neither the old one nor
- * the new one.
- *
- * Failure model: a snapshot that can't be installed makes the replica begin anew (`onError`). The failures of log and
- * engine are told to the group by their own owners.
+ * Failure model: a failed snapshot install triggers replica recovery (`onError`). The WAL and the engine
+ * report their own failures to the group.
  */
 import type { GroupId } from '../base/ids.ts'
 import type { Logger } from '../env/logger.ts'

@@ -1,17 +1,15 @@
 /**
- * The applied state of one group: memory (state-memory.ts) over engine, and when the engine may be written.
+ * The applied state of one group: a write overlay and cache (state-memory.ts) over the storage engine.
  *
- * Reads that memory can't answer say so (undefined) and are fetched asynchronously. What was
- * fetched is good only while nothing was flushed since the fetch began: every change made
- * meanwhile is then still in the overlay, which always wins. Otherwise the fetch is repeated.
+ * A cache miss returns undefined and is fetched asynchronously. A fetch is valid only if no flush happened
+ * since it began, because all concurrent changes are then still in the overlay. Otherwise it is retried.
  *
- * Flushes begin between two entries, whoever asks for them; within an entry only when memory is full, and between two commands. Each
- * batch carries the applied record and the state hash, so that whatever prefix of the batches a crash leaves is a state
- * that the replica had, and tells which command comes next.
+ * Flushes start between entries, or between two commands of an entry when memory is full. Each batch carries
+ * the applied record and the state hash, so any prefix that survives a crash is a consistent state with a
+ * known replay position.
  *
- * Failure model: after an engine error nothing more is written to it (`failure`): no batch may survive an
- * earlier one that did not. The state goes on in memory, where reads find it, until the replica begins anew
- * from engine and log.
+ * Failure model: after an engine error (`failure`) no further batch is written, since it could outlive the
+ * failed one. The state stays readable in memory until the replica recovers from the engine and the WAL.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'

@@ -1,6 +1,6 @@
 /**
  * Every alert, once. The node evaluates this table itself (alert-evaluator.ts); the rules for Prometheus and
- * docs/reference/alerts.md are generated from it.
+ * docs/reference/monitoring.md are generated from it.
  *
  * An alert is something a person should act on. What heals by itself within moments (an election, a restart of a
  * node) is outlasted by `forMs`.

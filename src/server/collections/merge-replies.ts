@@ -1,4 +1,4 @@
-/** The answers of several shards as one. Rows by their keys, hits by their scores; of equal scores the lower key first. */
+/** Merges the replies of several shards: rows by primary key, hits by score and then by primary key. */
 import assert from 'node:assert/strict'
 import type { Column, Rows } from '../../vector/column.ts'
 import { isLargerCloser, type Metric } from '../../vector/distance/metric.ts'

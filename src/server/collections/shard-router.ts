@@ -1,7 +1,8 @@
 /**
- * Brings steps of shards (vector/shard/execute-shard.ts) to the group that has their slot, also while that moves.
+ * Routes shard commands (vector/shard/execute-shard.ts) to the group that owns the shard's slot, including
+ * during a slot migration.
  *
- * Failure model: rejects with a `StorageError`. All but `outcomeUnknown` mean that nothing was written.
+ * Failure model: rejects with a `StorageError`. Nothing was written unless it is `outcomeUnknown`.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError } from '../../base/errors.ts'

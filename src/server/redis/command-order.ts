@@ -1,8 +1,7 @@
 /**
- * Keeps one connection's commands in their order although writes go through the log and reads do
- * not: a read waits for the writes sent before it, a write for the reads. Runs of the same kind
- * go on side by side, so a pipeline of writes (or of reads) costs one round; that writes do not
- * overtake each other is the router's business (routing/write-lane.ts).
+ * Preserves the order of one connection's commands, although only writes go through the log: a read waits for
+ * earlier writes, and a write for earlier reads. Consecutive commands of the same kind run concurrently, so a
+ * pipeline costs one quorum round. The router orders writes among themselves (routing/write-lane.ts).
  */
 import assert from 'node:assert/strict'
 import type { KvCommand } from '../../kv/command.ts'

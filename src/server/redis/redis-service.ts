@@ -1,6 +1,6 @@
 /**
- * The Redis port: one protocol machine per client connection, its data commands routed to the
- * group that owns their slot.
+ * The Redis gateway: creates a RESP state machine for each client connection and routes its data commands to
+ * the group that owns their slot.
  */
 
 import type { ByteString } from '../../base/bytes.ts'

@@ -1,15 +1,13 @@
 /**
- * The node's one write-ahead log, shared by all its groups (docs/internals/formats/log.md,
+ * The node's write-ahead log (WAL), shared by all its groups (docs/internals/formats/log.md,
  * docs/internals/formats/recovery.md).
  *
- * Callers append records at any time; all that is waiting is written and synced together (group
- * commit), and each append is told when its records are durable, in the order of the appends.
- * The log keeps no entries in memory for its callers: after `open` it hands each group what it
- * found, once. Entries that come in are never modified: their payloads are copied inside `append`.
+ * Pending appends are written and synced together (group commit) and complete in order. The WAL caches no
+ * entries: `open` hands each group its recovered log once. `append` copies payloads and never modifies them.
  *
- * Failure model: a failed write or datasync abandons the segment (never synced again) and fails
- * every append since with the same error; `status` becomes `failed`, and the log accepts nothing
- * until `reopen` has started a new segment whose header tells how far the abandoned one was synced.
+ * Failure model: a failed write or datasync abandons the segment, which is never synced again, and fails all
+ * outstanding appends. `status` stays `failed` until `reopen` starts a new segment that records how far the
+ * abandoned one was synced.
  */
 import type { GroupId } from '../../base/ids.ts'
 import type { Entry, HardState, LogIndex, LogPosition } from '../../base/log-entry.ts'
