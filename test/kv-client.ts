@@ -26,6 +26,7 @@ export type KvClient = {
 
 export function createKvClient(options: MachineHostOptions & KvMachineOptions = {}): KvClient {
   const host = createMachineHost(createKvMachine(options), options)
+  const limit = options.maxValueBytes === undefined ? {} : { maxValueBytes: options.maxValueBytes }
   const client: KvClient = {
     host,
     timeMs: TEST_START_MS,
@@ -40,10 +41,13 @@ export function createKvClient(options: MachineHostOptions & KvMachineOptions = 
       return outcome.reply
     },
     log(args, session) {
-      return host.execute({ kind: 'client', args, session: session ?? null }, context(client)).reply
+      return host.execute({ kind: 'client', args, session: session ?? null, ...limit }, context(client)).reply
     },
     transact(commands, watches = []) {
-      return host.execute({ kind: 'transaction', watches, commands, session: null }, context(client)).reply
+      return host.execute(
+        { kind: 'transaction', watches, commands, session: null, ...limit },
+        context(client),
+      ).reply
     },
     maintain(command) {
       return host.execute(command, context(client)).reply

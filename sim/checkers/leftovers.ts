@@ -17,6 +17,7 @@ const EXPECTED_FILES = [
   /^identity$/,
   /^scrub\.json$/,
   /^peers\.json$/,
+  /^v1-value-limit\.json$/,
   /^log\/\d+\.segment$/,
   /^log\/\d+\.preparing$/,
   /^log\/evidence\/[^/]+$/,

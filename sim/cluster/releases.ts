@@ -2,10 +2,11 @@
  * Programs of other releases, for want of real ones: the product's machines under another number. A version is numbered
  * by the virtual millisecond in which it comes out, so a program knows all up to that of its own release.
  *
- * Every version does what the first does. What is checked is that no program ever looks at a state whose version it
+ * Every later version does what the product's newest does. What is checked is that no program ever looks at a state whose version it
  * does not know: a real one would misread it.
  */
 import type { Context, Machine } from '../../src/base/machine.ts'
+import type { KvCommand } from '../../src/kv/command.ts'
 import { makeMachines } from '../../src/server/machines.ts'
 
 /** Knows every version that will ever come out. */
@@ -19,17 +20,21 @@ export function machinesOfRelease(
   const renumber = <Command, Reply>(machine: Machine<Command, Reply>): Machine<Command, Reply> => {
     const own = <Given extends Context>(context: Given): Given => {
       if (context.machineVersion > release) onUnknown(context.machineVersion)
-      return { ...context, machineVersion: machine.version }
+      return { ...context, machineVersion: Math.min(context.machineVersion, machine.version) }
     }
     return {
       ...machine,
       version: release,
-      execute: (view, command, context) => machine.execute(view, command, own(context)),
+      execute: (view, command, context) => {
+        const outcome = machine.execute(view, command, own(context))
+        const repliesVersion = (command as KvCommand).kind === 'requireVersion' && outcome.kind === 'done'
+        return repliesVersion ? { ...outcome, reply: context.machineVersion as Reply } : outcome
+      },
       query: (view, command, context) => machine.query(view, command, own(context)),
     }
   }
-  return (maxValueBytes) => {
-    const { of, cluster, keys } = makeMachines(maxValueBytes)
+  return (...limits) => {
+    const { of, cluster, keys } = makeMachines(...limits)
     return {
       of: (group) => ({ ...of(group), machine: renumber(of(group).machine) }),
       cluster: { ...cluster, machine: renumber(cluster.machine) },

@@ -143,7 +143,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         'src/replica/proposer.ts',
-        'this.#lastStampMs = Math.max(this.#lastStampMs, this.#appliedTimeMs(), this.#clock.wallMs())',
+        'this.#lastStampMs = Math.max(this.#lastStampMs, this.#applied().timeMs, this.#clock.wallMs())',
         'this.#lastStampMs = this.#clock.wallMs()',
       ),
       edit(

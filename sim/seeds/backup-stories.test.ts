@@ -141,7 +141,7 @@ test('a backup of a newer version of a machine is refused before anything is wri
   const node = nodeAt(newer, 0)
   node.release = NEWEST_RELEASE
   await formCluster(newer)
-  node.replicas.at(-1)?.raft.propose(versionEntry(2))
+  node.replicas.at(-1)?.raft.propose(versionEntry(3))
   await write(newer, 5)
   await backUp(newer, node)
   const [manifest = assert.fail()] = await manifests(newer, bucket)

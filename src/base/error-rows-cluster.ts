@@ -223,4 +223,13 @@ export const CLUSTER_ERRORS = {
     what: 'Holdfast does not offer this.',
     hint: 'See the README for what it does not do yet.',
   },
+  clusterVersionTooLow: {
+    code: 9011,
+    type: 'configuration',
+    healsByItself: false,
+    redis: 'ERR',
+    httpStatus: 409,
+    what: 'The command requires a newer cluster version; nothing was changed.',
+    hint: 'Upgrade every node and release any hold. holdfast status shows what the upgrade is waiting for.',
+  },
 } as const satisfies Record<string, ErrorRow>

@@ -156,6 +156,8 @@ export type QueryContext = Context & {
 export interface Machine<Command, Reply> {
   /** The newest version this build can run. */
   readonly version: number
+  /** The oldest version that can apply the command. Absent: 1 for every command. */
+  minimumVersion?(this: void, command: Command): number
   /** The partition of a record's key: what `Write.partition` says for it. For verifying whole states. */
   partitionOf(key: ByteString): number
   /** Appends the command in its log form; `decode` reads back an equal command and nothing beyond it. */

@@ -4,6 +4,7 @@
  */
 import type { ByteString } from '../base/bytes.ts'
 import { bytesToUtf8, utf8ToBytes } from '../base/bytes.ts'
+import { FORMAT_VERSIONS, type VersionRange } from '../base/format-versions.ts'
 import {
   type GroupId,
   isNodeId,
@@ -28,6 +29,8 @@ export type NodeFacts = {
   /** Where eRaft's clients reach it; absent: nowhere. */
   readonly eraft?: Endpoint
   readonly processId: number
+  /** Checked at a join, and not stored. Absent: a node of the first release. */
+  readonly versions?: VersionRange
 }
 
 export type NodeRecord = NodeFacts & {
@@ -84,7 +87,7 @@ export type Catalog = {
   readonly displacedTokens: readonly string[]
 }
 
-const FORMAT_VERSION = 1
+const FORMAT_VERSION = FORMAT_VERSIONS.clusterCatalog
 /** Every command reads one, and whoever watches the catalog reads it again, some changes later. */
 const CATALOGS_REMEMBERED = 8
 /** Of catalogs that were written before nodes and groups could be removed. */

@@ -7,6 +7,7 @@
 import { type ByteReader, MalformedBytes } from '../base/byte-reader.ts'
 import type { ByteWriter } from '../base/byte-writer.ts'
 import { type ByteString, bytesToUtf8, utf8ToBytes } from '../base/bytes.ts'
+import { CLUSTER_VERSION_MAX } from '../base/format-versions.ts'
 import type { GroupId, ReplicaId } from '../base/ids.ts'
 import type { Done, Machine, MachineView, Need } from '../base/machine.ts'
 import { META_PARTITION, META_PREFIX } from '../base/machine.ts'
@@ -14,11 +15,19 @@ import { unreachable } from '../base/unreachable.ts'
 import { fromWideJson, toWideJson } from '../base/wide-json.ts'
 import { type Catalog, decodeCatalog, encodeCatalog, type GroupRecord, type NodeFacts } from './catalog.ts'
 import { addGroup, endGroup, groupFounded, groupMade, removeGroup } from './groups.ts'
-import { announce, type Decision, found, join, leaveGroup, refound, removeNode } from './members.ts'
+import {
+  announce,
+  type Decision,
+  found,
+  join,
+  leaveGroup,
+  refound,
+  removeNode,
+  versionRefusal,
+} from './members.ts'
 import { cancelMove, endMove, moveSlots, rebalance } from './placement.ts'
 
 export const CATALOG_KEY = `${META_PREFIX}catalog`
-const MACHINE_VERSION = 1
 const NOT_FOUNDED = 'the cluster is not founded yet'
 
 /** `reachable`: nodes that are alive, best first, as whoever asks knows it. */
@@ -83,12 +92,14 @@ export type ClusterReply =
 
 export function createClusterMachine(): Machine<ClusterCommand, ClusterReply> {
   return {
-    version: MACHINE_VERSION,
+    version: CLUSTER_VERSION_MAX,
     partitionOf: () => META_PARTITION,
     encode: (command, writer) => writeJson(writer, command),
     // Logs of earlier builds have commands that do not name who is reachable.
     decode: (reader) => ({ reachable: [], ...(readJson(reader) as object) }) as unknown as ClusterCommand,
-    execute: (view, command) => {
+    execute: (view, command, { machineVersion }) => {
+      const refusal = command.kind === 'join' ? versionRefusal(command.node, machineVersion) : null
+      if (refusal !== null) return refuse(refusal)
       const stored = view.get(CATALOG_KEY)
       return stored === undefined
         ? NEED_CATALOG

@@ -1,4 +1,6 @@
 /** Which nodes belong to the cluster: how they come, say where they are, and go. */
+
+import { FIRST_RELEASE_VERSIONS } from '../base/format-versions.ts'
 import { CONTROL_GROUP, type GroupId, makeReplicaId, type ReplicaId } from '../base/ids.ts'
 import {
   type Catalog,
@@ -40,6 +42,15 @@ export function found(clusterId: string, node: NodeFacts, groups: readonly Group
 export type Joined = { readonly replicaId: ReplicaId; readonly catalog: Catalog }
 /** `mayPass`: asking again later can succeed. */
 export type JoinRefusal = { readonly refusal: string; readonly mayPass: boolean }
+
+/** Why the node cannot join a cluster at this version; null: it can. */
+export function versionRefusal(node: NodeFacts, clusterVersion: number): string | null {
+  const { min, max } = node.versions ?? FIRST_RELEASE_VERSIONS
+  // Replicas of the first release check nothing, and all replicas must decide alike.
+  if (clusterVersion === 1 || (min <= clusterVersion && clusterVersion <= max)) return null
+  const supported = max < clusterVersion ? `up to ${max}` : `from ${min}`
+  return `the cluster is at version ${clusterVersion}, but node ${node.nodeId} supports only cluster versions ${supported}; install the release that the other nodes run`
+}
 
 /** `reachable`: nodes that are alive. */
 export function join(

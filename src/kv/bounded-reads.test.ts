@@ -102,7 +102,7 @@ async function apply(
 
 async function compare(seed: number): Promise<void> {
   const random = createSimRandom(seed)
-  const machine = createKvMachine(LIMITS)
+  const machine = createKvMachine({ ...LIMITS, v1MaxValueBytes: () => LIMITS.maxValueBytes })
   const plain = createMachineHost(machine)
   const store = freshStore(await createMemoryEngineStore().open('e'), {
     flushRecords: random.pick([1, 5, 40, 1_000]),

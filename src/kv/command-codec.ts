@@ -14,6 +14,8 @@
  *   10 step of a move   as slots/slot-command-codec.ts says
  *   11 shard            length:varint=10 id args
  *   12 tagged shard     the tag as in 2, length:varint=10 id args
+ *   13 with value limit maxValueBytes:varint, then a command of kind 1, 2, 7 or 8 (version 2)
+ *   14 requireVersion   version:varint (version 2)
  *   transaction := watches:varint (length:varint key revision:varint)* commands:varint args*
  *   args     := count:varint (length:varint bytes)*
  *
@@ -28,6 +30,7 @@ import { SHARD_ID_BYTES } from '../base/shard.ts'
 import type { KvCommand, SessionTag, ShardCommand, TransactionCommand, WatchedKey } from './command.ts'
 import { SESSION_ID_BYTES } from './record-keys.ts'
 import { decodeSlotCommand, encodeSlotCommand } from './slots/slot-command-codec.ts'
+import { VALUE_BYTES_MAX, valueLimitOf } from './value-limit.ts'
 
 /** Redis' own limit on the arguments of one command. */
 /** Of a request, and two that say for which slots it is. */
@@ -49,9 +52,16 @@ const CommandCode = {
   slotStep: 10,
   shard: 11,
   taggedShard: 12,
+  valueLimit: 13,
+  requireVersion: 14,
 } as const
 
 export function encodeCommand(command: KvCommand, writer: ByteWriter): void {
+  const maxValueBytes = valueLimitOf(command)
+  if (maxValueBytes !== undefined) {
+    writer.u8(CommandCode.valueLimit)
+    writer.varint(maxValueBytes)
+  }
   switch (command.kind) {
     case 'client':
       if (command.session === null) {
@@ -82,6 +92,10 @@ export function encodeCommand(command: KvCommand, writer: ByteWriter): void {
       writer.byteString(command.shard)
       encodeArguments(command.args, writer)
       return
+    case 'requireVersion':
+      writer.u8(CommandCode.requireVersion)
+      writer.varint(command.version)
+      return
     case 'advanceTime':
       writer.u8(CommandCode.advanceTime)
       return
@@ -101,7 +115,20 @@ export function encodeCommand(command: KvCommand, writer: ByteWriter): void {
 
 export function decodeCommand(reader: ByteReader): KvCommand {
   const code = reader.u8()
+  if (code !== CommandCode.valueLimit) return decodeBody(code, reader)
+  const maxValueBytes = reader.varint()
+  if (maxValueBytes === 0 || maxValueBytes > VALUE_BYTES_MAX)
+    throw new MalformedBytes(`value size limit of ${maxValueBytes} bytes`)
+  const command = decodeBody(reader.u8(), reader)
+  if (command.kind !== 'client' && command.kind !== 'transaction')
+    throw new MalformedBytes(`value size limit on a ${command.kind} command`)
+  return { ...command, maxValueBytes }
+}
+
+function decodeBody(code: number, reader: ByteReader): KvCommand {
   switch (code) {
+    case CommandCode.requireVersion:
+      return { kind: 'requireVersion', version: reader.varint() }
     case CommandCode.client:
       return { kind: 'client', args: decodeArguments(reader), session: null }
     case CommandCode.tagged: {

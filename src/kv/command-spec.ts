@@ -14,4 +14,6 @@ export type KvExecutor = (transaction: KvTransaction, args: readonly ByteString[
 export type KvCommandSpec = {
   readonly info: CommandInfo
   readonly execute: KvExecutor
+  /** The cluster version that introduced the command, or the options in `args`. Absent: 1. */
+  readonly minimumVersion?: number | ((args: readonly ByteString[]) => number)
 }

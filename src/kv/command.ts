@@ -2,13 +2,24 @@
 import type { ByteString } from '../base/bytes.ts'
 import type { SlotCommand } from './slots/slot-command.ts'
 
-export type KvCommand = ClientCommand | TransactionCommand | ShardCommand | MaintenanceCommand | SlotCommand
+export type KvCommand =
+  | ClientCommand
+  | TransactionCommand
+  | ShardCommand
+  | MaintenanceCommand
+  | SlotCommand
+  | RequireVersion
+
+/** Changes nothing, but makes the leader raise the group to `version` first. Replies with the group's version. */
+export type RequireVersion = { readonly kind: 'requireVersion'; readonly version: number }
 
 export type ClientCommand = {
   readonly kind: 'client'
   /** `args[0]` is the name in lower case; the rest as the client sent it. Arity was checked. */
   readonly args: readonly ByteString[]
   readonly session: SessionTag | null
+  /** The gateway's value size limit (value-limit.ts). */
+  readonly maxValueBytes?: number
 }
 
 /** MULTI … EXEC: all of `commands`, or none when a watched key was changed. Replies as EXEC does. */
@@ -18,6 +29,8 @@ export type TransactionCommand = {
   /** Each as `args` of a client's command. Neither empty when `watches` is. */
   readonly commands: readonly (readonly ByteString[])[]
   readonly session: SessionTag | null
+  /** The gateway's value size limit (value-limit.ts). */
+  readonly maxValueBytes?: number
 }
 
 /** For whoever executes commands on shards: base/shard.ts. Replies what that answers. */

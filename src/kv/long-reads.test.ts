@@ -3,8 +3,9 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createKvClient, type KvClient } from '../../test/kv-client.ts'
 import { readDump } from './dump/dump-reader.ts'
-import { KV_MACHINE_VERSION, VALUE_BYTES_MAX } from './machine.ts'
+import { KV_MACHINE_VERSION } from './machine.ts'
 import { isError, type Reply } from './reply.ts'
+import { VALUE_BYTES_MAX } from './value-limit.ts'
 import { LONG_READ_RECORDS, TRANSACTION_READ_RECORDS_MAX } from './whole-range.ts'
 
 const MANY = LONG_READ_RECORDS * 2 + 7

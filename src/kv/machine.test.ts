@@ -286,7 +286,7 @@ test('what a client got wrong is a reply, what the host got wrong is a failure',
   const range = (): RangePart => ({ records: [], bytes: 0, isCut: false })
   const view = { get: () => null, range }
   const set = { kind: 'client', args: ['set', 'k', 'v'], session: null } as const
-  assert.throws(() => machine.execute(view, set, { ...context, machineVersion: 2 }), /machine version 2/)
+  assert.throws(() => machine.execute(view, set, { ...context, machineVersion: 99 }), /machine version 99/)
   assert.throws(() => machine.query(view, set, { ...context, clockMs: 0 }), /not a query/)
   assert.throws(() => machine.execute({ get: () => '\x7f', range }, set, context))
 })

@@ -6,6 +6,7 @@
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
+import { CLUSTER_VERSION_MAX } from '../base/format-versions.ts'
 import {
   COMMAND_READ_BYTES_MAX,
   type Context,
@@ -31,22 +32,20 @@ import type { Reply } from './reply.ts'
 import { executeOnce } from './session.ts'
 import { executeShard, noShards, queryShard } from './shards.ts'
 import { takeStep } from './slots/move-slots.ts'
-import { OF_SLOTS, outOfScope } from './slots/out-of-scope.ts'
+import { outOfScope, withoutSlots } from './slots/out-of-scope.ts'
 import { type KvLimits, KvTransaction, type Walks } from './transaction.ts'
+import { VALUE_BYTES_MAX, VALUE_LIMIT_VERSION, valueLimitOf } from './value-limit.ts'
 
-export const KV_MACHINE_VERSION = 1
-/** Of a string and of a field, at most. */
-export const VALUE_BYTES_MAX = 64 * 1024 * 1024
+export const KV_MACHINE_VERSION = CLUSTER_VERSION_MAX
 
 export type KvMachineOptions = {
-  /**
-   * Longest string value and field value, at most and by default `VALUE_BYTES_MAX`. It decides replies, so it must be the same on every
-   * replica of a group, and must not change between a command and its replay.
-   */
+  /** This node's value size limit, for queries (DUMP, LCS). At most, and by default, `VALUE_BYTES_MAX`. Writes carry their own. */
   readonly maxValueBytes?: number
-  /** So must this. By default `COMMAND_READ_BYTES_MAX`. */
+  /** The limit for version-1 entries, which carry none. It must be equal on all replicas and in every replay. */
+  readonly v1MaxValueBytes?: () => number
+  /** For tests only, because it decides apply results. By default `COMMAND_READ_BYTES_MAX`. */
   readonly readBytesMax?: number
-  /** And this: by default 32 MiB. */
+  /** For tests only, likewise. By default 32 MiB. */
   readonly pieceBytesMax?: number
   /** Absent: the group has no shards. */
   readonly shards?: ShardExecutor
@@ -57,19 +56,25 @@ const PIECE_BYTES_MAX = 32 * 1024 * 1024
 const NO_WRITES: readonly Write[] = []
 
 export function createKvMachine(options: KvMachineOptions = {}): Machine<KvCommand, Reply> {
-  const { shards = noShards } = options
+  const { shards = noShards, v1MaxValueBytes = () => VALUE_BYTES_MAX } = options
   const limits: KvLimits = {
     maxValueBytes: options.maxValueBytes ?? VALUE_BYTES_MAX,
     readBytesMax: options.readBytesMax ?? COMMAND_READ_BYTES_MAX,
     pieceBytesMax: options.pieceBytesMax ?? PIECE_BYTES_MAX,
   }
   assert(limits.maxValueBytes > 0 && limits.maxValueBytes <= VALUE_BYTES_MAX)
+  const defaultLimits = { ...limits, maxValueBytes: VALUE_BYTES_MAX }
+  const applyLimits = (command: KvCommand, { machineVersion }: Context): KvLimits => {
+    const maxValueBytes = machineVersion < VALUE_LIMIT_VERSION ? v1MaxValueBytes() : valueLimitOf(command)
+    return maxValueBytes === undefined ? defaultLimits : { ...limits, maxValueBytes }
+  }
   return {
     version: KV_MACHINE_VERSION,
     partitionOf,
     encode: encodeCommand,
     decode: decodeCommand,
-    execute: (view, command, context) => execute(view, command, context, limits, shards),
+    execute: (view, command, context) =>
+      execute(view, command, context, applyLimits(command, context), shards),
     query: (view, command, context) => query(view, command, context, limits, shards),
   }
 }
@@ -81,8 +86,10 @@ function execute(
   limits: KvLimits,
   shards: ShardExecutor,
 ): Done<Reply> | Need {
-  if (context.machineVersion !== KV_MACHINE_VERSION)
+  if (context.machineVersion > KV_MACHINE_VERSION)
     assert.fail(`machine version ${context.machineVersion} is unknown`)
+  if (command.kind === 'requireVersion')
+    return { kind: 'done', reply: context.machineVersion, writes: NO_WRITES, clearsData: false }
   const transaction = new KvTransaction(view, context, context.timeMs, limits)
   const refusal = transaction.scope === null ? null : outOfScope(transaction.scope, command)
   if (refusal !== null) return { kind: 'done', reply: refusal, writes: NO_WRITES, clearsData: false }
@@ -97,7 +104,7 @@ function execute(
 
 function carryOut(
   transaction: KvTransaction,
-  command: Exclude<KvCommand, { readonly kind: 'transaction' }>,
+  command: Exclude<KvCommand, { readonly kind: 'transaction' | 'requireVersion' }>,
   shards: ShardExecutor,
 ): Reply | undefined {
   if (command.kind === 'client') return executeClient(transaction, command)
@@ -150,11 +157,6 @@ function ask(
   if (command.kind === 'shard') return queryShard(transaction, command, shards)
   assert('limit' in command || command.kind === 'advanceTime', 'what is to change something is not a query')
   return waitingWork(transaction, command, clockMs)
-}
-
-/** The slots of `holdfast.of` were compared before. */
-function withoutSlots(args: readonly ByteString[]): readonly ByteString[] {
-  return args[0] === OF_SLOTS ? args.slice(2) : args
 }
 
 function queryClient(transaction: KvTransaction, args: readonly ByteString[]): Reply | undefined {

@@ -249,7 +249,8 @@ export class Applier<Command, Reply> {
     const { entry, payload } = work
     const before = this.#store.applied
     const timeMs = Math.max(payload?.timeMs ?? 0, this.#store.timeMs)
-    const version = payload?.kind === 'version' ? payload.machineVersion : before.machineVersion
+    // A new leader may propose a version before it has applied its predecessor's higher one.
+    const version = Math.max(before.machineVersion, payload?.kind === 'version' ? payload.machineVersion : 0)
     if (payload?.kind === 'version') this.#callbacks.requireVersion(version)
     const membership = entry.kind === EntryKind.membership ? entry.payload : before.membership
     this.#store.finishEntry({ index: entry.index, term: entry.term }, timeMs, version, membership)

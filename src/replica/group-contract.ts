@@ -36,6 +36,8 @@ export type GroupWorld = {
   /** Why nothing may make the state grow at the moment; null: it may. */
   readonly shortage: () => StorageError | null
   readonly space?: SpaceGate
+  /** A leader raises its group to this version before its next command. Absent: 1. */
+  readonly clusterVersion?: () => number
   readonly latencies?: OperationLatencies
 }
 

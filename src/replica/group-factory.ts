@@ -36,6 +36,8 @@ export type GroupFactoryWorld = {
   /** Makes a group's consensus core; the simulator puts its checker around it. */
   readonly makeRaft?: MakeRaft
   readonly space?: SpaceGate
+  /** A leader raises its group to this version before its next command. Absent: 1. */
+  readonly clusterVersion?: () => number
   readonly latencies?: OperationLatencies
 }
 

@@ -79,7 +79,7 @@ export function makeGroupParts<Command, Reply>(
     },
   })
   const persister = new Persister(id, world.log, hooks.onLogFailure)
-  const proposer = new Proposer(raft, machine, world, options.proposer, () => store.applied.timeMs)
+  const proposer = new Proposer(raft, machine, world, options.proposer, () => store.applied)
   const sent = new SentProposals<Command, Reply>(raft.id, world.incarnation, world.nextStream)
   const stateCheck = new StateCheck(id, raft, world.logger, hooks)
   const applier = new Applier(machine, store, world.clock, {

@@ -328,7 +328,14 @@ export class Group<Command, Reply> {
   /** Lets the replicas compare their states after a common entry, if anything changed since the last time. */
   checkState(): void {
     if (!this.isLeader || !this.#stateCheck.isDue(this.store.applied.position.index)) return
-    this.#proposer.proposeQuietly('check')
+    this.#proposer.proposeCheck()
+    this.schedule()
+  }
+
+  /** Proposes a version entry if this replica leads. The caller has checked that every member supports the version. */
+  raiseVersion(machineVersion: number): void {
+    if (!this.isLeader || this.#persister.hasFailed || this.#world.transport.isTimeInDoubt) return
+    this.#proposer.proposeVersion(machineVersion)
     this.schedule()
   }
 

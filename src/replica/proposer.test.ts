@@ -65,7 +65,7 @@ function makeWorld(limits = LIMITS) {
     machine,
     { clock, random: { next: () => 0.5, u32: () => ++seed } },
     limits,
-    () => world.appliedTimeMs,
+    () => ({ timeMs: world.appliedTimeMs, machineVersion: 1 }),
   )
   return world
 }
@@ -257,14 +257,14 @@ test('everybody is told when the replica stops: what was not logged, and what wa
 test('stamps never run backwards: not with the clock, not behind what is applied', () => {
   const world = makeWorld()
   const stamps = (): number[] => world.payloads.map((payload) => decodePayload(machine, payload).timeMs)
-  world.proposer.proposeQuietly('check')
+  world.proposer.proposeCheck()
   world.wallMs = 500
-  world.proposer.proposeQuietly({ machineVersion: 2 })
+  world.proposer.proposeVersion(2)
   world.appliedTimeMs = 2000
   world.add('a')
   world.proposer.proposePending()
   world.wallMs = 3000
-  world.proposer.proposeQuietly('check')
+  world.proposer.proposeCheck()
   assert.deepEqual(stamps(), [1000, 1000, 2000, 3000])
 })
 

@@ -31,6 +31,8 @@ export type ProposerLimits = {
   readonly pendingBytesMax: number
 }
 
+type Applied = { readonly timeMs: number; readonly machineVersion: number }
+
 type Pending<Command, Reply> = {
   readonly command: Command
   readonly bytes: number
@@ -53,7 +55,10 @@ export class Proposer<Command, Reply> {
   readonly #clock: Clock
   readonly #random: Random
   readonly #limits: ProposerLimits
-  readonly #appliedTimeMs: () => number
+  readonly #applied: () => Applied
+  readonly #clusterVersion: () => number
+  /** The last version entry proposed here. It is certain to precede later proposals only within its term. */
+  #proposedVersion = { term: 0, version: 1 }
   #pending: Pending<Command, Reply>[] = []
   #pendingBytes = 0
   /** The term that those of them were sent for which came from other nodes: the present one, or one that is over. */
@@ -71,16 +76,17 @@ export class Proposer<Command, Reply> {
   constructor(
     raft: Raft,
     machine: Machine<Command, Reply>,
-    world: { readonly clock: Clock; readonly random: Random },
+    world: { readonly clock: Clock; readonly random: Random; readonly clusterVersion?: () => number },
     limits: ProposerLimits,
-    appliedTimeMs: () => number,
+    applied: () => Applied,
   ) {
     this.#raft = raft
     this.#machine = machine
     this.#clock = world.clock
     this.#random = world.random
     this.#limits = limits
-    this.#appliedTimeMs = appliedTimeMs
+    this.#applied = applied
+    this.#clusterVersion = world.clusterVersion ?? (() => 1)
   }
 
   get pendingCommands(): number {
@@ -164,12 +170,33 @@ export class Proposer<Command, Reply> {
     this.#pendingBytes = bytesOf(this.#pending)
   }
 
-  /** Proposes an entry that nobody waits for. */
-  proposeQuietly(kind: 'check' | { readonly machineVersion: number }): void {
-    const timeMs = this.#stamp()
-    const payload: EntryPayload<Command> =
-      kind === 'check' ? { kind, timeMs } : { kind: 'version', timeMs, machineVersion: kind.machineVersion }
-    this.#raft.propose(encodePayload(this.#machine, payload))
+  /** Proposes a comparison of the replicas' state hashes. */
+  proposeCheck(): void {
+    this.#raft.propose(encodePayload(this.#machine, { kind: 'check', timeMs: this.#stamp() }))
+  }
+
+  /** Ensures that later proposals are applied at this version or above. False: the log accepts no entries now. */
+  proposeVersion(machineVersion: number): boolean {
+    if (machineVersion <= this.#loggedVersion()) return true
+    const payload = { kind: 'version', timeMs: this.#stamp(), machineVersion } as const
+    const result = this.#raft.propose(encodePayload(this.#machine, payload))
+    if (result.kind === 'accepted')
+      this.#proposedVersion = { term: result.position.term, version: machineVersion }
+    return result.kind !== 'refused'
+  }
+
+  #loggedVersion(): number {
+    const { term, version } = this.#proposedVersion
+    return Math.max(this.#applied().machineVersion, term === this.#raft.term ? version : 1)
+  }
+
+  /** A gateway sends a command only once the cluster version allows it, and may learn that before this leader does. */
+  #requiredVersion(batch: readonly Pending<Command, Reply>[]): number {
+    const { minimumVersion } = this.#machine
+    let required = this.#clusterVersion()
+    if (minimumVersion === undefined || required >= this.#machine.version) return required
+    for (const { command } of batch) required = Math.max(required, minimumVersion(command))
+    return required
   }
 
   /** What was proposed here for this position; tells those who can't come any more. */
@@ -219,6 +246,7 @@ export class Proposer<Command, Reply> {
   }
 
   #proposeEntry(batch: readonly Pending<Command, Reply>[]): boolean {
+    if (!this.proposeVersion(this.#requiredVersion(batch))) return false
     const payload: EntryPayload<Command> = {
       kind: 'commands',
       timeMs: this.#stamp(),
@@ -241,7 +269,7 @@ export class Proposer<Command, Reply> {
   }
 
   #stamp(): number {
-    this.#lastStampMs = Math.max(this.#lastStampMs, this.#appliedTimeMs(), this.#clock.wallMs())
+    this.#lastStampMs = Math.max(this.#lastStampMs, this.#applied().timeMs, this.#clock.wallMs())
     return this.#lastStampMs
   }
 

@@ -9,6 +9,8 @@ export const RequestKind = {
   propose: 12,
   frozenState: 13,
   askShard: 14,
+  versions: 15,
+  cancelShardRead: 16,
 } as const
 
 export const NoticeKind = {

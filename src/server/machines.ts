@@ -11,6 +11,7 @@ import type { GroupMachine } from '../replica/group-machine.ts'
 import { executeShardStep, makesShardGrow } from '../vector/shard/execute-shard.ts'
 import { type ControlCommand, type ControlReply, createControlMachine } from './control/control-machine.ts'
 import type { MachineCodec } from './routing/machine-codec.ts'
+import { controlCommandVersion, dataCommandVersion } from './upgrade/command-versions.ts'
 
 export type Machines = {
   readonly of: (group: GroupId) => GroupMachine
@@ -34,9 +35,12 @@ export function newestVersionOf(group: GroupId): number {
   return (group === CONTROL_GROUP ? createControlMachine() : createKvMachine()).version
 }
 
-export function makeMachines(maxValueBytes: number): Machines {
-  const cluster = createControlMachine()
-  const keys = createKvMachine({ maxValueBytes, shards: executeShardStep })
+export function makeMachines(maxValueBytes: number, v1MaxValueBytes = (): number => maxValueBytes): Machines {
+  const cluster = { ...createControlMachine(), minimumVersion: controlCommandVersion }
+  const keys = {
+    ...createKvMachine({ maxValueBytes, v1MaxValueBytes, shards: executeShardStep }),
+    minimumVersion: dataCommandVersion,
+  }
   return {
     of: (group) =>
       group === CONTROL_GROUP

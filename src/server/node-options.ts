@@ -52,7 +52,7 @@ export type World = {
   /** For the simulator: see replica/group-factory.ts. */
   readonly makeRaft?: MakeRaft
   /** For the simulator: the machines of another release. */
-  readonly makeMachines?: (maxValueBytes: number) => Machines
+  readonly makeMachines?: (maxValueBytes: number, v1MaxValueBytes: () => number) => Machines
 }
 
 export type NodeOptions = {
@@ -92,6 +92,10 @@ export type NodeOptions = {
   readonly electionTimeoutMs: number
   /** Largest value of a key, and largest argument of a command. */
   readonly maxValueBytes: number
+  /** Overrides the recorded limit for version-1 WAL entries (upgrade/v1-value-limit.ts). */
+  readonly v1MaxValueBytes?: number | null
+  /** The cluster version does not rise above this while this node is a member. Absent or null: no hold. */
+  readonly holdClusterVersion?: number | null
   /** Ceiling of caches and of writes that are not yet in the engine. */
   readonly maxMemoryBytes: number
   /** What the process may still take; absent: nobody watches it. */

@@ -32,6 +32,7 @@ import { interrupted } from './quorum-loss/interrupted.ts'
 import { type ScrubPart, scrubParts } from './scrub/scrub-parts.ts'
 import { Scrubber } from './scrub/scrubber.ts'
 import { SpaceService } from './space/space-service.ts'
+import type { UpgradeService } from './upgrade/upgrade-service.ts'
 import { NodeContext, type NodeWorld } from './wiring/node-context.ts'
 import { wireBackups, wireFrozenStates } from './wiring/wire-backups.ts'
 import { wireCollections } from './wiring/wire-collections.ts'
@@ -49,6 +50,7 @@ export class NodeParts implements RunningNode {
   readonly nodeId: NodeId
   readonly transport: Transport
   readonly failed: Promise<Error>
+  readonly upgrade: UpgradeService
   readonly #node: NodeContext
   readonly #space: SpaceService
   readonly #scrubber: Scrubber
@@ -70,6 +72,7 @@ export class NodeParts implements RunningNode {
     this.nodeId = identity.nodeId
     this.transport = node.transport
     this.failed = node.failed
+    this.upgrade = node.upgrade
     this.#space = new SpaceService(node)
     const scrubOptions = { intervalMs: options.scrubIntervalMs, bytesPerSecond: options.scrubBytesPerSecond }
     this.#scrubber = new Scrubber(world, scrubOptions, () => this.#scrubParts())
@@ -111,12 +114,21 @@ export class NodeParts implements RunningNode {
     const { redis, peer } = this.endpoints
     const { httpAddress, eraftAddress, processId } = this.#node.options
     const { nodeId, directoryId } = this.#node.identity
-    const facts = { nodeId, joinToken: directoryId, peer, redis, http: httpAddress, processId }
+    const facts = {
+      nodeId,
+      joinToken: directoryId,
+      peer,
+      redis,
+      http: httpAddress,
+      processId,
+      versions: this.upgrade.supported,
+    }
     return eraftAddress === undefined ? facts : { ...facts, eraft: eraftAddress }
   }
 
   async openPorts(): Promise<void> {
     const { host, peerPort, redisPort } = this.#node.options
+    await this.upgrade.loadHold()
     this.#peerAddress = await this.transport.listen({ host, port: peerPort })
     await this.#redis.service.listen({ host, port: redisPort })
     this.transport.identify(this.#node.transportIdentity(this.#advertised(this.#peerAddress)))
@@ -137,6 +149,7 @@ export class NodeParts implements RunningNode {
     const expected = seed === null ? (founding?.groups.length ?? 1) - 1 : groupsOf(seed, self).length
     host.expectDataGroups(expected)
     const recovered = await host.recover()
+    for (const { store } of host.groups.values()) this.upgrade.observe(store.applied.machineVersion)
     if (founding === null && !host.groups.has(CONTROL_GROUP)) throw lostLog(this.#node.identity)
     for (const group of founding?.groups ?? []) {
       if (!host.groups.has(group)) await host.found(group, (founding as Founding).founding)
@@ -196,6 +209,7 @@ export class NodeParts implements RunningNode {
       scrub: this.#scrubber.status,
       clients: this.#clientStatus(),
       alerts: this.#monitor.alerts(),
+      upgrade: this.upgrade.status(),
       backup: this.#backups?.status() ?? null,
     })
   }
@@ -220,6 +234,7 @@ export class NodeParts implements RunningNode {
     this.#stopping ??= Promise.resolve()
     const spaceStopped = this.#space.stop()
     this.#monitor.stop()
+    this.upgrade.stop()
     this.#maintenance?.stop()
     this.#node.moves?.stop()
     this.#collections.stop()

@@ -19,6 +19,7 @@ import { refuseLostLog } from './lost-log.ts'
 import { countingLogger, createMeasurements } from './monitoring/measurements.ts'
 import type { NodeOptions, RunningNode, World } from './node-options.ts'
 import { NodeParts } from './node-parts.ts'
+import { resolveV1Limit, writeV1Limit } from './upgrade/v1-value-limit.ts'
 
 const FOUNDER = makeReplicaId(1)
 const READY_POLL_MS = 5
@@ -36,6 +37,7 @@ export async function startNode(world: World, options: NodeOptions): Promise<Run
     world.measurements === undefined ? countingLogger(world.logger, measurements.errors) : world.logger
   const logger = counting.with({ node: identity.nodeId })
   if (identity.replicaId !== null) await refuseLostLog(world.disk, identity)
+  const v1MaxValueBytes = await resolveV1Limit({ ...world, logger }, options, identity.replicaId !== null)
   const log = await openSharedLog({
     disk: world.disk,
     clock: world.clock,
@@ -45,7 +47,7 @@ export async function startNode(world: World, options: NodeOptions): Promise<Run
   })
   const parts = new NodeParts(
     { ...world, clock: new ClusterClock(world.clock, logger), logger, measurements },
-    options,
+    { ...options, v1MaxValueBytes },
     identity,
     log,
   )
@@ -53,6 +55,7 @@ export async function startNode(world: World, options: NodeOptions): Promise<Run
     await parts.openPorts()
     await enterCluster(parts, world, options, identity)
     await untilServing(parts, world)
+    await parts.upgrade.start()
   } catch (error) {
     await parts.close()
     throw error
@@ -95,12 +98,14 @@ async function join(parts: NodeParts, world: World, options: NodeOptions, identi
       hint: 'Start it with --join and the peer address of any member, or on an empty data directory without --join to found a new cluster.',
     })
   }
-  const { replicaId, catalog } = await joinCluster(
+  const { replicaId, catalog, ...inherited } = await joinCluster(
     { ...world, transport: parts.transport },
     options.join,
     parts.facts,
     () => parts.isStopping,
   )
+  parts.upgrade.inherit(inherited)
+  await writeV1Limit(world.disk, parts.upgrade.v1MaxValueBytes)
   const founding = { groups: [CONTROL_GROUP], founding: NO_MEMBERSHIP }
   await parts.begin(catalog.clusterId, replicaId, founding, catalog)
   await assignReplica(world.disk, identity, { clusterId: catalog.clusterId, replicaId })

@@ -18,6 +18,11 @@ import { formatSlots, rangeOfSlot, type Scope, servedSlots } from './scope.ts'
  */
 export const OF_SLOTS = 'holdfast.of'
 
+/** The command inside `holdfast.of`; any other command unchanged. */
+export function withoutSlots(args: readonly ByteString[]): readonly ByteString[] {
+  return args[0] === OF_SLOTS ? args.slice(2) : args
+}
+
 const MOVING = 'TRYAGAIN slots of this command are moving to another group'
 const KNOWN_PEER = /: group (\d+)$/
 

@@ -68,7 +68,7 @@ test('slots that went to a group after it was frozen, and before the others were
 })
 
 test('a state of a newer version, from another node, goes into no backup', async () => {
-  const encoded = encodeApplied({ ...emptyApplied(new Uint8Array(0)), machineVersion: 2 })
+  const encoded = encodeApplied({ ...emptyApplied(new Uint8Array(0)), machineVersion: 3 })
   const request = {
     catalog: () => FOUNDED,
     isStopped: () => false,

@@ -3,6 +3,7 @@
  * every node, so it is checked before it is proposed.
  */
 import { MalformedBytes } from '../../base/byte-reader.ts'
+import type { VersionRange } from '../../base/format-versions.ts'
 import { isNodeId } from '../../base/ids.ts'
 import type { Endpoint, NodeFacts } from '../../cluster/catalog.ts'
 
@@ -26,7 +27,15 @@ export function checkFacts(value: unknown): NodeFacts {
     http: record['http'] === null ? null : endpointOf(record['http']),
     processId: processId as number,
     ...(record['eraft'] === undefined ? {} : { eraft: endpointOf(record['eraft']) }),
+    ...(record['versions'] === undefined ? {} : { versions: versionsOf(record['versions']) }),
   }
+}
+
+function versionsOf(value: unknown): VersionRange {
+  const { min, max } = recordOf(value, 'a version range') as VersionRange
+  if (!Number.isSafeInteger(min) || !Number.isSafeInteger(max) || min < 1 || max < min)
+    throw new MalformedBytes('a node with an invalid version range')
+  return { min, max }
 }
 
 function endpointOf(value: unknown): Endpoint {

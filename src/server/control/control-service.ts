@@ -17,6 +17,7 @@ import type { Membership } from '../../raft/membership.ts'
 import type { GroupHost } from '../../replica/group-host.ts'
 import { RequestKind } from '../../replica/request-kinds.ts'
 import type { Respond, Transport } from '../../replica/transport/transport.ts'
+import type { InheritedVersions } from '../upgrade/upgrade-status.ts'
 import { CatalogWatcher } from './catalog-watcher.ts'
 import { checkFacts } from './check-facts.ts'
 import type { ControlRouter } from './control-machine.ts'
@@ -46,6 +47,8 @@ export type ControlServiceOptions = {
   readonly facts: NodeFacts
   /** Nodes that are alive, best first. */
   readonly reachable: () => readonly ReplicaId[]
+  /** Added to the reply to a join. */
+  readonly inherited: () => InheritedVersions
   /** The cluster does not know this node any more. */
   readonly onExpelled: (error: StorageError) => void
 }
@@ -127,7 +130,7 @@ export class ControlService {
   }
 
   /** And all that this node has ever known: its replica of the control group lacks nothing, and has applied all. */
-  get #isCatalogNewestSeen(): boolean {
+  get isCatalogNewestSeen(): boolean {
     const control = this.#options.host.groups.get(CONTROL_GROUP)
     if (control?.health.kind !== 'healthy' || !this.#isCatalogCurrent) return false
     const { repair, applied, lastIndex } = control.raft.status()
@@ -187,7 +190,7 @@ export class ControlService {
       if (group.health.kind === 'healthy') keepMembership(group, catalog)
     // After a loss, an older catalog may ask for a group that was made here and has gone on without this node.
     const { hasLosses } = this.#options.host
-    const isCurrent = hasLosses ? this.#isCatalogNewestSeen : this.#isCatalogCurrent
+    const isCurrent = hasLosses ? this.isCatalogNewestSeen : this.#isCatalogCurrent
     this.#groups.keep(catalog, isCurrent, this.#options.clock.monotonicMs())
     if (hasLosses && isCurrent) this.#settleLosses(catalog)
     const withKeys = [...this.#options.host.groups.values()].filter(({ id }) => id !== CONTROL_GROUP)
@@ -260,7 +263,9 @@ export class ControlService {
         // Not founded yet: worth asking again, unlike any other refusal.
         reply: (reply) =>
           respond(
-            reply.kind === 'refused' && this.catalog === null ? null : (writer) => writeJson(writer, reply),
+            reply.kind === 'refused' && this.catalog === null
+              ? null
+              : (writer) => writeJson(writer, { ...reply, ...this.#options.inherited() }),
           ),
         fail: () => respond(null),
       },

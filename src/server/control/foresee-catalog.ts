@@ -35,7 +35,7 @@ export function foreseeCatalog(
   for (const entry of entries) {
     if (entry.index <= position.index || entry.kind !== EntryKind.command) continue
     const payload = decodePayload(machine, entry.payload)
-    if (payload.kind === 'version') machineVersion = payload.machineVersion
+    if (payload.kind === 'version') machineVersion = Math.max(machineVersion, payload.machineVersion)
     // What follows is in words that this program does not know.
     if (machineVersion > machine.version) break
     if (payload.kind !== 'commands') continue

@@ -14,6 +14,7 @@ import type { Logger } from '../../env/logger.ts'
 import type { Address } from '../../env/network.ts'
 import { RequestKind } from '../../replica/request-kinds.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
+import type { InheritedVersions } from '../upgrade/upgrade-status.ts'
 
 const PAUSE_MS_MIN = 100
 const PAUSE_MS_MAX = 2_000
@@ -25,7 +26,7 @@ const REFUSED_MS_MAX = 30_000
 /** A node that is frozen accepts connections and says nothing: the next one is asked. */
 const ASK_TIMEOUT_MS = 3_000
 
-export type Joined = { readonly replicaId: ReplicaId; readonly catalog: Catalog }
+export type Joined = { readonly replicaId: ReplicaId; readonly catalog: Catalog } & Partial<InheritedVersions>
 
 /** Asks the addresses in turn until one answers; ends only with membership, a refusal or cancellation. */
 export async function joinCluster(

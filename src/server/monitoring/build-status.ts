@@ -6,6 +6,7 @@ import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 import type { BackupStatus } from '../backup/backup-status.ts'
 import type { Role } from '../roles.ts'
+import type { UpgradeStatus } from '../upgrade/upgrade-status.ts'
 import type {
   ClientStatus,
   GroupStatus,
@@ -30,6 +31,7 @@ export type StatusSources = StorageSources & {
   readonly clients: ClientStatus
   readonly alerts: NodeStatus['alerts']
   readonly backup: BackupStatus | null
+  readonly upgrade: UpgradeStatus
 }
 
 export function buildStatus(sources: StatusSources): NodeStatus {
@@ -50,6 +52,7 @@ export function buildStatus(sources: StatusSources): NodeStatus {
     clients: sources.clients,
     alerts: sources.alerts,
     backup: sources.backup,
+    upgrade: sources.upgrade,
   }
 }
 

@@ -10,6 +10,7 @@ import type { Address } from '../../env/network.ts'
 import type { AlertStatus } from '../alerts/alert-monitor.ts'
 import type { BackupStatus } from '../backup/backup-status.ts'
 import type { Role } from '../roles.ts'
+import type { UpgradeStatus } from '../upgrade/upgrade-status.ts'
 import type { Metric } from './metrics-text.ts'
 
 export type PartHealth = {
@@ -60,6 +61,8 @@ export type NodeStatus = {
   readonly alerts: readonly AlertStatus[]
   /** null: this node makes no backups. */
   readonly backup: BackupStatus | null
+  /** Absent in the status of a node of the first release. */
+  readonly upgrade?: UpgradeStatus
 }
 
 export type NodeSummary = {

@@ -40,6 +40,7 @@ function lead(moves: readonly SlotMove[], state: SlotState | 'gone') {
     health: { kind: 'healthy' },
     raft,
     store: {
+      applied: { machineVersion: 1 },
       scope: JSON.stringify([...moving, [10, 60, 'serving', 0, 0]]),
       fetch: async () => ({ values: new Map() }),
       get: (key: string) => (state === 'gone' && key === moveProgressKey(MOVE.number) ? TAKEN : null),

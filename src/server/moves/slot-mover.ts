@@ -69,6 +69,8 @@ export class SlotMover {
   readonly move: SlotMove
   readonly #world: MoverWorld
   readonly #term: Term
+  /** The source group's state machine version. The target must reach it before it imports a record. */
+  readonly #version: number
   #epoch = 0
   #sentBytes = 0
 
@@ -76,6 +78,7 @@ export class SlotMover {
     this.#world = world
     this.move = move
     this.#term = world.source.raft.term
+    this.#version = world.source.store.applied.machineVersion
   }
 
   get sentBytes(): number {
@@ -92,6 +95,7 @@ export class SlotMover {
       }
       // It has taken over already.
     }
+    if (!(await this.#raiseTarget())) return 'not yet'
     const received = await this.#begin('receiveSlots', to, from)
     if (received !== 'ok') return 'not yet'
     const state = await this.#begin('sendSlots', from, to)
@@ -99,6 +103,12 @@ export class SlotMover {
     if (state !== 'sending' && state !== 'frozen') return 'not yet'
     await this.#hand()
     return 'done'
+  }
+
+  async #raiseTarget(): Promise<boolean> {
+    if (this.#version === 1) return true
+    const reached = await this.#step(this.move.to, { kind: 'requireVersion', version: this.#version })
+    return typeof reached === 'number' && reached >= this.#version
   }
 
   /** Then the other group is not needed, and may be out of reach here: only the catalog has yet to hear of it. */
@@ -239,6 +249,8 @@ export class SlotMover {
     if (!source.isLeader || source.raft.term !== this.#term)
       throw new Error('another node leads the group now')
     if (!this.move.isCancelled && isCancelled()) throw new Error('it was cancelled')
+    if (source.store.applied.machineVersion !== this.#version)
+      throw new Error('the version of the source group rose during the move')
     return ask(group, command, bytes)
   }
 }

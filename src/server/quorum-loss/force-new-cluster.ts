@@ -140,7 +140,7 @@ function refuseNewerVersion({ found: { group, entries }, applied }: Whole): void
   const logged = entries.map(({ kind, payload }) =>
     kind === EntryKind.command ? payloadVersion(payload) : null,
   )
-  const version = logged.findLast((one) => one !== null) ?? 0
+  const version = logged.reduce<number>((most, one) => Math.max(most, one ?? 0), 0)
   if (Math.max(version, applied?.machineVersion ?? 0) <= newestVersionOf(group)) return
   throw storageError('newerFormat', {
     message: `this node can not go on alone: group ${group} runs a version of its machine that this program does not know`,

@@ -115,6 +115,7 @@ class Hands {
       localGroup: () => (this.hasReplica ? (this.group as unknown as Group<string, string>) : null),
       candidates: () => [A, B],
       logFailure: () => this.logFailure,
+      gate: { clusterVersion: () => 1, refusal: () => null },
       tagForRetry: (command) => (command.includes('#') ? command : `${command}#${++this.#tags}`),
       endedReply: () => (this.hasEnded ? 'moved' : null),
       isElsewhere: () => false,

@@ -25,6 +25,7 @@ import { errorOf } from '../../replica/group-contract.ts'
 import type { Failure, Responder } from '../../replica/outcome.ts'
 import type { ImmediateReads } from '../../replica/read/immediate-reads.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
+import type { VersionGate } from '../upgrade/version-gate.ts'
 import type { Forwarder } from './forwarder.ts'
 import { OpenOperations } from './open-operations.ts'
 import {
@@ -58,6 +59,9 @@ export type RouterOptions<Command, Reply> = {
   readonly endedReply: (group: GroupId) => Reply | null
   /** Whether what the replica here has is an old state of what it is asked for, and not something else. */
   readonly mayBeStale: (group: Group<Command, Reply>) => boolean
+  readonly gate: VersionGate<Command>
+  /** Adds this gateway's settings to a write, so that all replicas apply it alike. */
+  readonly stamp?: (command: Command) => Command
   readonly operationTimeoutMs: number
   readonly attemptTimeoutMs: number
 }
@@ -108,7 +112,18 @@ export class GroupRouter<Command, Reply> {
     return this.#open.count
   }
 
+  /** Commands that require a higher version are refused. It never falls while the node runs. */
+  get clusterVersion(): number {
+    return this.#options.gate.clusterVersion()
+  }
+
   submit(request: OperationRequest<Command>, responder: OperationResponder<Reply>): void {
+    const { gate, stamp } = this.#options
+    const error = gate.refusal(request.command)
+    if (error !== null) {
+      responder.fail({ kind: 'storage', error })
+      return
+    }
     const { count, bytes } = this.#open
     const isFull = count > 0 && (count >= OPEN_OPERATIONS_MAX || bytes + request.bytes > OPEN_BYTES_MAX)
     if (this.#isStopped || isFull) {
@@ -120,6 +135,7 @@ export class GroupRouter<Command, Reply> {
     this.#lastSerial += 1
     const deadlineMs = this.#options.clock.monotonicMs() + this.#options.operationTimeoutMs
     const operation = new Operation<Command, Reply>(request, deadlineMs, this.#lastSerial, this, responder)
+    if (request.isWrite && stamp !== undefined) operation.command = stamp(request.command)
     this.#open.add(operation)
     operation.lane?.add(operation)
     this.#scheduleSweep()

@@ -17,7 +17,7 @@ export type OperationFailure =
   | { readonly kind: 'overloaded' }
   /** The only replica there is failed for good. */
   | { readonly kind: 'unhealthy'; readonly reason: string }
-  /** The disk of the only voter refuses writes. */
+  /** The disk of the only voter refuses writes, or the cluster version is too low for the command. */
   | { readonly kind: 'storage'; readonly error: Error }
   /** The reply of a read doesn't fit into one message between nodes. */
   | { readonly kind: 'replyTooLarge' }

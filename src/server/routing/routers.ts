@@ -7,11 +7,13 @@ import type { Random } from '../../env/random.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import { isError, type Reply } from '../../kv/reply.ts'
 import { isOutOfScope, SLOTS_ARE_ELSEWHERE } from '../../kv/slots/out-of-scope.ts'
+import { withValueLimit } from '../../kv/value-limit.ts'
 import type { Group } from '../../replica/group.ts'
 import { RequestKind } from '../../replica/request-kinds.ts'
 import type { Respond, Transport } from '../../replica/transport/transport.ts'
 import type { ControlCommand, ControlReply, ControlRouter } from '../control/control-machine.ts'
 import type { Machines } from '../machines.ts'
+import { versionGate } from '../upgrade/version-gate.ts'
 import { Forwarder } from './forwarder.ts'
 import { GatewaySession } from './gateway-session.ts'
 import { GroupRouter, type RouterOptions } from './group-router.ts'
@@ -28,6 +30,8 @@ export type RoutersOptions = {
   readonly self: ReplicaId
   readonly incarnation: number
   readonly machines: Machines
+  readonly clusterVersion: () => number
+  readonly maxValueBytes: number
   // oxlint-disable-next-line typescript/no-explicit-any -- a group's types follow from its number
   readonly localGroup: (group: GroupId) => Group<any, any> | null
   /** Who may know of the group. */
@@ -47,7 +51,7 @@ export class Routers {
 
   constructor(options: RoutersOptions) {
     const { world, transport, self, incarnation, machines, localGroup, replicasOf, logFailure } = options
-    const { haveSlotsMoved, hasEnded } = options
+    const { haveSlotsMoved, hasEnded, clusterVersion, maxValueBytes } = options
     const { clock, random } = world
     const session = new GatewaySession(clock, random)
     const common = {
@@ -88,6 +92,7 @@ export class Routers {
     const idempotent: RouterOptions<ControlCommand, ControlReply> = {
       ...common,
       forwarder: clusterForwarder,
+      gate: versionGate(machines.cluster.machine, clusterVersion),
       proposals: this.#clusterProposals,
       tagForRetry: (command) => command,
       releaseTag: () => {},
@@ -99,6 +104,8 @@ export class Routers {
     this.keys = new GroupRouter<KvCommand, Reply>({
       ...common,
       forwarder: keysForwarder,
+      gate: versionGate(machines.keys.machine, clusterVersion),
+      stamp: (command) => withValueLimit(command, maxValueBytes, clusterVersion()),
       proposals: this.#keysProposals,
       tagForRetry: (command) => tag(session, command),
       releaseTag: (command, reply) => {

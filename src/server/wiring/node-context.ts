@@ -20,6 +20,7 @@ import type { Measurements } from '../monitoring/measurements.ts'
 import type { MoveService } from '../moves/move-service.ts'
 import type { NodeOptions, World } from '../node-options.ts'
 import type { Routers } from '../routing/routers.ts'
+import { UpgradeService } from '../upgrade/upgrade-service.ts'
 
 export type NodeWorld = World & TransportWorld & { readonly measurements: Measurements }
 
@@ -30,6 +31,7 @@ export class NodeContext {
   readonly log: SharedLog
   readonly machines: Machines
   readonly transport: Transport
+  readonly upgrade: UpgradeService
   readonly startedMs: number
   readonly cluster = new KnownCluster()
   clusterId: string | null
@@ -52,7 +54,10 @@ export class NodeContext {
     this.log = log
     this.clusterId = identity.clusterId
     this.startedMs = world.clock.monotonicMs()
-    this.machines = (world.makeMachines ?? makeMachines)(options.maxValueBytes)
+    this.machines = (world.makeMachines ?? makeMachines)(
+      options.maxValueBytes,
+      () => this.upgrade.v1MaxValueBytes,
+    )
     this.transport = new Transport(world, this.transportIdentity({ host: options.advertiseHost, port: 0 }), {
       onRaftMessages: (group, from, messages) => this.host?.onRaftMessages(group, from, messages),
       onNotice: (kind, from, body) => this.host?.onNotice(kind, from, body),
@@ -61,6 +66,18 @@ export class NodeContext {
       onUnreachable: (peer) => this.host?.onUnreachable(peer),
       onReceiving: (peer) => this.host?.onReceiving(peer),
       onPeerAddress: (peer, _nodeId, address) => this.cluster.learnAddress(peer, address),
+    })
+    this.upgrade = new UpgradeService({
+      ...world,
+      transport: this.transport,
+      machineVersion: this.machines.cluster.machine.version,
+      hold: options.holdClusterVersion ?? null,
+      maxValueBytes: options.maxValueBytes,
+      v1MaxValueBytes: options.v1MaxValueBytes ?? options.maxValueBytes,
+      self: () => this.self,
+      catalog: () => this.cluster.catalog,
+      isCatalogSettled: () => this.control?.isCatalogNewestSeen === true,
+      controlGroup: () => this.groupHere(CONTROL_GROUP),
     })
   }
 

@@ -22,6 +22,10 @@ export function wireControl(node: NodeContext, facts: NodeFacts): ControlService
     self,
     facts,
     reachable: () => node.reachable(),
+    inherited: () => ({
+      clusterVersion: node.upgrade.clusterVersion,
+      v1MaxValueBytes: node.upgrade.v1MaxValueBytes,
+    }),
     onExpelled: (error) => node.fail(error),
   })
 }
@@ -40,6 +44,8 @@ export function startBootstrap(
     isStopping: () => node.isStopping,
     onFailure: (error: Error) => node.fail(error),
   }
+  // A later attempt may come from a node that lost its catalog, in a cluster with older members.
+  if (isFirst) node.upgrade.bootstrap()
   bootstrapCluster(parts, { kind: 'bootstrap', clusterId, node: facts, groups }, isFirst)
 }
 

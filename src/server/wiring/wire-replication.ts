@@ -22,6 +22,7 @@ export function wireGroupHost(
       log: node.log,
       transport: node.transport,
       incarnation: node.identity.incarnation,
+      clusterVersion: () => node.upgrade.clusterVersion,
       probe: () => space.monitor.probe(),
       space,
       latencies: node.world.measurements.latencies,
@@ -33,6 +34,7 @@ export function wireGroupHost(
       onChange: (group) => node.routers?.leaderChanged(group),
       onApplied: (group) => {
         space.monitor.onApplied()
+        node.upgrade.observe(node.groupHere(group)?.store.applied.machineVersion ?? 1)
         node.control?.onApplied(group)
         collections.onApplied(group, node.groupHere(group))
       },
@@ -51,6 +53,8 @@ export function wireRouters(node: NodeContext, self: ReplicaId): Routers {
     self,
     incarnation: node.identity.incarnation,
     machines: node.machines,
+    clusterVersion: () => node.upgrade.clusterVersion,
+    maxValueBytes: node.options.maxValueBytes,
     localGroup: (group) => node.groupHere(group),
     replicasOf: (group) => node.cluster.replicasOf(group),
     logFailure: () => node.logFailure,

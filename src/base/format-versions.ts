@@ -1,0 +1,55 @@
+/**
+ * Every format version that Holdfast stores or sends. Codecs import their number from here.
+ *
+ * A format change needs a new number, a fixture in the old format and a rolling-upgrade path. Until the cluster version
+ * rises, a node must write only what the previous release can read: that keeps a rollback possible (docs/upgrades.md).
+ */
+
+/**
+ * The cluster version selects the replicated commands and their results. A group's state machine version follows it.
+ *
+ *   1  The first release. Each replica applies writes under its own `max-value-size`.
+ *   2  Writes carry the gateway's value size limit, joins are checked against the node's version range, and slot moves
+ *      raise the target group's version. server/upgrade/command-versions.ts lists the commands that require it.
+ */
+export const CLUSTER_VERSION_MAX = 2
+/** The oldest cluster version that this release can run. */
+export const CLUSTER_VERSION_MIN = 1
+
+/** The cluster versions that a node can run, both ends included. */
+export type VersionRange = { readonly min: number; readonly max: number }
+/** Assumed for a node that advertises no range. */
+export const FIRST_RELEASE_VERSIONS: VersionRange = { min: 1, max: 1 }
+
+export const FORMAT_VERSIONS = {
+  /** Peer handshake and framing. Peers require equal numbers, so extend the protocol with new request kinds instead. */
+  peerProtocol: 7,
+  /** The `identity` file, which also versions the layout of the data directory. Readers reject unknown fields. */
+  identity: 1,
+  /** WAL segment header and frames. */
+  wal: 1,
+  /** Raft membership, in WAL entries, snapshots and the applied record. */
+  membership: 1,
+  /** The serialized per-slot state hash. */
+  stateHash: 1,
+  /** The witness file that lists an engine's table files. */
+  engineWitness: 1,
+  /** The control group's record of nodes, groups and slots. Replicated: a change needs a cluster version. */
+  clusterCatalog: 1,
+  /** The control group's record of databases and collections. Replicated. */
+  collectionCatalog: 1,
+  /** First byte of a shard's head record. Replicated. */
+  shardRecord: 1,
+  /** Vector index files. Derived data: a node rebuilds a file that it cannot read. */
+  vectorIndex: 1,
+  /** A backup's manifest. */
+  backupManifest: 1,
+  /** Backup chunks: the last character of their magic string. */
+  backupChunk: 1,
+  /** A node's local record of its last backup. */
+  lastBackup: 1,
+  /** The description file of `holdfast export`. */
+  export: 1,
+  /** DUMP and RESTORE payloads; Redis assigns this number. Accepting a newer one needs a cluster version. */
+  redisDump: 10,
+} as const

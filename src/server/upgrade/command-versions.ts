@@ -1,0 +1,125 @@
+/**
+ * The minimum cluster version of every replicated command. The tables are exhaustive, so a new command does not compile
+ * until it has a row. A released row never changes: WAL replay depends on it.
+ *
+ * A row is a function where only some forms of a command need the newer version. Redis commands declare `minimumVersion`
+ * in their own table (kv/command-spec.ts).
+ */
+import type { ByteString } from '../../base/bytes.ts'
+import type { ClientCommand, KvCommand, TransactionCommand } from '../../kv/command.ts'
+import { kvCommands } from '../../kv/command-table.ts'
+import { withoutSlots } from '../../kv/slots/out-of-scope.ts'
+import { VALUE_LIMIT_VERSION } from '../../kv/value-limit.ts'
+import type { CollectionsChange } from '../../vector/catalog/change.ts'
+import type { ShardStep } from '../../vector/shard/execute-shard.ts'
+import type { ControlCommand } from '../control/control-machine.ts'
+
+type Row<Command> = number | ((command: Command) => number)
+type Table<Command extends { readonly kind: string }> = {
+  readonly [Kind in Command['kind']]: Row<Command & { readonly kind: Kind }>
+}
+type StepName = (typeof ShardStep)[keyof typeof ShardStep]
+
+const SHARD_STEPS: Readonly<Record<StepName, Row<readonly ByteString[]>>> = {
+  write: 1,
+  merge: 1,
+  want: 1,
+  swept: 1,
+  head: 1,
+  merges: 1,
+  drop: 1,
+  guardedWrite: 2,
+}
+
+const DATA_COMMANDS: Table<KvCommand> = {
+  client: (command) => Math.max(valueLimitVersion(command), redisVersion(command.args)),
+  transaction: (command) =>
+    command.commands.reduce((most, args) => Math.max(most, redisVersion(args)), valueLimitVersion(command)),
+  shard: ({ args }) => evaluate(SHARD_STEPS[args[0] as StepName], args),
+  advanceTime: 1,
+  expireDue: 1,
+  collectGarbage: 1,
+  expireSessions: 1,
+  clearSlots: 1,
+  receiveSlots: 1,
+  sendSlots: 1,
+  compareSlots: 1,
+  importRecords: 1,
+  freezeSlots: 1,
+  takeOverSlots: 1,
+  releaseSlots: 1,
+  abandonSlots: 1,
+  forgetMoves: 1,
+  requireVersion: ({ version }) => Math.max(2, version),
+}
+
+const CATALOG_CHANGES: Table<CollectionsChange> = {
+  createDatabase: 1,
+  dropDatabase: 1,
+  alterDatabase: 1,
+  createCollection: 1,
+  dropCollection: 1,
+  renameCollection: 1,
+  alterCollection: 1,
+  addField: 1,
+  alterField: 1,
+  createPartition: 1,
+  dropPartition: 1,
+  createAlias: 1,
+  dropAlias: 1,
+  alterAlias: 1,
+  createIndex: 1,
+  dropIndex: 1,
+  alterIndex: 1,
+  load: 1,
+  release: 1,
+  allocateRowIds: 1,
+  forgetDropped: 1,
+}
+
+const CONTROL_COMMANDS: Table<ControlCommand> = {
+  bootstrap: 1,
+  join: 1,
+  announce: 1,
+  refound: 1,
+  removeNode: 1,
+  leaveGroup: 1,
+  addGroup: 1,
+  groupMade: 1,
+  groupFounded: 1,
+  removeGroup: 1,
+  endGroup: 1,
+  moveSlots: 1,
+  rebalance: 1,
+  cancelMove: 1,
+  endMove: 1,
+  read: 1,
+  readConfiguration: 1,
+  readCollections: 1,
+  changeCollections: ({ change }) => lookUp(CATALOG_CHANGES, change),
+}
+
+export function dataCommandVersion(command: KvCommand): number {
+  return lookUp(DATA_COMMANDS, command)
+}
+
+export function controlCommandVersion(command: ControlCommand): number {
+  return lookUp(CONTROL_COMMANDS, command)
+}
+
+function redisVersion(args: readonly ByteString[]): number {
+  const own = withoutSlots(args)
+  return evaluate(kvCommands.get(own[0] as ByteString)?.minimumVersion ?? 1, own)
+}
+
+function valueLimitVersion({ maxValueBytes }: ClientCommand | TransactionCommand): number {
+  return maxValueBytes === undefined ? 1 : VALUE_LIMIT_VERSION
+}
+
+function lookUp<Command extends { readonly kind: string }>(table: Table<Command>, command: Command): number {
+  return evaluate(table[command.kind as Command['kind']] as Row<Command>, command)
+}
+
+function evaluate<Command>(row: Row<Command>, command: Command): number {
+  return typeof row === 'number' ? row : row(command)
+}

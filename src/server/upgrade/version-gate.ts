@@ -1,0 +1,28 @@
+/**
+ * The gateway's check of commands against the cluster version. A command that passes is safe in every group: its leader
+ * logs the version entry before the command (replica/proposer.ts).
+ */
+import { type StorageError, storageError } from '../../base/errors.ts'
+import type { Machine } from '../../base/machine.ts'
+
+export type VersionGate<Command> = {
+  readonly clusterVersion: () => number
+  /** Null: the command may be sent. */
+  readonly refusal: (command: Command) => StorageError | null
+}
+
+export function versionGate<Command>(
+  machine: Pick<Machine<Command, unknown>, 'version' | 'minimumVersion'>,
+  clusterVersion: () => number,
+): VersionGate<Command> {
+  const refusal = (command: Command): StorageError | null => {
+    const active = clusterVersion()
+    if (active >= machine.version) return null
+    const required = machine.minimumVersion?.(command) ?? 1
+    if (required <= active) return null
+    return storageError('clusterVersionTooLow', {
+      message: `this command requires cluster version ${required}, but the cluster is at version ${active}; finish the rolling upgrade first`,
+    })
+  }
+  return { clusterVersion, refusal }
+}
