@@ -3,12 +3,14 @@
  * standard error when the main loop or the log is stuck, and when it goes on again.
  *
  * It speaks to the outside by itself: a worker's `process.stderr` passes through the main thread, which
- * is the one that may be stuck. While its verdict is `alive`, it is the place to send heartbeats from.
+ * is the one that may be stuck. It also hosts the keepalive sender.
  */
 import assert from 'node:assert/strict'
 import { writeSync } from 'node:fs'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import { parentPort, workerData } from 'node:worker_threads'
+import type { KeepaliveUpdate } from './keepalive/keepalive-contract.ts'
+import type { KeepaliveSender } from './keepalive/keepalive-sender.ts'
 import { formatPrettyLine } from './pretty-line.ts'
 import { createProgressJudge, type Verdict } from './progress-judge.ts'
 import {
@@ -26,7 +28,14 @@ const STANDARD_ERROR = 2
 
 let verdict: Verdict = { kind: 'alive' }
 
+/** Loaded on first use: a node without peers never needs it. */
+let sender: Promise<KeepaliveSender> | null = null
+
 serve(workerData as WatchdogWorkerData)
+parentPort?.on('message', (update: KeepaliveUpdate) => {
+  sender ??= import('./keepalive/keepalive-sender.ts').then((module) => new module.KeepaliveSender())
+  void sender.then((loaded) => loaded.update(update))
+})
 
 function serve(data: WatchdogWorkerData): void {
   const counters = new Int32Array(data.shared)
@@ -74,7 +83,7 @@ function describe(about: Verdict): object {
 function reasonOf(about: Verdict & { readonly kind: 'wedged' }): string {
   const forMs = `for ${Math.round(about.stuckMs)} ms`
   return about.part === 'main loop'
-    ? `the main loop has not turned ${forMs}: this node answers nobody and counts as gone until it does`
+    ? `the main loop has not turned ${forMs}: this node serves no requests until it does`
     : `the log has not finished a write ${forMs}: the disk is stuck, and nothing can be acknowledged until it goes on`
 }
 

@@ -9,6 +9,7 @@
 import assert from 'node:assert/strict'
 import { Worker } from 'node:worker_threads'
 import { type Address, NetworkFault } from '../env/network.ts'
+import type { KeepaliveUpdate } from './keepalive/keepalive-contract.ts'
 import {
   BEATS,
   COUNTERS,
@@ -41,6 +42,8 @@ export interface Watchdog {
   logBegun(): void
   /** It came back, well or not. */
   logFinished(): void
+  /** The watchdog thread also sends the keepalives, which saves the memory of another thread. */
+  updateKeepalives(update: KeepaliveUpdate): void
   stop(): Promise<void>
 }
 
@@ -116,6 +119,10 @@ class CountingWatchdog implements Watchdog {
 
   logFinished(): void {
     Atomics.add(this.#counters, LOG_FINISHED, 1)
+  }
+
+  updateKeepalives(update: KeepaliveUpdate): void {
+    this.#worker.postMessage(update, [])
   }
 
   async stop(): Promise<void> {

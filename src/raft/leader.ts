@@ -128,12 +128,12 @@ export function peerRestarted(core: Core, id: ReplicaId): void {
   core.flushNeeded = true
 }
 
-/** As many election timeouts as the largest message may take. Behind it may be a process whose replica has stopped. */
-const PROLONGED_TIMEOUTS_MAX = 20
+/** How long the largest write may delay a peer's messages. Bounded: the peer's process may outlive its replica. */
+const PROLONGED_TIMEOUTS_MAX = 60
 
 /**
- * A large message is on its way to or from the peer, and the small ones that say that all is well wait behind it. Timers only:
- * nothing is promised by it.
+ * The peer is alive, but a large message or a busy event loop delays its heartbeats and replies. Affects timers
+ * only, never safety.
  */
 export function peerHeard(core: Core, id: ReplicaId): void {
   if (core.role === 'leader') core.peerById.get(id)?.seenAlive()

@@ -255,9 +255,23 @@ test('a leader and a follower between whom a large message is under way do not g
       leader.raft.peerHeard(id(2))
     }
   }
-  pass(15)
+  pass(55)
   assert.deepEqual([follower.raft.role, leader.raft.role], ['follower', 'leader'])
   pass(15)
   assert.notEqual(follower.raft.role, 'follower')
   assert.notEqual(leader.raft.role, 'leader')
+})
+
+test('a large entry is sent once, after a probe without it was accepted', () => {
+  const leader = new Bench({ entries: logOf(1), term: 1 }).lead(2)
+  leader.acknowledge(2, 2)
+  leader.raft.reportUnreachable(id(2))
+  leader.raft.propose(new Uint8Array(3_000_000))
+  const copies = (): number =>
+    find(leader.sent, 'append').filter(({ to, entries }) => to === 2 && entries.at(-1)?.index === 3).length
+  for (let count = 0; count < 3; count++)
+    leader.step('heartbeatReply', { from: id(2), term: leader.raft.term, round: 0, isRepairing: false })
+  assert.equal(copies(), 0)
+  leader.acknowledge(2, 2)
+  assert.equal(copies(), 1)
 })

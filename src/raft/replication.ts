@@ -22,6 +22,8 @@ import { becomeFollower } from './roles.ts'
 
 const NO_ENTRIES: readonly Entry[] = []
 const NO_PAYLOAD = new Uint8Array(0)
+/** Every heartbeat reply repeats a probe, so a larger entry waits until an empty probe has been accepted. */
+const PROBE_BYTES_MAX = 2 * 1024 * 1024
 
 /** First acts of a new leader: nothing is known of the peers, and an entry of its own term must commit first (§8). */
 export function startLeading(core: Core): void {
@@ -132,7 +134,9 @@ function lastToSend(core: Core, peer: Progress): LogIndex {
   if (peer.next > log.lastIndex) return none
   const end = Math.min(log.lastIndex, none + MESSAGE_ENTRIES_MAX) as LogIndex
   const last = log.lastWithin(peer.next, end, options.maxMessageBytes)
-  return peer.inflights.hasRoomFor(log.bytesBetween(none, last)) ? last : none
+  const bytes = log.bytesBetween(none, last)
+  if (peer.state === 'probe' && bytes > PROBE_BYTES_MAX) return none
+  return peer.inflights.hasRoomFor(bytes) ? last : none
 }
 
 /** Only a peer that shows signs of life: a snapshot is too dear to send into the void. */

@@ -18,15 +18,26 @@ async function makeWorld(faultFor: (call: string) => EngineFault | null = () => 
   const lines: string[] = []
   const gated = createGatedEngine(await createMemoryEngineStore({ faultFor }).open('e'))
   const store = freshStore(gated.engine, {}, { onFailure: () => events.push('store failed') })
-  const world = { logBytes: 1_000, canCut: true, ends: 0, neededAfter: null as LogIndex | null }
+  const world = {
+    logBytes: 1_000,
+    canCut: true,
+    isFirstOversized: false,
+    ends: 0,
+    neededAfter: null as LogIndex | null,
+  }
   const raft = fakeRaft({
     get logBytes() {
       return world.logBytes
     },
     compactionPoint(upTo, keepBytes) {
+      if (keepBytes === 0)
+        return world.isFirstOversized
+          ? { position: { index: upTo, term: makeTerm(1) }, membership: MEMBERSHIP }
+          : null
       events.push(`cuttable to ${upTo}, keeping ${keepBytes}`)
       return world.canCut ? { position: { index: upTo, term: makeTerm(1) }, membership: MEMBERSHIP } : null
     },
+    status: () => ({ firstIndex: 1 }),
     compact: (index) => events.push(`forget ${index}`),
   } as Partial<Raft>)
   const persister = { setBase: (position: { index: number }) => events.push(`base ${position.index}`) }
@@ -143,4 +154,13 @@ test("an engine that can't persist: nothing is cut, and the store has failed", a
   await compactor.stop()
   assert.deepEqual(events, ['store failed'])
   assert.deepEqual(lines, ['the log could not be cut'])
+})
+
+test('an entry larger than the log limit is compacted, and the entries after it are retained', async () => {
+  const { compactor, store, events, world } = await makeWorld()
+  Object.assign(world, { canCut: false, isFirstOversized: true })
+  apply(store)
+  apply(store)
+  await compactor.cutNow()
+  assert.deepEqual(events, ['cuttable to 2, keeping 100', 'base 1', 'forget 1'])
 })

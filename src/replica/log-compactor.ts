@@ -7,7 +7,7 @@ import type { LogIndex } from '../base/log-entry.ts'
 import type { Clock } from '../env/clock.ts'
 import type { Logger } from '../env/logger.ts'
 import { encodeMembership } from '../raft/membership-codec.ts'
-import type { Raft } from '../raft/raft.ts'
+import type { Raft, SnapshotPosition } from '../raft/raft.ts'
 import type { GroupOptions } from './group-options.ts'
 import type { Persister } from './persister.ts'
 import type { SnapshotDispatch } from './snapshot/snapshot-dispatch.ts'
@@ -120,10 +120,17 @@ export class LogCompactor {
     const durable = await this.#store.persist()
     const needed = this.isDue ? null : this.#snapshots.neededAfter
     const upTo = Math.min(durable.position.index, needed ?? Number.POSITIVE_INFINITY) as LogIndex
-    const base = this.#raft.compactionPoint(upTo, this.#options.logKeepBytes)
+    const base =
+      this.#raft.compactionPoint(upTo, this.#options.logKeepBytes) ?? this.#pastOversizedEntry(upTo)
     if (base === null) return
     this.#persister.setBase(base.position, encodeMembership(base.membership))
     this.#raft.compact(base.position.index)
+  }
+
+  /** An entry that alone exceeds the log's limit is not retained for followers: compaction would stay due for ever. */
+  #pastOversizedEntry(upTo: LogIndex): SnapshotPosition | null {
+    if (!this.isDue) return null
+    return this.#raft.compactionPoint(Math.min(upTo, this.#raft.status().firstIndex) as LogIndex, 0)
   }
 
   async stop(): Promise<void> {

@@ -27,6 +27,7 @@ export class Persister {
   #steps: Step[] = []
   #lastNumber = 0
   #generation = 0
+  #largestEntryBytes = 0
   #failure: Error | null = null
 
   constructor(group: GroupId, log: SharedLog, onFailure: (error: Error) => void) {
@@ -49,8 +50,17 @@ export class Persister {
     return this.#steps[0]?.number ?? null
   }
 
+  /** The size of the largest entry appended since the previous call. */
+  takeLargestEntryBytes(): number {
+    const bytes = this.#largestEntryBytes
+    this.#largestEntryBytes = 0
+    return bytes
+  }
+
   /** `onDurable` runs in the order of the calls, and at once when there is nothing to write or wait for. */
   persist(ready: Ready, onDurable: () => void): void {
+    for (const { payload } of ready.entries)
+      this.#largestEntryBytes = Math.max(this.#largestEntryBytes, payload.length)
     this.#add(recordsOf(this.#group, ready), onDurable)
   }
 

@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import { makeReplicaId } from '../base/ids.ts'
 import type { Raft } from '../raft/raft.ts'
 import { bestSuccessor } from './leadership.ts'
-import { StallWatch } from './stall.ts'
+import { Stalls, StallWatch } from './stall.ts'
 
 const TICK_MS = 10
 const TICKS = 100
@@ -68,4 +68,35 @@ test('leadership goes around among those that have all that is committed', () =>
   assert.equal(bestSuccessor(raftOf(1, { 2: 7, 3: 8 })), 3, 'else to the one that is furthest along')
   assert.equal(bestSuccessor(raftOf(1, { 2: 10 }, [2])), null)
   assert.equal(bestSuccessor(raftOf(1, {})), null)
+})
+
+test('large entries postpone a leadership transfer in proportion to their size, up to a limit', () => {
+  const secondsUntilTransfer = (entryBytesAt: (tick: number) => number): number => {
+    const state = { tick: 0, isStalled: false }
+    const parts = {
+      persister: { oldestWaiting: null, takeLargestEntryBytes: () => entryBytesAt(state.tick) },
+      applier: { queuedEntries: 1, progress: 0 },
+      compactor: { isFull: false, cuts: 0 },
+      isOvertaken: () => false,
+      isUnfit: () => false,
+      isShort: () => false,
+    }
+    const stalls = new Stalls(parts, TICK_MS, () => {
+      state.isStalled = true
+    })
+    for (; !state.isStalled && state.tick < 60 * TICKS; state.tick++) stalls.tick(true)
+    return Math.round(state.tick / TICKS)
+  }
+  assert.equal(
+    secondsUntilTransfer(() => 100_000),
+    1,
+  )
+  assert.equal(
+    secondsUntilTransfer((tick) => (tick === 0 ? 2_200_000 : 0)),
+    5,
+  )
+  assert.equal(
+    secondsUntilTransfer(() => 60e6),
+    10,
+  )
 })

@@ -7,6 +7,12 @@ import type { LogCompactor } from './log-compactor.ts'
 import type { Persister } from './persister.ts'
 
 const STALL_MS = 1_000
+/**
+ * A large entry is synced, applied and flushed in single long steps, on every replica alike, so a leadership
+ * transfer would not help. For the next `GRACE_MS_MAX`, each `GRACE_BYTES` of it allow another `STALL_MS`.
+ */
+const GRACE_BYTES = 512 * 1024
+const GRACE_MS_MAX = 9_000
 /** Where the disk is nearly full on all machines, whoever leads is as good as any other. */
 const SHORTAGE_MS = 10_000
 
@@ -34,7 +40,7 @@ export class StallWatch {
     return this.#ticks
   }
 
-  tick(isLeader: boolean): void {
+  tick(isLeader: boolean, graceTicks = 0): void {
     const waiting = this.#waiting()
     const isNewLeader = isLeader && !this.#wasLeader
     this.#wasLeader = isLeader
@@ -45,14 +51,14 @@ export class StallWatch {
       return
     }
     this.#ticks += 1
-    if (this.#ticks < this.#ticksMax || !isLeader) return
+    if (this.#ticks < this.#ticksMax + graceTicks || !isLeader) return
     this.#ticks = 0
     this.#onStall()
   }
 }
 
 export type StallParts = {
-  readonly persister: Pick<Persister, 'oldestWaiting'>
+  readonly persister: Pick<Persister, 'oldestWaiting' | 'takeLargestEntryBytes'>
   readonly applier: Pick<Applier<unknown, unknown>, 'queuedEntries' | 'progress'>
   readonly compactor: Pick<LogCompactor, 'isFull' | 'cuts'>
   /** Asked of a leader: a follower has written entries that its own log has not. */
@@ -70,6 +76,9 @@ export class Stalls {
   readonly #cutting: StallWatch
   readonly #unfit: StallWatch
   readonly #shortage: StallWatch
+  readonly #persister: StallParts['persister']
+  #graceMs = 0
+  #graceAgeMs = 0
 
   /** `onStall` is told what a leader has not done for a while. */
   constructor(
@@ -80,6 +89,7 @@ export class Stalls {
     const watch = (waiting: Waiting, what: string, stallMs?: number): StallWatch =>
       new StallWatch(waiting, tickMs, () => onStall(what), stallMs)
     this.#tickMs = tickMs
+    this.#persister = persister
     // Where all disks are as slow, leadership would go round and round, and each election costs more syncs.
     this.#log = new StallWatch(
       () => persister.oldestWaiting,
@@ -103,9 +113,16 @@ export class Stalls {
   }
 
   tick(isLeader: boolean): void {
-    this.#log.tick(isLeader)
-    this.#applying.tick(isLeader)
-    this.#cutting.tick(isLeader)
+    const earnedMs = Math.floor(this.#persister.takeLargestEntryBytes() / GRACE_BYTES) * STALL_MS
+    this.#graceAgeMs += this.#tickMs
+    if (earnedMs >= this.#graceMs || this.#graceAgeMs > GRACE_MS_MAX) {
+      this.#graceMs = Math.min(earnedMs, GRACE_MS_MAX)
+      this.#graceAgeMs = 0
+    }
+    const graceTicks = this.#graceMs / this.#tickMs
+    this.#log.tick(isLeader, graceTicks)
+    this.#applying.tick(isLeader, graceTicks)
+    this.#cutting.tick(isLeader, graceTicks)
     this.#unfit.tick(isLeader)
     this.#shortage.tick(isLeader)
   }

@@ -47,6 +47,8 @@ export type PeerConnectionCallbacks = {
 /** This side. */
 export type Speaker = {
   readonly hello: () => Hello
+  /** Receives every hello of the other side, including one that is then rejected. */
+  readonly observe?: (hello: Hello) => void
   readonly clock: Pick<ClusterClock, 'ownWallMs' | 'monotonicMs'>
 }
 
@@ -79,12 +81,12 @@ export class PeerConnection {
     this.#splitter.bytesMax = HELLO_BYTES_MAX
     connection.handle({
       onOpen: () => {
-        if (direction === 'outgoing') this.#sendHello()
+        if (direction === 'outgoing') this.send(this.helloFrame())
       },
       onData: (chunk) => this.#onData(chunk),
       onClose: () => this.#onClose(),
     })
-    if (direction === 'incoming') this.#sendHello()
+    if (direction === 'incoming') this.send(this.helloFrame())
   }
 
   /** The other side's; null until it came. */
@@ -193,6 +195,7 @@ export class PeerConnection {
     const hello = decodeHello(body)
     const wallMs = body.u64()
     body.expectEnd()
+    this.#speaker.observe?.(hello)
     const ours = this.#speaker.hello()
     const isForeign = hello.clusterId !== '' && ours.clusterId !== '' && hello.clusterId !== ours.clusterId
     if (isForeign) {
@@ -261,20 +264,19 @@ export class PeerConnection {
     this.close()
   }
 
-  #sendHello(): void {
+  /** This side's hello. */
+  helloFrame(): Uint8Array {
     const { clusterId, from, incarnation, nodeId, address } = this.#speaker.hello()
-    this.send(
-      makeFrame(FrameType.hello, (writer) => {
-        writer.u8(PROTOCOL_VERSION)
-        writer.byteString(clusterId)
-        writer.varint(from ?? 0)
-        writer.varint(incarnation)
-        writer.byteString(nodeId)
-        writer.byteString(utf8ToBytes(address.host))
-        writer.u16(address.port)
-        this.#writeClock(writer)
-      }),
-    )
+    return makeFrame(FrameType.hello, (writer) => {
+      writer.u8(PROTOCOL_VERSION)
+      writer.byteString(clusterId)
+      writer.varint(from ?? 0)
+      writer.varint(incarnation)
+      writer.byteString(nodeId)
+      writer.byteString(utf8ToBytes(address.host))
+      writer.u16(address.port)
+      this.#writeClock(writer)
+    })
   }
 }
 

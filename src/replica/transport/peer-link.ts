@@ -3,16 +3,20 @@ import { backoff } from '../../base/backoff.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Timer } from '../../env/clock.ts'
+import type { Keepalive } from '../../env/keepalive.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Address, Network } from '../../env/network.ts'
 import type { Random } from '../../env/random.ts'
+import { NoticeKind } from '../request-kinds.ts'
 import type { ClusterClock } from './cluster-clock.ts'
+import { FrameType, makeFrame } from './frame.ts'
 import type { Hello, OnResponse, PeerConnection } from './peer-connection.ts'
 
 export type TransportWorld = {
   readonly network: Network
   /** Taken instead, where there is one of its own for this. */
   readonly peerNetwork?: Network
+  readonly keepalive?: Keepalive
   /** It is told what the peers' clocks show. */
   readonly clock: ClusterClock
   readonly random: Random
@@ -29,6 +33,8 @@ const PING_MS = 500
  * nothing, and TCP alone would go on trying for a quarter of an hour. Covers the hello too.
  */
 const SILENT_PINGS_MAX = 6
+/** The limit while the peer sends keepalives: it is alive, but has not read the pings yet. */
+const BUSY_PINGS_MAX = 20
 /** Beyond this many unsent bytes messages are dropped and requests fail: the peer reads slower than we write. */
 const BUFFERED_BYTES_MAX = 128 * 1024 * 1024
 /** Bulk transfers wait above this. */
@@ -53,6 +59,8 @@ export class PeerLink {
   #pingTimer: Timer | null = null
   #silentPings = 0
   #chunksAtPing = 0
+  #isPeerBusy = false
+  #stopKeepalives: (() => void) | undefined
   #isStopped = false
 
   constructor(peer: ReplicaId, address: Address, world: TransportWorld, callbacks: PeerLinkCallbacks) {
@@ -81,6 +89,10 @@ export class PeerLink {
   dropEarlier(incarnation: number): void {
     const known = this.#connection?.hello?.incarnation ?? incarnation
     if (known < incarnation) this.#connection?.abandon()
+  }
+
+  onKeepalive(): void {
+    this.#isPeerBusy = true
   }
 
   reconnect(): void {
@@ -130,7 +142,9 @@ export class PeerLink {
     if (connection === null || this.#isStopped) return
     this.#silentPings = connection.receivedChunks === this.#chunksAtPing ? this.#silentPings + 1 : 0
     this.#chunksAtPing = connection.receivedChunks
-    if (this.#silentPings > SILENT_PINGS_MAX) {
+    const silentPingsMax = this.#isPeerBusy ? BUSY_PINGS_MAX : SILENT_PINGS_MAX
+    this.#isPeerBusy = false
+    if (this.#silentPings > silentPingsMax) {
       connection.close()
       return
     }
@@ -141,6 +155,12 @@ export class PeerLink {
   #onHello(hello: Hello): void {
     if (hello.from === this.#peer) {
       this.#failures = 0
+      // Both connections have the same lifetime, because the peer treats any close as a hint that this node died.
+      this.#stopKeepalives = this.#world.keepalive?.add({
+        address: this.#address,
+        hello: (this.#connection as PeerConnection).helloFrame(),
+        message: makeFrame(FrameType.notice, (writer) => writer.u8(NoticeKind.receiving)),
+      })
       return
     }
     // A node that is joining does not know its number yet when its peers first hear of it.
@@ -158,6 +178,7 @@ export class PeerLink {
 
   #onClosed(wasUp: boolean): void {
     this.#connection = null
+    this.#stopKeepalives?.()
     this.#pingTimer?.cancel()
     if (this.#isStopped) return
     const ceilingMs = backoff(RECONNECT_MS_MIN, RECONNECT_MS_MAX, this.#failures)

@@ -11,6 +11,8 @@ import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import type { GroupId, NodeId, ReplicaId } from '../../base/ids.ts'
 import type { Address, Connection, Listener, Network } from '../../env/network.ts'
+import { NoticeKind } from '../request-kinds.ts'
+import { type ForeignPeer, ForeignPeers } from './foreign-peers.ts'
 import { FrameType, makeFrame } from './frame.ts'
 import { Incarnations } from './incarnations.ts'
 import type { OnResponse } from './peer-connection.ts'
@@ -56,6 +58,9 @@ export class Transport {
   readonly #incoming = new Set<PeerConnection>()
   readonly #incarnations = new Incarnations()
   readonly #speaker: Speaker
+  readonly #foreignPeers: ForeignPeers
+  /** The connections of `requestAt`. */
+  readonly #temporary = new Set<PeerConnection>()
   #identity: TransportIdentity
   #listener: Listener | null = null
   #isStopped = false
@@ -65,7 +70,16 @@ export class Transport {
     this.#network = world.peerNetwork ?? world.network
     this.#identity = identity
     this.#callbacks = callbacks
-    this.#speaker = { hello: () => this.#hello(), clock: world.clock }
+    this.#foreignPeers = new ForeignPeers(world.clock)
+    this.#speaker = {
+      hello: () => this.#hello(),
+      observe: (hello) => this.#foreignPeers.observe(hello, this.#identity.clusterId),
+      clock: world.clock,
+    }
+  }
+
+  get foreignPeers(): readonly ForeignPeer[] {
+    return this.#foreignPeers.list(this.#identity.clusterId)
   }
 
   async listen(address: Address): Promise<Address> {
@@ -161,14 +175,17 @@ export class Transport {
     write: (writer: ByteWriter) => void,
     onResponse: OnResponse,
   ): () => void {
-    const connection = this.#connect(address, {
+    // Without a replica ID, or the peer would take the close for a hint that this node died.
+    const anonymous = { ...this.#speaker, hello: () => ({ ...this.#hello(), from: null }) }
+    const connection: PeerConnection = this.#connect(address, anonymous, {
       onHello: () =>
         connection.request(kind, write, (body) => {
           onResponse(body)
           connection.close()
         }),
-      onClosed: () => {},
+      onClosed: () => this.#temporary.delete(connection),
     })
+    this.#temporary.add(connection)
     connection.onNeverUp(() => onResponse(null))
     return () => connection.close()
   }
@@ -177,7 +194,7 @@ export class Transport {
     this.#isStopped = true
     for (const link of this.#links.values()) link.stop()
     this.#links.clear()
-    for (const connection of this.#incoming) connection.close()
+    for (const connection of [...this.#incoming, ...this.#temporary]) connection.close()
     this.#incoming.clear()
     await this.#listener?.close()
   }
@@ -187,17 +204,18 @@ export class Transport {
       if (from === peer && this.#links.has(peer)) this.#world.clock.hear(peer, reading)
     }
     return new PeerLink(peer, address, this.#world, {
-      connect: (to, callbacks) => this.#connect(to, { ...callbacks, onClock }),
+      connect: (to, callbacks) => this.#connect(to, this.#speaker, { ...callbacks, onClock }),
       onClosed: () => this.#callbacks.onPeerClosed(peer),
     })
   }
 
   #connect(
     address: Address,
+    speaker: Speaker,
     callbacks: Pick<PeerConnectionCallbacks, 'onHello' | 'onClock' | 'onClosed'>,
   ): PeerConnection {
     const connection = this.#network.connect(address, { timeoutMs: CONNECT_TIMEOUT_MS })
-    return new PeerConnection(connection, 'outgoing', this.#speaker, {
+    return new PeerConnection(connection, 'outgoing', speaker, {
       ...callbacks,
       admit: (hello) => this.#admit(hello),
       onFrame: (type) => {
@@ -270,7 +288,9 @@ export class Transport {
       return true
     }
     if (type !== FrameType.notice) return false
-    this.#callbacks.onNotice(body.u8(), from, body)
+    const kind = body.u8()
+    if (kind === NoticeKind.receiving) this.#links.get(from)?.onKeepalive()
+    this.#callbacks.onNotice(kind, from, body)
     return true
   }
 

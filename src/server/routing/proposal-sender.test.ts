@@ -37,6 +37,7 @@ class Hands {
   readonly failures: string[] = []
   readonly fallen: true[] = []
   isConnected = true
+  commandBytes = 10
   refusal: Taken | null = null
   readonly raft = { term: makeTerm(1), leader: LEADER as ReplicaId | null }
   #numbers = 0
@@ -97,7 +98,7 @@ class Hands {
     const operations = keys.map((key) => {
       const operation = {
         command: { kind: 'set', key, value: '' },
-        bytes: 10,
+        bytes: this.commandBytes,
         sentTo: LEADER,
         attempt: 1,
         isDone: false,
@@ -268,4 +269,14 @@ test('a leader can have taken no more than was sent', () => {
   at.refusal = { kind: 'taken', next: 3, closedBy: null }
   at.send('a')
   assert.throws(() => at.carry(0), MalformedBytes)
+})
+
+test('a large command is retransmitted only after a longer timeout', () => {
+  const at = new Hands()
+  at.commandBytes = 60e6
+  at.send('a')
+  at.pass(7 * ANSWER_TIMEOUT_MS)
+  assert.equal(at.requests.length, 1)
+  at.pass(2 * ANSWER_TIMEOUT_MS)
+  assert.equal(at.requests.length, 2)
 })

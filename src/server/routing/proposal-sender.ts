@@ -25,6 +25,7 @@ import {
   writeProposalAnswer,
   writeProposalHeader,
 } from './proposal-codec.ts'
+import { transferAllowanceMs } from './transfer-allowance.ts'
 
 /** Commands of one request; more become several. */
 const REQUEST_COMMANDS_MAX = 1_024
@@ -54,6 +55,8 @@ type Transmission<Command, Reply> = {
   next: number
   /** Requests without an answer, of those sent since all was last sent again. */
   open: number
+  /** The size of the commands in all unanswered requests. */
+  openBytes: number
   round: number
   /** When all was last sent again, or the leader last answered. */
   quietSinceMs: number
@@ -119,7 +122,16 @@ export class ProposalSender<Command, Reply> {
 
   #begin(group: Group<Command, Reply>, stream: SentStream<Command, Reply>): Transmission<Command, Reply> {
     const quietSinceMs = this.#options.clock.monotonicMs()
-    return { group, stream, next: stream.taken, open: 0, round: 0, quietSinceMs, hasFailed: false }
+    return {
+      group,
+      stream,
+      next: stream.taken,
+      open: 0,
+      openBytes: 0,
+      round: 0,
+      quietSinceMs,
+      hasFailed: false,
+    }
   }
 
   #transmit(transmission: Transmission<Command, Reply>): void {
@@ -149,7 +161,10 @@ export class ProposalSender<Command, Reply> {
         if (!sender.isGone) codec.machine.encode(command, writer)
       }
     }
+    const bytes = sent.reduce((sum, one) => sum + one.bytes, 0)
+    transmission.openBytes += bytes
     transport.request(RequestKind.propose, stream.leader, write, (body) => {
+      transmission.openBytes -= bytes
       const isPresent = transmission.round === round
       if (isPresent) transmission.open -= 1
       if (body !== null)
@@ -207,7 +222,8 @@ export class ProposalSender<Command, Reply> {
       this.#transmissions.delete(stream)
       return
     }
-    const isQuiet = clock.monotonicMs() - transmission.quietSinceMs >= answerTimeoutMs
+    const timeoutMs = answerTimeoutMs + transferAllowanceMs(transmission.openBytes)
+    const isQuiet = clock.monotonicMs() - transmission.quietSinceMs >= timeoutMs
     const isReachable = group.raft.leader === stream.leader && transport.isConnected(stream.leader)
     if ((transmission.hasFailed || isQuiet) && isReachable) this.#repeat(transmission)
   }

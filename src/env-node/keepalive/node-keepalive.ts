@@ -1,0 +1,37 @@
+/** The main thread's half of `Keepalive`: records event loop turns and passes the targets to the sending thread. */
+import type { Keepalive, KeepaliveTarget } from '../../env/keepalive.ts'
+import type { PeerCertificates } from '../peer-certificates.ts'
+import { type KeepaliveUpdate, sharedClockMs } from './keepalive-contract.ts'
+
+export interface NodeKeepalive extends Keepalive {
+  /** Call on every timer. A node with peers runs one at least twice per heartbeat interval. */
+  recordTurn(): void
+}
+
+export function createNodeKeepalive(
+  electionTimeoutMs: number,
+  certificates: Pick<PeerCertificates, 'read'> | null,
+  post: (update: KeepaliveUpdate) => void,
+): NodeKeepalive {
+  const lastTurn = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT))
+  const targets = new Map<number, KeepaliveTarget>()
+  const publish = (): void =>
+    post({ lastTurn, electionTimeoutMs, targets, certificates: certificates?.read() ?? null })
+  let nextId = 0
+
+  function recordTurn(): void {
+    if (targets.size > 0) Atomics.store(lastTurn, 0, sharedClockMs())
+  }
+
+  function add(target: KeepaliveTarget): () => void {
+    const id = nextId++
+    targets.set(id, target)
+    recordTurn()
+    publish()
+    return () => {
+      if (targets.delete(id)) publish()
+    }
+  }
+
+  return { add, recordTurn }
+}
