@@ -5,7 +5,7 @@ import { createGatedEngine, settled } from '../../test/gated-engine.ts'
 import { freshStore, HandClock, recordingLogger } from '../../test/replica-parts.ts'
 import { type LogIndex, makeLogIndex, makeTerm } from '../base/log-entry.ts'
 import { EngineFault } from '../env/engine.ts'
-import type { Raft } from '../raft/raft.ts'
+import type { Raft, RaftStatus } from '../raft/raft.ts'
 import { createMemoryEngineStore } from '../storage/memory-engine.ts'
 import { LogCompactor } from './log-compactor.ts'
 import type { Persister } from './persister.ts'
@@ -37,7 +37,7 @@ async function makeWorld(faultFor: (call: string) => EngineFault | null = () => 
       events.push(`cuttable to ${upTo}, keeping ${keepBytes}`)
       return world.canCut ? { position: { index: upTo, term: makeTerm(1) }, membership: MEMBERSHIP } : null
     },
-    status: () => ({ firstIndex: 1 }),
+    status: () => ({ firstIndex: 1 }) as RaftStatus,
     compact: (index) => events.push(`forget ${index}`),
   } as Partial<Raft>)
   const persister = { setBase: (position: { index: number }) => events.push(`base ${position.index}`) }

@@ -9,7 +9,8 @@ import type { Persister } from './persister.ts'
 const STALL_MS = 1_000
 /**
  * A large entry is synced, applied and flushed in single long steps, on every replica alike, so a leadership
- * transfer would not help. For the next `GRACE_MS_MAX`, each `GRACE_BYTES` of it allow another `STALL_MS`.
+ * transfer would not help. Each `GRACE_BYTES` of it allow another `STALL_MS`, until the replica has run for
+ * `GRACE_MS_MAX` without waiting.
  */
 const GRACE_BYTES = 512 * 1024
 const GRACE_MS_MAX = 9_000
@@ -114,7 +115,7 @@ export class Stalls {
 
   tick(isLeader: boolean): void {
     const earnedMs = Math.floor(this.#persister.takeLargestEntryBytes() / GRACE_BYTES) * STALL_MS
-    this.#graceAgeMs += this.#tickMs
+    if (this.behindMs === 0 && this.#cutting.ticks === 0) this.#graceAgeMs += this.#tickMs
     if (earnedMs >= this.#graceMs || this.#graceAgeMs > GRACE_MS_MAX) {
       this.#graceMs = Math.min(earnedMs, GRACE_MS_MAX)
       this.#graceAgeMs = 0
