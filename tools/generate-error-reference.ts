@@ -7,6 +7,7 @@ import { ERROR_TYPES, TYPE_ADVICE } from '../src/base/error-row.ts'
 import {
   GRPC_ERRORS,
   GRPC_NAMES,
+  HTTP_CLASS_ERRORS,
   HTTP_ERRORS,
   SERVICE_ERRORS,
 } from '../src/env-node/object-store/service-error-table.ts'
@@ -91,7 +92,10 @@ function renderServiceErrors(): string {
       [`gRPC ${status} ${name}`, GRPC_ERRORS[Number(status) as keyof typeof GRPC_ERRORS]] as const,
   )
   const http = Object.entries(HTTP_ERRORS).map(([status, name]) => [`HTTP ${status}`, name] as const)
-  const rows = [...Object.entries(SERVICE_ERRORS), ...grpc, ...http].map(([word, name]) => {
+  const classes = Object.entries(HTTP_CLASS_ERRORS).map(
+    ([digit, name]) => [`other HTTP ${digit}xx`, name] as const,
+  )
+  const rows = [...Object.entries(SERVICE_ERRORS), ...grpc, ...http, ...classes].map(([word, name]) => {
     const { code, type } = ERROR_CATALOGUE[name]
     return `| ${word} | [${code} ${name}](#${code}-${name.toLowerCase()}) | ${type} |`
   })

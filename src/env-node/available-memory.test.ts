@@ -1,25 +1,48 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { availableMemoryBytes, cachedFileBytes, statisticsPaths } from './available-memory.ts'
+import { availableMemoryBytes, measureMemory } from './available-memory.ts'
 
-test('files that the kernel keeps in memory are free', () => {
-  assert.equal(cachedFileBytes('anon 500\nfile 90\ninactive_file 60\nactive_file 30\n'), 90)
-  const withGroupsBelow = 'inactive_file 1\nactive_file 2\ntotal_inactive_file 40\ntotal_active_file 5\n'
-  assert.equal(cachedFileBytes(withGroupsBelow), 45)
-  assert.equal(cachedFileBytes(''), 0)
+function measure(membership: string, files: Record<string, string>, platform = 'linux') {
+  const read = (path: string) =>
+    path === '/proc/self/cgroup' ? membership : (files[path.replace('/sys/fs/cgroup/', '')] ?? '')
+  const { limitBytes, availableBytes } = measureMemory({
+    platform,
+    totalBytes: 9_000,
+    freeBytes: 5_000,
+    residentBytes: () => 100,
+    read,
+  })
+  return [limitBytes, availableBytes]
+}
+
+test('the limit of a parent cgroup applies, and its page cache is free', () => {
+  const files = {
+    'slice/unit/memory.max': 'max\n',
+    'slice/memory.max': '1000\n',
+    'slice/memory.current': '900\n',
+    'slice/memory.stat': 'anon 500\nfile 90\ninactive_file 60\nactive_file 30\n',
+  }
+  assert.deepEqual(measure('0::/slice/unit\n', files), [1_000, 190])
 })
 
-test('the statistics are those of the group that limits the process', () => {
-  const version1 = '9:name=systemd:/\n4:cpu,memory:/a/b\n1:cpu:/c\n0::/\n'
-  assert.deepEqual(statisticsPaths(version1), [
-    '/sys/fs/cgroup/memory/a/b/memory.stat',
-    '/sys/fs/cgroup/memory/memory.stat',
-  ])
-  assert.deepEqual(statisticsPaths('0::/system.slice/holdfast.service\n'), [
-    '/sys/fs/cgroup/system.slice/holdfast.service/memory.stat',
-    '/sys/fs/cgroup/memory.stat',
-  ])
-  assert.deepEqual(new Set(statisticsPaths('')), new Set(['/sys/fs/cgroup/memory.stat']))
+test('a container on cgroup v1 is bound by its hard limit, not its soft limit', () => {
+  const files = {
+    'memory/memory.limit_in_bytes': '1000\n',
+    'memory/memory.soft_limit_in_bytes': '200\n',
+    'memory/memory.usage_in_bytes': '400\n',
+    'memory/memory.stat': 'inactive_file 1\nactive_file 2\ntotal_inactive_file 40\ntotal_active_file 5\n',
+  }
+  const membership = '9:name=systemd:/\n4:cpu,memory:/a/b\n1:cpu:/c\n0::/\n'
+  assert.deepEqual(measure(membership, files), [1_000, 645])
+  assert.deepEqual(
+    measure(membership, { ...files, 'memory/memory.stat': 'hierarchical_memory_limit 700\n' }),
+    [700, 300],
+  )
+})
+
+test('without a limit the host decides; on macOS its count of free pages does not', () => {
+  assert.deepEqual(measure('', {}), [9_000, 5_000])
+  assert.deepEqual(measure('', {}, 'darwin'), [9_000, 8_900])
 })
 
 test('there is memory left for a test', () => {

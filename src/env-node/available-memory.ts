@@ -1,70 +1,86 @@
 /**
- * What the process may still take of memory. In a container the kernel counts the files that it keeps in memory
- * as used, and lets go of them when somebody needs the room: they are free here, or every node that has written
- * enough would seem to have no memory left.
+ * The memory that the process can still allocate: the least of what the host has available and what each enclosing
+ * cgroup's hard limit leaves. The kernel charges the page cache to a cgroup but reclaims it on demand, so it counts as free.
  *
- * Sources: "Memory Resource Controller" of Linux (memory.stat of both versions of control groups), and libuv's
- * `uv_get_available_memory`, which subtracts all that is counted.
+ * `process.availableMemory()` is not used: it misses the limits of parent cgroups, treats soft limits as hard ones, and
+ * counts the page cache as used.
  */
 import { readFileSync } from 'node:fs'
 import { freemem, totalmem } from 'node:os'
 import { join } from 'node:path'
 
 const FREE_BYTES_MIN = 64 * 1024 * 1024
-/** With little memory what is kept free is this part of it. */
+/** On a small host, the reserve is this share of the memory instead. */
 const FREE_SHARE_MAX = 1 / 16
-const CONTROL_GROUPS = '/sys/fs/cgroup'
-/** Version 1 has names of its own for what includes the groups below. */
-const FILE_FIELDS = [
-  ['inactive_file', 'active_file'],
-  ['total_inactive_file', 'total_active_file'],
-] as const
+const CGROUP_V1 = {
+  root: '/sys/fs/cgroup/memory',
+  limit: 'memory.limit_in_bytes',
+  usage: 'memory.usage_in_bytes',
+  prefix: 'total_',
+}
+const CGROUP_V2 = { root: '/sys/fs/cgroup', limit: 'memory.max', usage: 'memory.current', prefix: '' }
+
+export type MemoryHost = {
+  readonly platform: string
+  readonly totalBytes: number
+  readonly freeBytes: number
+  readonly residentBytes: () => number
+  /** Empty if the file cannot be read. */
+  readonly read: (path: string) => string
+}
+
+export type Memory = { readonly limitBytes: number; readonly availableBytes: number }
 
 export function availableMemoryBytes(): number {
-  const limit = process.constrainedMemory()
-  const counted = process.availableMemory()
-  if (limit === 0 || limit >= totalmem()) return counted
-  return Math.min(freemem(), counted + cachedFileBytes(readOwnStatistics()))
+  return measureMemory(thisHost()).availableBytes
 }
 
-/** What should be left for requests that are under way. */
+/** The reserve for requests in progress. */
 export function minFreeMemoryBytes(): number {
-  const limit = process.constrainedMemory()
-  const total = limit === 0 ? totalmem() : Math.min(limit, totalmem())
-  return Math.min(FREE_BYTES_MIN, total * FREE_SHARE_MAX)
+  return Math.min(FREE_BYTES_MIN, measureMemory(thisHost()).limitBytes * FREE_SHARE_MAX)
 }
 
-/** Of a memory.stat: what the kernel would give back. */
-export function cachedFileBytes(statistics: string): number {
-  const fields = new Map(statistics.split('\n').map((line) => line.split(' ') as [string, string]))
-  const sums = FILE_FIELDS.map((names) => names.reduce((sum, name) => sum + Number(fields.get(name) ?? 0), 0))
-  return Math.max(...sums)
-}
-
-/** Where the memory.stat of the process may be, by its /proc/self/cgroup: inside a container the path may mean nothing. */
-export function statisticsPaths(groups: string): readonly string[] {
-  const lines = groups.split('\n').map((line) => line.split(':'))
-  const first = lines.find(([, controllers]) => controllers?.split(',').includes('memory') === true)
-  const [root, path] =
-    first === undefined
-      ? [CONTROL_GROUPS, lines.find(([number]) => number === '0')?.[2]]
-      : [join(CONTROL_GROUPS, 'memory'), first[2]]
-  return [join(root, path ?? '/', 'memory.stat'), join(root, 'memory.stat')]
-}
-
-/** Empty where there is none: then nothing counts as free that the kernel calls used. */
-function readOwnStatistics(): string {
-  for (const path of statisticsPaths(readOrEmpty('/proc/self/cgroup'))) {
-    const text = readOrEmpty(path)
-    if (text !== '') return text
+export function measureMemory({ platform, totalBytes, freeBytes, residentBytes, read }: MemoryHost): Memory {
+  // macOS keeps almost no page free, and its count of free pages omits those that it can reclaim.
+  if (platform === 'darwin') return { limitBytes: totalBytes, availableBytes: totalBytes - residentBytes() }
+  const membership = read('/proc/self/cgroup')
+  const v1Path = /^\d+:(?:\w+,)*memory(?:,\w+)*:(.*)$/m.exec(membership)?.[1]
+  const files = v1Path === undefined ? CGROUP_V2 : CGROUP_V1
+  const names = (v1Path ?? /^0::(.*)$/m.exec(membership)?.[1] ?? '').split('/').filter((name) => name !== '')
+  let [limitBytes, availableBytes] = [totalBytes, freeBytes]
+  // Inside a container only the root of the path may exist.
+  for (let depth = 0; depth <= names.length; depth++) {
+    const file = (name: string): string => read(join(files.root, ...names.slice(0, depth), name))
+    const statistics = new Map(
+      file('memory.stat')
+        .split('\n')
+        .map((line) => line.split(' ') as [string, string]),
+    )
+    // Version 1 also reports the limits of ancestors that are not mounted.
+    const limit = Number.parseInt(statistics.get('hierarchical_memory_limit') ?? file(files.limit), 10)
+    if (Number.isNaN(limit) || limit >= totalBytes) continue
+    const cached = (list: string): number => Number(statistics.get(`${files.prefix}${list}_file`) ?? 0)
+    const used = Number(file(files.usage)) - cached('active') - cached('inactive')
+    limitBytes = Math.min(limitBytes, limit)
+    availableBytes = Math.min(availableBytes, Math.max(0, limit - used))
   }
-  return ''
+  return { limitBytes, availableBytes }
+}
+
+function thisHost(): MemoryHost {
+  return {
+    platform: process.platform,
+    totalBytes: totalmem(),
+    freeBytes: freemem(),
+    residentBytes: () => process.memoryUsage.rss(),
+    read: readOrEmpty,
+  }
 }
 
 function readOrEmpty(path: string): string {
   try {
     return readFileSync(path, 'utf8')
   } catch {
-    return ''
+    return '' // This level of the hierarchy is not mounted, or has no memory controller.
   }
 }

@@ -35,3 +35,11 @@ test('the end of standard input asks once, and is no second signal', async () =>
   assert.equal(seconds, 1)
   signals.dispose()
 })
+
+test('SIGHUP starts a graceful shutdown, and a second one does not cut it short', async () => {
+  const source = new EventEmitter()
+  const signals = watchStopSignals(source, () => assert.fail('ended at once'), null)
+  source.emit('SIGHUP', 'SIGHUP')
+  source.emit('SIGHUP', 'SIGHUP')
+  assert.equal(await signals.requested, 'SIGHUP')
+})

@@ -1,9 +1,11 @@
 /**
- * When the process is asked to stop, and by what: SIGTERM, SIGINT, or the end of standard input.
- * The first request is an orderly stop; a second signal ends the process at once, since somebody
- * has lost patience and nothing acknowledged can be lost by it.
+ * Requests to stop the process: SIGTERM, SIGINT, SIGHUP, or the end of standard input. The first request starts a
+ * graceful shutdown. A later SIGTERM or SIGINT ends the process at once, which loses no acknowledged write; a later
+ * SIGHUP does not, because a closing terminal may send several.
  */
 import type { Readable } from 'node:stream'
+
+const SIGNALS = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const
 
 export type StopSignals = {
   /** Resolves with what asked first; never rejects. */
@@ -13,8 +15,8 @@ export type StopSignals = {
 
 /** The part of `process` that is used. */
 export type SignalSource = {
-  on(signal: 'SIGTERM' | 'SIGINT', listener: (signal: string) => void): unknown
-  off(signal: 'SIGTERM' | 'SIGINT', listener: (signal: string) => void): unknown
+  on(signal: NodeJS.Signals, listener: (signal: string) => void): unknown
+  off(signal: NodeJS.Signals, listener: (signal: string) => void): unknown
 }
 
 export function watchStopSignals(
@@ -25,7 +27,7 @@ export function watchStopSignals(
   const { promise, resolve } = Promise.withResolvers<string>()
   let isRequested = false
   const onSignal = (signal: string): void => {
-    if (isRequested) return onSecond()
+    if (isRequested && signal !== 'SIGHUP') return onSecond()
     isRequested = true
     resolve(signal)
   }
@@ -34,14 +36,12 @@ export function watchStopSignals(
     isRequested = true
     resolve('end of standard input')
   }
-  source.on('SIGTERM', onSignal)
-  source.on('SIGINT', onSignal)
+  for (const signal of SIGNALS) source.on(signal, onSignal)
   standardInput?.on('end', onEnd).on('close', onEnd).on('error', onEnd).resume()
   return {
     requested: promise,
     dispose: () => {
-      source.off('SIGTERM', onSignal)
-      source.off('SIGINT', onSignal)
+      for (const signal of SIGNALS) source.off(signal, onSignal)
       standardInput?.off('end', onEnd).off('close', onEnd).off('error', onEnd).pause()
     },
   }

@@ -8,7 +8,7 @@
  * - Versions are ETags without quotes: Ceph compares them only so, and AWS takes both.
  * - A `put` is not told the time; the answer's `Date` is of the same clock, in whole seconds.
  */
-import type { Buffer } from 'node:buffer'
+import { Buffer } from 'node:buffer'
 import type { Readable } from 'node:stream'
 import {
   AbortMultipartUploadCommand,
@@ -135,6 +135,15 @@ class S3Driver implements ObjectDriver {
       Bucket: this.#bucket,
       Delete: { Objects: keys.map((Key) => ({ Key })), Quiet: true },
     })
+    // The SDK sends only a CRC32 here; MinIO and others before 2025 require Content-MD5.
+    command.middlewareStack.add(
+      (next) => async (input) => {
+        const { headers, body } = input.request as { headers: Record<string, string>; body: string }
+        headers['content-md5'] = (await contentSum(Buffer.from(body))).toString('base64')
+        return next(input)
+      },
+      { step: 'build', name: 'addContentMd5' },
+    )
     const { Errors } = await this.#client.send(command, { abortSignal })
     const [first] = Errors ?? []
     if (first === undefined) return

@@ -69,6 +69,9 @@ export const SERVICE_ERRORS = {
   RequestTimeout: 'networkTimeout',
   TimeoutError: 'networkTimeout',
   REQUEST_SEND_ERROR: 'connectionLost',
+  // Azure's client reports a truncated reply as one of these. The guard recognises its own aborts by their signal.
+  AbortError: 'connectionLost',
+  PARSE_ERROR: 'connectionLost',
   IncompleteBody: 'connectionLost',
   ERR_STREAM_PREMATURE_CLOSE: 'connectionLost',
   BadDigest: 'transferDamaged',
@@ -96,6 +99,12 @@ export const HTTP_ERRORS = {
   503: 'serviceFailed',
   504: 'serviceFailed',
 } as const satisfies Record<number, ErrorName>
+
+/** For a status without a row above, by its first digit: proxies and gateways add their own. */
+export const HTTP_CLASS_ERRORS: Readonly<Record<number, ErrorName>> = {
+  4: 'requestRefused',
+  5: 'serviceFailed',
+}
 
 /** By number, as gRPC clients report them; 0 is no error and 2, UNKNOWN, says nothing. */
 export const GRPC_ERRORS = {

@@ -7,7 +7,7 @@
  */
 import type { ErrorName } from '../../base/error-catalogue.ts'
 import { CAUSE_DEPTH_MAX, StorageError, storageError, toStorageError } from '../../base/errors.ts'
-import { GRPC_ERRORS, HTTP_ERRORS, SERVICE_ERRORS } from './service-error-table.ts'
+import { GRPC_ERRORS, HTTP_CLASS_ERRORS, HTTP_ERRORS, SERVICE_ERRORS } from './service-error-table.ts'
 
 type Shape = {
   readonly name?: unknown
@@ -56,7 +56,9 @@ export function fromService(thrown: unknown, context: Readonly<Record<string, un
 function recognise(thrown: unknown): Recognised | null {
   let error = thrown
   for (let depth = 0; depth < CAUSE_DEPTH_MAX && error instanceof Error; depth++) {
-    const found = recogniseWord(error) ?? recogniseGrpc(error) ?? recogniseStatus(error)
+    // An error page that cannot be parsed, such as a proxy's, still has a meaningful status.
+    const unparsed = (error as Shape).code === 'PARSE_ERROR' ? recogniseStatus(error) : null
+    const found = unparsed ?? recogniseWord(error) ?? recogniseGrpc(error) ?? recogniseStatus(error)
     if (found !== null) return found
     error = error.cause
   }
@@ -89,8 +91,9 @@ function recogniseStatus(error: Error): Recognised | null {
   const { code, status, statusCode, $metadata } = error as Shape
   for (const candidate of [$metadata?.httpStatusCode, statusCode, status, code]) {
     const number = Number(candidate)
-    if (Object.hasOwn(HTTP_ERRORS, number))
-      return { name: HTTP_ERRORS[number as keyof typeof HTTP_ERRORS], word: `HTTP status ${number}`, error }
+    const name =
+      HTTP_ERRORS[number as keyof typeof HTTP_ERRORS] ?? HTTP_CLASS_ERRORS[Math.floor(number / 100)]
+    if (name !== undefined) return { name, word: `HTTP status ${number}`, error }
   }
   return null
 }

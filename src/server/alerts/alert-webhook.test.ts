@@ -127,3 +127,19 @@ test('news is given up after a day, and nothing is sent after the end', async ()
   await wait(3_600_000)
   assert.equal(posts.length, count + 1)
 })
+
+test('the group is resolved only when its last alert is', async () => {
+  const { posts, look, wait } = setUp(async () => 200)
+  for (const values of [
+    [1, 1],
+    [0, 1],
+    [0, 0],
+  ]) {
+    look(values)
+    await wait(5_000)
+  }
+  assert.deepEqual(
+    posts.map(({ body }) => JSON.parse(body).status),
+    ['firing', 'firing', 'resolved'],
+  )
+})

@@ -42,6 +42,8 @@ export class AlertWebhook {
   readonly #nodeId: string
   /** By alert, the oldest first. */
   readonly #waiting = new Map<string, News>()
+  /** The keys of the alerts that fire. The group is resolved only when there is none. */
+  readonly #firing = new Set<string>()
   #failures = 0
   #isSending = false
   #timer: Timer | null = null
@@ -60,6 +62,8 @@ export class AlertWebhook {
       const { sinceMs } = change.alert
       const startsAt = isoTime(wallMs - (nowMs - sinceMs))
       const endsAt = change.kind === 'clears' ? isoTime(wallMs) : NO_END
+      if (change.kind === 'fires') this.#firing.add(change.key)
+      else this.#firing.delete(change.key)
       this.#waiting.delete(change.key)
       this.#waiting.set(change.key, { change, startsAt, endsAt, atMs: nowMs })
     }
@@ -134,12 +138,11 @@ export class AlertWebhook {
         fingerprint: `${this.#nodeId}/${key}`,
       }
     })
-    const isFiring = alerts.some(({ status }) => status === 'firing')
     return JSON.stringify({
       version: '4',
       groupKey: `holdfast/${this.#nodeId}`,
       truncatedAlerts: 0,
-      status: isFiring ? 'firing' : 'resolved',
+      status: this.#firing.size > 0 ? 'firing' : 'resolved',
       receiver: 'holdfast',
       groupLabels: {},
       commonLabels: { reporter: this.#nodeId },

@@ -1,0 +1,60 @@
+/** The real cloud clients against a local server that misbehaves as proxies and older S3 servers do. */
+import assert from 'node:assert/strict'
+import { createHash } from 'node:crypto'
+import { once } from 'node:events'
+import { createServer, type RequestListener } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { buffer } from 'node:stream/consumers'
+import { type TestContext, test } from 'node:test'
+import { openForTest } from './open-for-test.ts'
+
+Object.assign(process.env, {
+  AWS_ACCESS_KEY_ID: 'test',
+  AWS_SECRET_ACCESS_KEY: 'test',
+  AWS_EC2_METADATA_DISABLED: 'true',
+  AZURE_STORAGE_KEY: 'dGVzdA==',
+  METADATA_SERVER_DETECTION: 'none',
+})
+
+async function storeOn(t: TestContext, url: string, listener: RequestListener) {
+  const server = createServer(listener).listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  t.after(() => server.close().closeAllConnections())
+  const endpoint = `http://127.0.0.1:${(server.address() as AddressInfo).port}${url.startsWith('azure') ? '/test' : ''}`
+  const store = await openForTest(`${url}endpoint=${endpoint}`, { attemptsMax: 2, firstPauseMs: 1 })
+  t.after(() => store.close())
+  return store
+}
+
+const FAULTS: Record<string, RequestListener> = {
+  'a truncated reply': (_request, response) => {
+    response.writeHead(200, { 'content-length': 100, 'content-type': 'application/xml', etag: '"1"' })
+    response.write('<?xml version="1.0"?><Enumer', () => setTimeout(() => response.destroy(), 20))
+  },
+  'status 507': (_request, response) => response.writeHead(507).end(),
+  'status 520 with an HTML page': (_request, response) =>
+    response.writeHead(520, { 'content-type': 'text/html' }).end('<html><hr>origin error'),
+}
+
+for (const url of ['s3://bucket?', 'azure://bucket?account=test&', 'gs://bucket?'])
+  for (const [fault, listener] of Object.entries(FAULTS))
+    for (const operation of ['get', 'list'] as const)
+      test(`${url.split(':')[0]}: ${operation} is retried after ${fault}`, async (t) => {
+        const store = await storeOn(t, url, listener)
+        await assert.rejects(store[operation]('a'), { name: 'retriesExhausted', message: /2 attempts/ })
+      })
+
+test('s3: DeleteObjects carries the Content-MD5 of its body', async (t) => {
+  const matches: boolean[] = []
+  const store = await storeOn(
+    t,
+    's3://bucket?',
+    (request, response) =>
+      void buffer(request).then((body) => {
+        matches.push(request.headers['content-md5'] === createHash('md5').update(body).digest('base64'))
+        response.end('<DeleteResult/>')
+      }),
+  )
+  await store.delete(['a', 'b'])
+  assert.deepEqual(matches, [true])
+})
