@@ -20,6 +20,7 @@ const may = {
   server: 'base|env|raft|storage|kv|vector|cluster|replica|redis|milvus',
   'env-node': 'base|env',
   runtime: 'base|env|raft|storage|kv|vector|cluster|replica|redis|milvus|server|env-node',
+  library: 'base|env|kv|vector|redis|milvus|server|env-node|runtime',
   cli: 'base|env|raft|storage|kv|vector|cluster|replica|redis|milvus|server|env-node|runtime',
 }
 
@@ -55,22 +56,27 @@ export default {
       'a new folder of src needs a row in the table of layers',
       {
         path: '^src/',
-        pathNot: `^src/(${Object.keys(may).join('|')})/`,
+        pathNot: `^src/((${Object.keys(may).join('|')})/|index[.]ts$)`,
       },
       {},
     ),
     ban(
       'io-behind-env',
       'only env-node and the layers above it do I/O',
-      from('(?!env-node/|runtime/|cli/)[^/]+'),
+      from('(?!env-node/|runtime/|library/|cli/)[^/]+'),
       {
         dependencyTypes: ['core'],
         pathNot: PURE_NODE_MODULES,
       },
     ),
-    ban('few-dependencies', 'packages are for the edges', from('(?!milvus/|env-node/|runtime/|cli/)[^/]+'), {
-      dependencyTypes: ['npm', 'npm-dev', 'npm-optional', 'npm-peer'],
-    }),
+    ban(
+      'few-dependencies',
+      'packages are for the edges',
+      from('(?!milvus/|env-node/|runtime/|library/|cli/)[^/]+'),
+      {
+        dependencyTypes: ['npm', 'npm-dev', 'npm-optional', 'npm-peer'],
+      },
+    ),
     ban('no-dev-dependencies', 'what runs must be installed where it runs', from('[^/]+'), {
       dependencyTypes: ['npm-dev'],
       pathNot: '^node_modules/@types/',

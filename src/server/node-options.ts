@@ -25,6 +25,7 @@ import type { MilvusService } from './milvus/milvus-service.ts'
 import type { Measurements } from './monitoring/measurements.ts'
 import type { Metric } from './monitoring/metrics-text.ts'
 import type { NodeStatusSource } from './monitoring/node-status.ts'
+import type { KeySession } from './redis/redis-service.ts'
 import type { Role } from './roles.ts'
 
 /** Everything a node needs of the world. Two nodes share nothing of it but the network. */
@@ -82,6 +83,8 @@ export type NodeOptions = {
   readonly alertWebhook?: string | null
   /** Peer addresses of the cluster to join at the first start; empty: create a cluster, or go on with the one on disk. */
   readonly join: readonly Address[]
+  /** The node has no peer listener, so it refuses the data directory of a cluster member. */
+  readonly isStandalone?: boolean
   readonly roles: readonly Role[]
   /** Among which the slots of a new cluster are shared; of no meaning later. */
   readonly dataGroups: number
@@ -133,6 +136,7 @@ export interface RunningNode extends NodeStatusSource {
   readonly endpoints: NodeEndpoints
   readonly eraft: EraftServices
   readonly milvus: MilvusService
+  openKeySession(): KeySession
   /**
    * Hands over leadership, answers what is in flight, flushes, closes. Never takes much longer
    * than `drainTimeoutMs`; a second call waits for the first.

@@ -19,6 +19,7 @@ import type { BackupService } from './backup/backup-service.ts'
 import type { FrozenStates } from './backup/frozen-states.ts'
 import type { CollectionService } from './collections/collection-service.ts'
 import { foreseeFrom } from './control/foresee-catalog.ts'
+import { requireSoleMember } from './control/sole-member.ts'
 import type { EraftServices } from './eraft/eraft-services.ts'
 import { lostLog } from './lost-log.ts'
 import { Maintenance } from './maintenance.ts'
@@ -29,6 +30,7 @@ import { NodeMonitor } from './monitoring/node-monitor.ts'
 import type { DatedHealth, NodeState, NodeStatus } from './monitoring/node-status.ts'
 import type { NodeEndpoints, NodeOptions, RunningNode } from './node-options.ts'
 import { interrupted } from './quorum-loss/interrupted.ts'
+import type { KeySession } from './redis/redis-service.ts'
 import { type ScrubPart, scrubParts } from './scrub/scrub-parts.ts'
 import { Scrubber } from './scrub/scrubber.ts'
 import { SpaceService } from './space/space-service.ts'
@@ -160,6 +162,7 @@ export class NodeParts implements RunningNode {
     this.#node.cluster.begin(this.#node.control)
     const foreseen = await foreseeFrom(host, this.#node.machines.cluster.machine, recovered)
     if (foreseen !== null && foreseen.clusterId !== clusterId) throw interrupted(clusterId)
+    if (this.#node.options.isStandalone === true) requireSoleMember(this.#node.identity, foreseen)
     this.#node.control.start(seed, foreseen)
     host.start()
     this.#monitor.start()
@@ -212,6 +215,10 @@ export class NodeParts implements RunningNode {
       upgrade: this.upgrade.status(),
       backup: this.#backups?.status() ?? null,
     })
+  }
+
+  openKeySession(): KeySession {
+    return this.#redis.service.openKeySession()
   }
 
   metrics(): readonly Metric[] {

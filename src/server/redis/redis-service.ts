@@ -43,6 +43,9 @@ export type RedisServiceOptions = {
   readonly onError: (error: StorageError) => void
 }
 
+/** Executes the data commands of an in-process caller in order, as a connection does. */
+export type KeySession = (request: DataRequest, respond: (reply: Reply) => void) => void
+
 type Client = {
   readonly session: RedisSession<TableEntry>
   readonly connection: Connection
@@ -90,6 +93,11 @@ export class RedisService {
 
   sessions(): Iterable<RedisSession> {
     return [...this.#clients.values()].map((client) => client.session)
+  }
+
+  openKeySession(): KeySession {
+    const order = this.#makeOrder()
+    return (request, respond) => order.add(request, isWriteRequest(request), respond)
   }
 
   closeSession(id: number): void {
@@ -177,10 +185,10 @@ export class RedisService {
     })
   }
 
-  #makeProtocol(connection: Connection, session: RedisSession<TableEntry>): RedisConnection {
-    const { facts, table, clock } = this.#options
+  #makeOrder(): CommandOrder {
+    const { clock } = this.#options
     const lanes = new WriteLanes()
-    const order = new CommandOrder({
+    return new CommandOrder({
       submit: (command) => this.#submit(command, lanes),
       refusal: (failure) => this.#tell(failureError(failure)),
       moved: new MovedCommands({
@@ -190,6 +198,11 @@ export class RedisService {
       }),
       configuration: () => this.#options.catalog()?.configuration ?? 0,
     })
+  }
+
+  #makeProtocol(connection: Connection, session: RedisSession<TableEntry>): RedisConnection {
+    const { facts, table, clock } = this.#options
+    const order = this.#makeOrder()
     return createRedisConnection({
       session,
       server: facts,
