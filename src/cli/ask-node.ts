@@ -9,17 +9,34 @@ import { showAddress } from '../runtime/options/value-kinds.ts'
 const ANSWER_TIMEOUT_MS = 15_000
 const ANSWER_BYTES_MAX = 16 * 1024 * 1024
 
+export const TARGET_HINT = 'Start the node, or name a running one with --address, --config or --data-dir.'
+
 export type NodeTarget = { readonly address: Address; readonly password: string | null }
 
 /** The text of the answer, whatever its type. An error of the node is thrown as it says it. */
 export async function askNode(target: NodeTarget, words: readonly string[]): Promise<string> {
   const requests = target.password === null ? [words] : [['AUTH', target.password], words]
   const answers = await exchange(target.address, requests)
-  for (const answer of answers) if (answer.isError) throw refusal(target.address, answer.text)
+  // A password from the environment may be meant for another cluster; a node without one serves the command anyway.
+  const failed = answers.find(
+    ({ isError, text }) => isError && !text.includes('without any password configured'),
+  )
+  if (failed !== undefined) throw refusal(target.address, failed.text)
   return answers.at(-1)?.text ?? ''
 }
 
-type Answer = { readonly isError: boolean; readonly text: string }
+/** Sends PING without credentials: an HTTP server rejects it with a status line. */
+export async function detectProtocol(address: Address): Promise<'http' | 'redis'> {
+  const [answer] = await exchange(address, [['PING']])
+  return answer?.isHttp === true ? 'http' : 'redis'
+}
+
+export async function isPasswordRequired(address: Address): Promise<boolean> {
+  const [answer] = await exchange(address, [['PING']])
+  return answer?.text.startsWith('NOAUTH') === true
+}
+
+type Answer = { readonly isError: boolean; readonly text: string; readonly isHttp?: true }
 
 function exchange(address: Address, requests: readonly (readonly string[])[]): Promise<readonly Answer[]> {
   return new Promise((resolve, reject) => {
@@ -29,16 +46,20 @@ function exchange(address: Address, requests: readonly (readonly string[])[]): P
       socket.destroy()
       settle()
     }
-    const fail = (cause: unknown): void => finish(() => reject(noAnswer(address, cause)))
-    socket.setTimeout(ANSWER_TIMEOUT_MS, () => fail(new Error('no answer in time')))
+    const fail = (cause: Error): void => finish(() => reject(noAnswer(address, cause)))
+    socket.setTimeout(ANSWER_TIMEOUT_MS, () => fail(new Error('timed out')))
     socket.on('error', fail)
     socket.on('close', () => fail(new Error('the connection was closed')))
     socket.on('connect', () => socket.write(requests.map(encode).join('')))
     socket.on('data', (chunk) => {
       received = Buffer.concat([received, chunk as Buffer])
+      const first = received.toString('latin1', 0, 1)
+      if (first === 'H')
+        return finish(() => resolve([{ isError: true, isHttp: true, text: 'this is an HTTP port' }]))
+      if (!'+-:$*'.includes(first)) return fail(new Error('this is neither a Redis nor an HTTP port'))
       const answers = decode(received, requests.length)
       if (answers !== null) finish(() => resolve(answers))
-      else if (received.length > ANSWER_BYTES_MAX) fail(new Error('the answer has no end'))
+      else if (received.length > ANSWER_BYTES_MAX) fail(new Error('the reply is too large'))
     })
   })
 }
@@ -70,27 +91,30 @@ function decode(bytes: Buffer, count: number): readonly Answer[] | null {
   return answers
 }
 
-function noAnswer(address: Address, cause: unknown): Error {
+function noAnswer(address: Address, cause: Error): Error {
   return storageError('connectionFailed', {
-    message: `no node answers at ${showAddress(address)}`,
+    message: `request to ${showAddress(address)} failed: ${cause.message || 'cannot connect'}`,
     cause,
     healsByItself: false,
-    hint: 'Say where one is with --data-dir DIR or --redis HOST:PORT; holdfast status shows them.',
+    hint: TARGET_HINT,
   })
 }
 
 function refusal(address: Address, text: string): Error {
   if (/^(NOAUTH|WRONGPASS)/.test(text)) {
     return storageError('authenticationFailed', {
-      message: `the node at ${showAddress(address)} wants another password`,
-      hint: 'Give it with --password-file or HOLDFAST_PASSWORD.',
+      message: `the node at ${showAddress(address)} ${text.startsWith('NOAUTH') ? 'requires a password' : 'rejected the password'}`,
+      hint: 'Supply it with --config, --password-file, HOLDFAST_PASSWORD_FILE or HOLDFAST_PASSWORD.',
     })
   }
   const known = /^[A-Z]+ (\d+) (\w+): (.*)$/.exec(text)
   const name = known?.[2]
   if (isErrorName(name))
-    return storageError(name, { message: known?.[3] ?? text, hint: `holdfast explain ${name} says more.` })
+    return storageError(name, {
+      message: known?.[3] ?? text,
+      hint: `Run holdfast explain ${name} for details.`,
+    })
   if (text.startsWith('ERR ') && !text.startsWith('ERR unknown'))
     return storageError('requestRefused', { message: text.slice(4), hint: 'Nothing was changed.' })
-  return storageError('peerProtocol', { message: `the node at ${showAddress(address)} answers: ${text}` })
+  return storageError('peerProtocol', { message: `unexpected reply from ${showAddress(address)}: ${text}` })
 }

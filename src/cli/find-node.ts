@@ -1,30 +1,82 @@
-/** Where a running node is, for the commands that talk to one by its Redis port. */
-import { storageError } from '../base/errors.ts'
-import { readEndpoints } from '../runtime/endpoints-file.ts'
-import { readPasswordFile } from '../runtime/options/load-options.ts'
-import { parseAddress } from '../runtime/options/value-kinds.ts'
-import type { NodeTarget } from './ask-node.ts'
-import type { CommandContext } from './command-context.ts'
+/** Gives an admin command the address and password it needs, discovering a node's other ports from any known one. */
+import { type StorageError, storageError } from '../base/errors.ts'
+import type { Address } from '../env/network.ts'
+import { showAddress } from '../runtime/options/value-kinds.ts'
+import type { NodeStatus } from '../server/monitoring/node-status.ts'
+import { askNode, type NodeTarget, TARGET_HINT } from './ask-node.ts'
 import type { NodeFlags } from './commands/node-flags.ts'
-import { findFolders, noNodeServes } from './status/fetch-status.ts'
+import { askStatus } from './status/fetch-status.ts'
+import { type Candidate, findCandidates } from './target/candidates.ts'
+import { type EnvironmentContext, findPassword } from './target/settings.ts'
 
-const DEFAULT_DIRECTORIES = ['./holdfast-data', './holdfast-demo'] as const
+type Info = ReadonlyMap<string, string>
 
-export async function findNode(flags: NodeFlags, context: CommandContext): Promise<NodeTarget> {
-  const { passwordFile: path } = flags
-  const given = context.environment['HOLDFAST_PASSWORD'] ?? null
-  const password = path === undefined ? given : await readPasswordFile(path, '--password-file')
-  if (flags.redis !== undefined) {
-    const address = parseAddress(flags.redis)
-    if (address === null) {
-      throw storageError('invalidConfiguration', { message: `--redis ${flags.redis} is no HOST:PORT` })
+export async function findNode(
+  flags: NodeFlags,
+  context: EnvironmentContext,
+  protocol: 'redis' | 'milvus' = 'redis',
+): Promise<NodeTarget> {
+  const password = await findPassword(flags, context)
+  const [candidate] = await findCandidates(flags, context)
+  const known = candidate[protocol]
+  if (known) return { address: known, password }
+  const { status, host } = await statusOf(candidate, async () => password)
+  const self = status.nodes.find(({ id }) => id === status.nodeId)
+  const port = self?.[protocol]?.port
+  if (port === undefined) throw undiscoverable(protocol, 'the node does not report it')
+  const target = { address: { host, port }, password }
+  if (protocol === 'redis') checkSameCluster(status, await askInfo(target), protocol, target.address)
+  else if (self?.http?.port !== (candidate.http ?? self?.http)?.port)
+    throw undiscoverable(protocol, 'the ports are forwarded')
+  return target
+}
+
+/** The status of the first candidate that responds. Needs the password only to get from a Redis address to HTTP. */
+export async function findStatus(flags: NodeFlags, context: EnvironmentContext): Promise<NodeStatus> {
+  let failure: unknown
+  for (const candidate of await findCandidates(flags, context)) {
+    try {
+      return (await statusOf(candidate, () => findPassword(flags, context))).status
+    } catch (thrown) {
+      failure ??= thrown
     }
-    return { address, password }
   }
-  const directories = flags.dataDir === undefined ? DEFAULT_DIRECTORIES : [flags.dataDir]
-  for (const folder of await findFolders(directories)) {
-    const endpoints = await readEndpoints(folder)
-    if (endpoints !== null) return { address: endpoints.redis, password }
+  throw failure
+}
+
+/** All listeners of a node bind one host, so discovery keeps the host that is known to be reachable. */
+async function statusOf(
+  { who, http, redis, expectedId }: Candidate,
+  password: () => Promise<string | null>,
+): Promise<{ readonly status: NodeStatus; readonly host: string }> {
+  if (http) {
+    const { status } = await askStatus({ address: http, who })
+    if (!expectedId || expectedId === status.nodeId) return { status, host: http.host }
+    const message = `${showAddress(http)} is node ${status.nodeId}, but node-id is set to ${expectedId}`
+    throw storageError('invalidConfiguration', { message, hint: TARGET_HINT })
   }
-  throw await noNodeServes(directories, '--redis')
+  if (!redis) throw undiscoverable('http', 'only a Milvus address was given')
+  const info = await askInfo({ address: redis, password: await password() })
+  const address = { host: redis.host, port: Number(info.get('http_port') ?? 0) }
+  if (address.port === 0)
+    throw undiscoverable('http', `the server at ${showAddress(redis)} does not report it`)
+  const { status } = await askStatus({ address, who })
+  checkSameCluster(status, info, 'http', address)
+  return { status, host: redis.host }
+}
+
+async function askInfo(target: NodeTarget): Promise<Info> {
+  const text = await askNode(target, ['INFO', 'holdfast'])
+  return new Map([...text.matchAll(/^(\w+):(.*)$/gm)].map(([, name = '', value = '']) => [name, value]))
+}
+
+/** Behind a tunnel or port mapping, a discovered port can belong to an unrelated server. */
+function checkSameCluster(status: NodeStatus, info: Info, protocol: string, address: Address): void {
+  if (info.get('cluster_id') !== status.clusterId)
+    throw undiscoverable(protocol, `${showAddress(address)} is not part of the same cluster`)
+}
+
+function undiscoverable(protocol: string, reason: string): StorageError {
+  const message = `cannot discover the node's ${protocol} port: ${reason}`
+  return storageError('invalidConfiguration', { message, hint: `Pass it with --${protocol} HOST:PORT.` })
 }

@@ -42,6 +42,15 @@ test('--version and --help answer on standard output and succeed', async () => {
     assert.match(help.out, new RegExp(`\\n {2}${command} `))
 })
 
+test('help, -h and --help are the same at every level', async () => {
+  for (const path of [[], ['status'], ['backup'], ['backup', 'restore']]) {
+    const expected = await run(...path, '--help')
+    assert.ok(expected.code === 0 && expected.out.startsWith(['Usage: holdfast', ...path].join(' ')))
+    assert.deepEqual(await run('help', ...path), expected)
+    assert.deepEqual(await run(...path, '-h'), expected)
+  }
+})
+
 test('the help of start has every option of the table, with its default', async () => {
   const { out, code } = await run('start', '--help')
   assert.equal(code, 0)
@@ -60,7 +69,7 @@ test('no command, an unknown command and an unknown flag fail with a hint', asyn
   assert.match(nothing.err, /Usage: holdfast/)
   const unknown = await run('strat')
   assert.equal(unknown.code, 1)
-  assert.match(unknown.err, /strat/)
+  assert.match(unknown.err, /unknown command 'strat'[^]*start/)
   const flag = await run('start', '--redis-prot', '1')
   assert.equal(flag.code, 1)
   assert.match(flag.err, /holdfast: .*unknown option '--redis-prot'[^]*--redis-port/)
@@ -85,14 +94,14 @@ test('every error can be explained by code and by name', async () => {
     assert.deepEqual(await run('explain', code), byName)
   }
   const full = await run('explain', '2002')
-  assert.match(full.out, /^2002 diskFull \(resourceExhausted\)\n[^]*heals by itself +yes/)
+  assert.match(full.out, /^2002 diskFull \(resourceExhausted\)\n[^]*recovery +automatic/)
 })
 
 test('an unknown code fails and suggests', async () => {
   const near = await run('explain', 'diskful')
   assert.deepEqual([near.code, near.out], [1, ''])
   assert.match(near.err, /did you mean diskFull\?/)
-  assert.match((await run('explain', '99999')).err, /there is no error 99999; docs\/reference\/errors\.md/)
+  assert.match((await run('explain', '99999')).err, /unknown error 99999; docs\/reference\/errors\.md/)
   assert.equal((await run('explain', '-1')).code, 1)
 })
 
@@ -120,6 +129,22 @@ test('config check reports every problem with line and column', async (t) => {
   assert.match(err, /did you mean host\?/)
 })
 
+test('config check reads the files that options name, and counts warnings', async (t) => {
+  for (const name of ['password-file', 'backup-key-file', 'peer-tls-dir']) {
+    const { code, err } = await run('config', 'check', await temporaryFile(t, `${name}: /nonexistent`))
+    assert.equal(code, 1)
+    assert.match(err, new RegExp(`:1:\\d+: option ${name}: .*/nonexistent`))
+  }
+  const { code, out, err } = await run(
+    'config',
+    'check',
+    await temporaryFile(t, `password: \${SECRET}\nbackup-to: /nonexistent`),
+  )
+  assert.equal(code, 0)
+  assert.match(out, /: 2 warnings, 2 options\n/)
+  assert.match(err, /SECRET.*\n.*backup-to/)
+})
+
 test('config check says why a file can not be read', async () => {
   const { code, err } = await run('config', 'check', '/nonexistent/holdfast.yaml')
   assert.equal(code, 1)
@@ -132,15 +157,15 @@ test('config check says why a file can not be read', async () => {
 test('status says that nobody serves, and where it looked', async () => {
   const { code, out, err } = await run('status', '--data-dir', '/nonexistent')
   assert.deepEqual([code, out], [1, ''])
-  assert.match(err, /3002 connectionFailed: no node serves from \/nonexistent/)
-  const wrong = await run('status', '--http', 'nowhere')
-  assert.match(wrong.err, /--http: option http: "nowhere" is not allowed/)
+  assert.match(err, /3002 connectionFailed: no node is running in \/nonexistent/)
+  const wrong = await run('status', '--http', 'no where')
+  assert.match(wrong.err, /--http: "no where" is not an address/)
 })
 
 test('demo refuses a number of nodes that is none', async () => {
   for (const nodes of ['0', '33', 'x']) {
     const { code, err } = await run('demo', '--nodes', nodes)
     assert.equal(code, 1)
-    assert.match(err, /it must be a whole number, 1 to 32/)
+    assert.match(err, /it must be an integer from 1 to 32/)
   }
 })

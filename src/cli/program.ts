@@ -4,7 +4,7 @@
  */
 import { Command, CommanderError } from 'commander'
 import { HOLDFAST_VERSION } from '../base/version.ts'
-import { type CommandContext, EXIT_FAILED, EXIT_OK } from './command-context.ts'
+import { type CommandContext, EXIT_OK } from './command-context.ts'
 import { addBackupCommand } from './commands/backup.ts'
 import { addBenchCommand } from './commands/bench.ts'
 import { addClusterCommand } from './commands/cluster.ts'
@@ -27,7 +27,7 @@ export async function runProgram(words: readonly string[], context: CommandConte
     code = finished
   })
   try {
-    await program.parseAsync([...words], { from: 'user' })
+    await program.parseAsync(withHelpAsFlag(words, program), { from: 'user' })
     return code
   } catch (error) {
     // Commander has said what is wrong, or printed the help that was asked for.
@@ -36,15 +36,20 @@ export async function runProgram(words: readonly string[], context: CommandConte
   }
 }
 
+/** Commander's help command takes one name; this makes `help backup restore` work too. */
+function withHelpAsFlag(words: readonly string[], program: Command): string[] {
+  const [first, ...rest] = words
+  const isCommand = program.commands.some((command) => command.name() === rest[0])
+  return first === 'help' && isCommand ? [...rest, '--help'] : [...words]
+}
+
 export function makeProgram(context: CommandContext, finish: (code: number) => void): Command {
   const program = new Command('holdfast')
-    .description(
-      'The data store that keeps its word: keys and vectors, replicated, for the clients you have.',
-    )
+    .description('A replicated key-value and vector store for Redis and Milvus clients.')
     .version(HOLDFAST_VERSION, '--version', 'print the version')
-    .helpOption('--help', 'print this help')
+    .helpOption('-h, --help', 'print this help')
     .showSuggestionAfterError(true)
-    .showHelpAfterError('(holdfast --help shows what there is)')
+    .showHelpAfterError('(run holdfast help for usage)')
     .exitOverride()
     .configureOutput({
       writeOut: (text) => context.write(text),
@@ -66,10 +71,7 @@ export function makeProgram(context: CommandContext, finish: (code: number) => v
   addStoreCommand(program, context, finish)
   addQuarantineCommand(program, context, finish)
   for (const command of program.commands)
-    command.copyInheritedSettings(program).helpOption('--help', 'print this help')
-  program.action(() => {
-    program.outputHelp({ error: true })
-    finish(EXIT_FAILED)
-  })
+    command.copyInheritedSettings(program).helpOption('-h, --help', 'print this help')
+
   return program
 }

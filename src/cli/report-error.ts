@@ -17,6 +17,6 @@ export function reportError(
 
 /** `holdfast: can't start: 3008 portInUse: …`, then the hint. */
 export function renderError(what: string, error: StorageError): string {
-  const heals = error.healsByItself ? ' (heals by itself when the cause is gone)' : ''
+  const heals = error.healsByItself ? ' (recovers automatically once the cause is resolved)' : ''
   return `holdfast: ${what}: ${error.code} ${error.name}: ${error.message}${heals}\n  ${error.hint}\n`
 }

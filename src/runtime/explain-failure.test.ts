@@ -79,6 +79,7 @@ test('the options of a node are those of the operator', () => {
   const bound = {
     httpAddress,
     eraftAddress: null,
+    milvusAddress: null,
     processId: 7,
     password: 'p',
     processMetrics: () => [],

@@ -13,6 +13,7 @@ import type { OptionValues } from './options/option-table.ts'
 export type Bound = {
   readonly httpAddress: Address
   readonly eraftAddress: Address | null
+  readonly milvusAddress: Address | null
   readonly processId: number
   readonly password: string | null
   readonly processMetrics: () => readonly Metric[]
@@ -33,6 +34,9 @@ export function nodeOptionsFrom(values: OptionValues, bound: Bound): NodeOptions
     ...(bound.eraftAddress === null
       ? {}
       : { eraftAddress: { host: advertiseHost, port: bound.eraftAddress.port } }),
+    ...(bound.milvusAddress === null
+      ? {}
+      : { milvusAddress: { host: advertiseHost, port: bound.milvusAddress.port } }),
     processId: bound.processId,
     residentMemoryBytes: () => processMemory().rss,
     processMetrics: bound.processMetrics,

@@ -103,6 +103,7 @@ async function start(
   const options = nodeOptionsFrom(values, {
     httpAddress: http.address,
     eraftAddress: eraft?.address ?? null,
+    milvusAddress: milvus?.address ?? null,
     processId,
     password,
     processMetrics,

@@ -8,6 +8,7 @@ import type { Clock, Timer } from '../env/clock.ts'
 import type { KvCommand, MaintenanceCommand } from '../kv/command.ts'
 import type { Reply } from '../kv/reply.ts'
 import type { Group } from '../replica/group.ts'
+import { prefetchKeyCount } from './redis/count-keys.ts'
 
 type Duty = { readonly command: MaintenanceCommand & { readonly limit: number }; readonly everyMs: number }
 
@@ -59,10 +60,20 @@ export class Maintenance {
       this.#timers.delete(timer)
       if (this.#isStopped) return
       this.#pausesMs.set(duty, Math.max(duty.everyMs, backoff(pauseMs, IDLE_PAUSE_MS, 1)))
-      for (const group of this.#groups()) if (group.isLeader) this.#look(group, duty)
+      for (const group of this.#groups()) {
+        if (duty.command.kind === 'expireDue') this.#prefetchKeyCount(group)
+        if (group.isLeader) this.#look(group, duty)
+      }
       this.#schedule(duty)
     })
     this.#timers.add(timer)
+  }
+
+  #prefetchKeyCount(group: Group<KvCommand, Reply>): void {
+    const name = `${group.id}/keyCount`
+    if (this.#busy.has(name)) return
+    this.#busy.add(name)
+    prefetchKeyCount(group, () => this.#busy.delete(name))
   }
 
   /**

@@ -11,7 +11,7 @@ import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { crc32 } from 'node:zlib'
 import { StorageError } from '../base/errors.ts'
-import { isNodeId, type NodeId, type ReplicaId } from '../base/ids.ts'
+import { isNodeId, makeNodeId, type NodeId, type ReplicaId } from '../base/ids.ts'
 import { type Disk, DiskFault } from '../env/disk.ts'
 import { type Random, randomHex } from '../env/random.ts'
 import { identityError } from './identity-error.ts'
@@ -69,14 +69,24 @@ export async function openIdentity(disk: Disk, random: Random, request: Identity
     await writeIdentity(disk, first)
     return first
   }
-  if (request.nodeId !== null && request.nodeId !== found.nodeId) {
+  if (request.nodeId !== null && request.nodeId !== found.nodeId && !hasProvisionalId(found)) {
     throw identityError.otherNode(found.nodeId, request.nodeId)
   }
   if (request.joins && found.origin === 'created')
     throw identityError.alreadyInCluster(found.clusterId ?? '?')
-  const next = { ...found, incarnation: found.incarnation + 1 }
+  const next = { ...found, nodeId: request.nodeId ?? found.nodeId, incarnation: found.incarnation + 1 }
   await writeIdentity(disk, next)
   return next
+}
+
+/** The ID of a node that was restored without one. Deriving it from the directory ID marks it as replaceable. */
+export function provisionalNodeId(directoryId: string): NodeId {
+  return makeNodeId(`node-${directoryId.slice(0, 12)}`)
+}
+
+/** Only until the first start: no peer knows the node yet. */
+function hasProvisionalId({ nodeId, directoryId, incarnation }: Identity): boolean {
+  return incarnation === 1 && nodeId === provisionalNodeId(directoryId)
 }
 
 /** Records what the cluster assigned; both are given once and never change. Durable on return. */

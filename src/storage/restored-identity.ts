@@ -11,6 +11,7 @@ import {
   IDENTITY_FILE,
   type Identity,
   makeFirst,
+  provisionalNodeId,
   RESTORING_FILE,
   readIdentity,
   refuseUnlessEmpty,
@@ -28,7 +29,8 @@ export async function beginRestoredIdentity(
   const owner = await readIdentity(disk)
   if (owner !== null) throw identityError.alreadyUsed(owner.nodeId)
   if (!(await disk.exists(RESTORING_FILE))) await refuseUnlessEmpty(disk)
-  const identity = { ...makeFirst(random, { nodeId, joins: false }), replicaId }
+  const first = makeFirst(random, { nodeId, joins: false })
+  const identity = { ...first, nodeId: nodeId ?? provisionalNodeId(first.directoryId), replicaId }
   await writeIdentity(disk, identity, RESTORING_FILE)
   return identity
 }

@@ -79,7 +79,7 @@ test('made, listed, verified, restored elsewhere: every key, type and expiry', a
   assert.match(await holdfast(t, create, secret), /written \(full\)/)
   await write(connection, 0, KEYS / 100, 'second')
   await connection.call('DEL', 'key:1999')
-  assert.match(await holdfast(t, create, secret), /written \(changes only\)/)
+  assert.match(await holdfast(t, create, secret), /written \(incremental\)/)
   const names = await readdir(join(store, 'backups'))
   assert.equal(names.length, 2)
   const [before, newest] = names.toSorted() as [string, string]
@@ -87,8 +87,11 @@ test('made, listed, verified, restored elsewhere: every key, type and expiry', a
     await holdfast(t, ['backup', 'list', ...from]),
     new RegExp(`${before}.*\n${newest}.*encrypted`),
   )
-  assert.match(await holdfast(t, ['backup', 'verify', ...from, '--key-file', keyFile]), /good: \d+ records/)
-  assert.match(await holdfast(t, ['backup', 'verify', ...from]), /without its key no more can be said/)
+  assert.match(
+    await holdfast(t, ['backup', 'verify', ...from, '--key-file', keyFile]),
+    /verified: \d+ records/,
+  )
+  assert.match(await holdfast(t, ['backup', 'verify', ...from]), /requires the encryption key/)
 
   const restore = ['backup', 'restore', ...from, '--data-dir', restored]
   await refuses(t, restore, /6011 backupKeyMismatch: .* there is no key/)

@@ -12,7 +12,7 @@ test('bench measures each test on a node, and what it says was written is there'
   const words = ['bench', '--port', String(redis.port), '--clients', '3', '--pipeline', '4', '--keys', '10']
   const run = await runHoldfast(t, [...words, '--requests', '201', '--tests', 'set,get,incr,hset,ping'])
   assert.equal(run.code, 0, run.err)
-  assert.match(run.err, /3 clients, pipeline 4, 201 requests of each test/)
+  assert.match(run.err, /3 clients, pipeline 4, 201 requests per test/)
   const [headings, ...rows] = run.out.trimEnd().split('\n')
   assert.match(headings as string, /^TEST +REQUESTS\/S +P50 MS +P99 MS +P99\.9 MS +MAX MS +ERRORS +LOOP$/)
   assert.deepEqual(
@@ -38,11 +38,11 @@ test('bench counts error replies, and its exit code says that there were some', 
 test('bench says what is wrong with its flags, and that nobody answers', async (t) => {
   const flags = await runHoldfast(t, ['bench', '--requests', '0', '--tests', 'set,fly'])
   assert.equal(flags.code, 1)
-  assert.match(flags.err, /--requests: .*"0" is not allowed; it must be a whole number/)
+  assert.match(flags.err, /--requests: .*"0" is not allowed; it must be an integer/)
   assert.match(flags.err, /--tests: .*"set,fly" is not allowed; it must be one or more of ping, set/)
   const nobody = await runHoldfast(t, ['bench', '--port', '1'])
   assert.equal(nobody.code, 1)
-  assert.match(nobody.err, /can't measure 127\.0\.0\.1:1: 3003 connectionRefused/)
+  assert.match(nobody.err, /cannot benchmark 127\.0\.0\.1:1: 3003 connectionRefused/)
 })
 
 /** Answers every request with an error. */

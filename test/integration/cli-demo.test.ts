@@ -53,7 +53,7 @@ test('a demo runs three nodes, shows them, survives on its directory and keeps i
   }
   assert.deepEqual(status.nodes.map(({ id }) => id).sort(), IDS)
   const table = await runHoldfast(t, ['status', '--data-dir', join(directory, 'n2')])
-  assert.match(table.out, /answered by n2[^]*NODE +STATE[^]*GROUP +LEADER/)
+  assert.match(table.out, /reported by n2[^]*NODE +STATE[^]*GROUP +LEADER/)
   await stopDemo(
     demo,
     first.map(({ pid }) => pid),
@@ -78,7 +78,7 @@ test('a node that is killed is reported, and started again only with --restart',
   const victim = nodes[1]
   assert.ok(victim)
   process.kill(victim.pid, 'SIGKILL')
-  await demo.waitForOutput(/demo \| node n2 was ended by SIGKILL; the others go on/, 'err')
+  await demo.waitForOutput(/demo \| node n2 was killed by SIGKILL; not restarting/, 'err')
   await stopDemo(
     demo,
     nodes.map(({ pid }) => pid),
@@ -87,7 +87,7 @@ test('a node that is killed is reported, and started again only with --restart',
   const restarting = await startDemo(t, directory, ['--restart'])
   const before = await allEndpoints(directory)
   process.kill(before[1]?.pid ?? assert.fail(), 'SIGKILL')
-  await restarting.waitForOutput(/demo \| node n2 serves again/, 'err')
+  await restarting.waitForOutput(/demo \| node n2 restarted/, 'err')
   const after = await allEndpoints(directory)
   assert.notEqual(after[1]?.pid, before[1]?.pid)
   assert.deepEqual(after[1]?.redis, before[1]?.redis)

@@ -26,12 +26,12 @@ test(
     while (last.code === 1) last = await examine(t, first)
     assert.deepEqual(last, {
       code: 0,
-      out: 'nothing is wrong: all 3 nodes answer, every group has a leader\n',
+      out: 'no problems found: all 3 nodes respond, every group has a leader\n',
     })
     third.process.kill('SIGSTOP')
     const hanging = await examine(t, first)
     assert.equal(hanging.code, 2)
-    assert.match(hanging.out, /CRITICAL {2}node n3: it does not answer.*\n.*holdfast cluster remove-node/)
+    assert.match(hanging.out, /CRITICAL {2}node n3: unreachable.*\n.*holdfast cluster remove-node/)
     third.process.kill('SIGCONT')
     for (const { process } of [second, third]) {
       process.kill('SIGKILL')
@@ -39,11 +39,11 @@ test(
     }
     last = await examine(t, first)
     // Each group finds out in its own time.
-    while (!last.out.includes('group 0: it has no leader')) last = await examine(t, first)
+    while (!last.out.includes('group 0: no leader')) last = await examine(t, first)
     assert.equal(last.code, 2)
     assert.match(
       last.out,
-      /node n2: it does not answer[^]*group 0: it has no leader.*\n.*A majority of n1, n2, n3 must run/,
+      /node n2: unreachable[^]*group 0: no leader.*\n.*A majority of n1, n2, n3 must run/,
     )
   },
 )
@@ -51,5 +51,5 @@ test(
 test('nobody at all', async (t) => {
   const { code, err } = await runHoldfast(t, ['doctor', '--data-dir', await temporaryDirectory(t)])
   assert.equal(code, 2)
-  assert.match(err, /there is nothing to examine/)
+  assert.match(err, /cannot check the cluster/)
 })

@@ -90,8 +90,11 @@ test('whatever rots under a node is found and made good while it serves', async 
   assert.match(listed, /^log\/evidence\/0000000001\.segment +64\.0 MiB /m)
   assert.match(await quarantine('inspect', directory, 'engines/evidence/group-1'), /\.sst: its bytes changed/)
   assert.match(await quarantine('inspect', directory, 'log/evidence/0000000001.segment'), / DAMAGED: /)
-  assert.match(await quarantine('release', directory, 'engines/group-1'), /there is no engines\/group-1/)
+  assert.match(
+    await quarantine('release', directory, 'engines/group-1'),
+    /engines\/group-1 is not in quarantine/,
+  )
   for (const name of ['engines/evidence/group-1', 'log/evidence/0000000001.segment'])
-    assert.match(await quarantine('release', directory, name), /is removed/)
-  assert.equal(await quarantine('list', directory), 'nothing is in quarantine\n')
+    assert.match(await quarantine('release', directory, name), /^deleted /)
+  assert.equal(await quarantine('list', directory), 'no quarantined files\n')
 })

@@ -40,7 +40,7 @@ test('all machines are replaced, one of them after its death, and groups are add
   // A machine that never comes back.
   third.process.kill('SIGKILL')
   await third.process.exited
-  await holdfast('remove-node', 'n3', '--wait')
+  assert.match(await holdfast('remove-node', 'n3', '--wait'), /node n3 removed/)
   // Two that work, and that lead: each ends by itself.
   for (const [name, node] of [
     ['n1', first],
@@ -52,7 +52,7 @@ test('all machines are replaced, one of them after its death, and groups are add
     assert.match(node.process.err(), /does not belong to the cluster any more/)
   }
   await holdfast('add-group', '--wait')
-  await holdfast('rebalance', '--wait')
+  assert.match(await holdfast('rebalance', '--wait'), /slot migration finished/)
   assert.match(await holdfast('show'), / 1 +n\d +8192 .*\n +2 +n\d +8192 /)
   for (const node of ['n5', 'n6'])
     assert.match(await holdfast('transfer-leader', '2', node), new RegExp(` 2 +${node} `))

@@ -19,7 +19,7 @@ test('the node that is left goes on alone, others join it, and those that were g
   assert.equal(asked.code, 1)
   assert.match(
     asked.out,
-    /node n1 of cluster \w+ has this:\nGROUP +LAST TERM +LAST ENTRY +WRITTEN\n +0 .*Z\n +1 .*Z\n +2 .*Z\n/,
+    /node n1 of cluster \w+:\nGROUP +LAST TERM +LAST ENTRY +WRITTEN\n +0 .*Z\n +1 .*Z\n +2 .*Z\n/,
   )
   const [, cluster] = /--cluster (\w+)\n/.exec(asked.out) ?? []
   const refused = await recover('--cluster', 'another')

@@ -29,7 +29,7 @@ async function main(): Promise<void> {
 async function drill(world: NemesisWorld): Promise<void> {
   const [first, second, third] = world.cluster.nodes as [NodeProcess, NodeProcess, NodeProcess]
   const network = world.network ?? assert.fail('no network of its own')
-  await untilDoctorSays(first, 0, /nothing is wrong/)
+  await untilDoctorSays(first, 0, /no problems found/)
   for (const other of [first, second]) {
     network.setLink(world.place(third), world.place(other), { drop: 1 })
     network.setLink(world.place(other), world.place(third), { drop: 1 })
@@ -37,13 +37,13 @@ async function drill(world: NemesisWorld): Promise<void> {
   await untilDoctorSays(
     first,
     2,
-    /node n1: it has no connection to n3, and both run\n.*network between them is cut/,
+    /node n1: not connected to n3, although both are running\n.*network partition/,
   )
   const [majority, minority] = [await connectResp(second.redis), await connectResp(third.redis)]
   assert.equal(await majority.call('SET', 'written', 'by the majority'), 'OK')
   await assert.rejects(minority.call('SET', 'written', 'by nobody'), /CLUSTERDOWN/)
   network.heal()
-  await untilDoctorSays(first, 0, /nothing is wrong/)
+  await untilDoctorSays(first, 0, /no problems found/)
   assert.equal(await eventually(minority, 'GET', 'written'), 'by the majority')
   majority.close()
   minority.close()

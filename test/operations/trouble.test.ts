@@ -17,7 +17,7 @@ test('a dead node is found, started again, and found to be well; slots go where 
   await third.process.exited
   const found = await holdfast('doctor')
   assert.equal(found.code, 2)
-  assert.match(found.out, /node n3: it does not answer.*\n.*start it again/)
+  assert.match(found.out, /node n3: unreachable.*\n.*restart it/)
   await startNodeProcess(t, third.data, third.flags)
   while ((await holdfast('doctor')).code !== 0);
 

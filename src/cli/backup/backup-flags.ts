@@ -1,7 +1,12 @@
 /** The parsed flags of the `holdfast backup` subcommands. */
 import type { NodeFlags } from '../commands/node-flags.ts'
 
-export type StoreFlags = { readonly from?: string; readonly keyFile?: string; readonly json?: true }
+export type StoreFlags = {
+  readonly config?: string
+  readonly from?: string
+  readonly keyFile?: string
+  readonly json?: true
+}
 
 export type CreateFlags = NodeFlags & { readonly to?: string; readonly full?: true }
 

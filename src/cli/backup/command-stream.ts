@@ -18,7 +18,7 @@ export class CommandStream {
   constructor({ address }: NodeTarget) {
     this.#where = showAddress(address)
     this.#socket = connect(address.port, address.host)
-    this.#socket.setTimeout(ANSWER_TIMEOUT_MS, () => this.#fail(new Error('no answer in time')))
+    this.#socket.setTimeout(ANSWER_TIMEOUT_MS, () => this.#fail(new Error('timed out')))
     this.#socket.on('error', (error) => this.#fail(error))
     this.#socket.on('close', () => this.#fail(new Error('the connection was closed')))
     this.#socket.on('data', (chunk) => this.#receive(chunk as Buffer))
@@ -48,9 +48,9 @@ export class CommandStream {
 
   #fail(cause: Error): void {
     this.#failure ??= storageError('connectionLost', {
-      message: `the node at ${this.#where} did not take everything: ${cause.message}`,
+      message: `writing to the node at ${this.#where} failed: ${cause.message}`,
       cause,
-      hint: 'Run the command again: what is there already is written once more.',
+      hint: 'Run the command again: it overwrites the keys already restored.',
     })
     this.#settle?.reject(this.#failure)
   }

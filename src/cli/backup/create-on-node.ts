@@ -10,6 +10,7 @@ import type { NodeFlags } from '../commands/node-flags.ts'
 import { findNode } from '../find-node.ts'
 import { reportError } from '../report-error.ts'
 import { showBytes } from '../status/render-status.ts'
+import { prepareDestination } from '../target/store-location.ts'
 import type { CreateFlags } from './backup-flags.ts'
 
 const POLL_MS = 250
@@ -20,14 +21,14 @@ export async function createOnNode(flags: CreateFlags, context: CommandContext):
   try {
     const target = await findNode(flags, context)
     const words = ['HOLDFAST.BACKUP', 'CREATE']
-    if (flags.to !== undefined) words.push('TO', flags.to)
+    if (flags.to !== undefined) words.push('TO', await prepareDestination(flags.to, target.address, context))
     if (flags.full === true) words.push('FULL')
     const attempt = Number(await askNode(target, words))
     const made = await untilMade(target, attempt, context)
     context.write(renderFinished(made))
     return EXIT_OK
   } catch (thrown) {
-    reportError(context, 'no backup was made', thrown)
+    reportError(context, 'backup failed', thrown)
     return EXIT_FAILED
   }
 }
@@ -38,7 +39,7 @@ export async function showBackupStatus(flags: NodeFlags, context: CommandContext
     context.write(renderBackupStatus(status))
     return status?.failure === null ? EXIT_OK : EXIT_FAILED
   } catch (thrown) {
-    reportError(context, "can't show the backups of the node", thrown)
+    reportError(context, 'cannot get the backup status', thrown)
     return EXIT_FAILED
   }
 }
@@ -58,8 +59,8 @@ async function untilMade(
     }
     if (status?.running?.attempt !== attempt) {
       throw storageError('connectionLost', {
-        message: 'the node does not know of this backup any more: it was started again',
-        hint: 'Ask again: the next one goes on with what was written.',
+        message: 'the node restarted during the backup',
+        hint: 'Run the command again: the backup resumes from the data already uploaded.',
       })
     }
     if (performance.now() - saidMs >= LINE_MS) {
@@ -75,11 +76,11 @@ async function askStatus(target: NodeTarget): Promise<BackupStatus | null> {
 }
 
 export function renderBackupStatus(status: BackupStatus | null): string {
-  if (status === null) return 'this node makes no backups\n'
+  if (status === null) return 'backups are disabled on this node\n'
   const { running, last, failure, schedule } = status
   const lines = [
     schedule === null ? 'no schedule' : `every ${showDuration(schedule.intervalMs)} to ${schedule.location}`,
-    ...(running === null ? [] : [`now: ${renderRunning(running)}`]),
+    ...(running === null ? [] : [`running: ${renderRunning(running)}`]),
     ...(last === null ? [] : [`last: ${renderFinished(last).trimEnd()}`]),
     ...(failure === null
       ? []
@@ -94,9 +95,9 @@ function renderRunning({ phase, records, storedBytes, location }: RunningBackup)
 
 function renderFinished(made: FinishedBackup): string {
   const { name, isFull, records, storedBytes, tookMs, location, removed, problem } = made
-  const kind = isFull ? 'full' : 'changes only'
+  const kind = isFull ? 'full' : 'incremental'
   const seconds = (tookMs / 1_000).toFixed(1)
-  const gone = removed.length === 0 ? '' : `; ${removed.length} old removed`
-  const trouble = problem === null ? '' : `\n  something behind it failed: ${problem}`
+  const gone = removed.length === 0 ? '' : `; ${removed.length} expired and deleted`
+  const trouble = problem === null ? '' : `\n  post-backup maintenance failed: ${problem}`
   return `${name}: ${records} records, ${showBytes(storedBytes)} written (${kind}) in ${seconds} s to ${location}${gone}${trouble}\n`
 }

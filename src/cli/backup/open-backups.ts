@@ -4,13 +4,14 @@ import { createNodeClock } from '../../env-node/node-clock.ts'
 import { createNodeCompression } from '../../env-node/node-compression.ts'
 import { createNodeRandom } from '../../env-node/node-random.ts'
 import { createObjectStores } from '../../env-node/object-store/open-object-store.ts'
-import { readBackupKey } from '../../runtime/options/load-options.ts'
+import { loadBackupKey } from '../../runtime/options/load-options.ts'
 import { listBackups, readManifest } from '../../storage/backup/backup-objects.ts'
 import { checkKey, type Manifest } from '../../storage/backup/manifest.ts'
 import { byCluster } from '../../storage/backup/retention.ts'
-import { BackupKey } from '../../storage/objects/backup-key.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import type { CommandContext } from '../command-context.ts'
+import { loadSettings } from '../target/settings.ts'
+import { storeUrl } from '../target/store-location.ts'
 import type { StoreFlags } from './backup-flags.ts'
 
 /** Runs `work` on the store and closes it, whatever comes of it. */
@@ -19,14 +20,20 @@ export async function withBackups<Result>(
   context: CommandContext,
   work: (source: RunSource) => Promise<Result>,
 ): Promise<Result> {
-  const url = flags.from ?? context.environment['HOLDFAST_BACKUP_TO']
-  if (url === undefined || url === '') {
+  const { config, from, keyFile } = flags
+  const location = from === undefined ? { 'backup-to': undefined } : {}
+  const settings = await loadSettings(
+    { config, ...location, 'backup-key': undefined, 'backup-key-file': keyFile },
+    context,
+  )
+  const url = from === undefined ? settings.values['backup-to'] : storeUrl(from, context)
+  if (url === null) {
     throw storageError('invalidConfiguration', {
-      message: 'it is not said where the backups are',
-      hint: 'Say it with --from URL or HOLDFAST_BACKUP_TO.',
+      message: 'no backup location is set',
+      hint: 'Use --from, HOLDFAST_BACKUP_TO, or --config with a file that sets backup-to.',
     })
   }
-  const key = await findKey(flags, context)
+  const key = await loadBackupKey(settings)
   const store = await createObjectStores({ clock: createNodeClock(), random: createNodeRandom() }).open(url)
   try {
     return await work({ store, codec: { compression: createNodeCompression(), key } })
@@ -35,26 +42,13 @@ export async function withBackups<Result>(
   }
 }
 
-async function findKey(flags: StoreFlags, { environment }: CommandContext): Promise<BackupKey | null> {
-  const path = flags.keyFile ?? environment['HOLDFAST_BACKUP_KEY_FILE'] ?? ''
-  if (path !== '') return readBackupKey(path)
-  const text = environment['HOLDFAST_BACKUP_KEY'] ?? ''
-  if (text === '') return null
-  const key = BackupKey.parse(text)
-  if (key !== null) return key
-  throw storageError('invalidConfiguration', {
-    message: 'HOLDFAST_BACKUP_KEY is no key: a key is 64 hexadecimal digits',
-    hint: 'Give the key the backup was made with.',
-  })
-}
-
 /** The newest, or the newest that was made at `atMs` or before, if all there are one cluster's. */
 export async function newestBackup(source: RunSource, atMs: number): Promise<string> {
   const [newest, ...others] = await newestBackups(source, atMs)
   if (newest !== undefined && others.length === 0) return newest
   throw storageError('invalidConfiguration', {
     message: `several clusters have backups in ${source.store.location}; their newest ones are ${[newest, ...others].join(' and ')}`,
-    hint: 'holdfast backup list shows whose they are. Choose one with --name.',
+    hint: 'holdfast backup list shows the cluster of each backup. Choose one with --name.',
   })
 }
 
@@ -67,7 +61,7 @@ export async function newestBackups(
   const newest = [...byCluster(found).values()].flatMap((backups) => backups.slice(-1))
   if (newest.length > 0) return newest.map(({ name }) => name)
   throw storageError('backupNotFound', {
-    message: `there is no backup in ${store.location}${atMs === Number.POSITIVE_INFINITY ? '' : ' that is so old'}`,
+    message: `there is no backup in ${store.location}${atMs === Number.POSITIVE_INFINITY ? '' : ' at or before that time'}`,
   })
 }
 

@@ -1,6 +1,5 @@
-/** `holdfast backup restore`: fills a data directory, which must be nobody's. */
+/** `holdfast backup restore`: restores into an empty data directory, or under a key prefix into a running cluster. */
 import { storageError } from '../../base/errors.ts'
-import { isNodeId, type NodeId } from '../../base/ids.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
 import { restoreNode } from '../../server/backup/restore-node.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
@@ -9,6 +8,8 @@ import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts
 import { findNode } from '../find-node.ts'
 import { reportError } from '../report-error.ts'
 import { inDataDirectory } from '../start/in-data-directory.ts'
+import { counted } from '../status/render-status.ts'
+import { isSet, loadSettings, startAdvice } from '../target/settings.ts'
 import type { RestoreFlags } from './backup-flags.ts'
 import { newestBackup, openBackup, withBackups } from './open-backups.ts'
 
@@ -21,9 +22,9 @@ export async function restoreBackup(flags: RestoreFlags, context: CommandContext
     const atMs = readTime(flags.at)
     const text = await withBackups(flags, context, async (source) => {
       const manifest = await openBackup(source, flags.name ?? (await newestBackup(source, atMs)))
-      return flags.dataDir === undefined
+      return flags.prefix !== undefined
         ? writeKeys(source, manifest, flags, context)
-        : fillDirectory(source, manifest, { ...flags, dataDir: flags.dataDir }, context)
+        : fillDirectory(source, manifest, flags, context)
     })
     context.write(text)
     return EXIT_OK
@@ -33,15 +34,15 @@ export async function restoreBackup(flags: RestoreFlags, context: CommandContext
   }
 }
 
-function validateOptions({ name, at, dataDir, redis, prefix }: RestoreFlags): void {
-  const refuse = (message: string): never => {
-    const hint = 'holdfast backup restore --help says what there is.'
-    throw storageError('invalidConfiguration', { message, hint })
-  }
-  if (name !== undefined && at !== undefined) refuse('--name and --at both choose a backup: give one')
-  if ((dataDir === undefined) === (redis === undefined)) refuse('give --data-dir, or --redis with --prefix')
-  if ((redis === undefined) !== (prefix === undefined)) refuse('--redis and --prefix belong together')
-  if (prefix === '') refuse('--prefix is empty: the keys of today would get the values of the backup')
+function refuse(message: string): never {
+  throw storageError('invalidConfiguration', { message, hint: 'See holdfast backup restore --help.' })
+}
+
+function validateOptions({ name, at, address, http, redis, prefix }: RestoreFlags): void {
+  if (name !== undefined && at !== undefined) refuse('--name and --at are mutually exclusive')
+  if ((address ?? http ?? redis) !== undefined && prefix === undefined)
+    refuse('restoring into a running cluster requires --prefix')
+  if (prefix === '') refuse('--prefix is empty: the restore would overwrite live keys')
 }
 
 async function writeKeys(
@@ -53,23 +54,30 @@ async function writeKeys(
   const { replayBackup } = await import('./replay-backup.ts')
   const target = await findNode(flags, context)
   const keys = await replayBackup(source, manifest, target, flags.prefix ?? '')
-  return `${keys} keys of ${manifest.name} were written to ${showAddress(target.address)}, as ${flags.prefix}…\n`
+  return `restored ${counted(keys, 'key')} from ${manifest.name} to ${showAddress(target.address)} with prefix ${flags.prefix}\n`
 }
 
 async function fillDirectory(
   source: RunSource,
   manifest: Manifest,
-  { dataDir, nodeId: text }: RestoreFlags & { readonly dataDir: string },
+  flags: RestoreFlags,
   context: CommandContext,
 ): Promise<string> {
-  const nodeId = readNodeId(text)
+  const settings = await loadSettings(
+    { config: flags.config, 'data-dir': flags.dataDir, 'node-id': flags.nodeId, join: undefined },
+    context,
+  )
+  const { config, join, 'data-dir': dataDir, 'node-id': nodeId } = settings.values
+  if (config === null && !isSet(settings, 'data-dir'))
+    refuse('no destination: use --data-dir, --config or --prefix')
   const records = manifest.groups.reduce((sum, group) => sum + group.records, 0)
-  const identity = await inDataDirectory(dataDir, context, (world) =>
+  await inDataDirectory(dataDir, context, (world) =>
     restoreNode(world, { source, manifest, nodeId, onProgress: reporter(records, context) }),
   )
   return (
-    `${dataDir} holds node ${identity.nodeId} of a new cluster with the ${records} records of ${manifest.name}\n` +
-    `start it with: holdfast start --data-dir ${dataDir}\n`
+    `restored ${records} records from ${manifest.name} into ${dataDir} as ${nodeId === null ? 'the first node' : `node ${nodeId}`} of a new cluster\n` +
+    (join === null ? '' : 'remove the join option before starting: the other nodes must join this one\n') +
+    startAdvice(flags, context)
   )
 }
 
@@ -82,17 +90,11 @@ function reporter(total: number, context: CommandContext): (records: number) => 
   }
 }
 
-function readNodeId(text: string | undefined): NodeId | null {
-  if (text === undefined) return null
-  if (isNodeId(text)) return text
-  throw storageError('invalidConfiguration', { message: `--node-id ${text} is no name of a node` })
-}
-
 function readTime(text: string | undefined): number {
   if (text === undefined) return Number.POSITIVE_INFINITY
   const atMs = Date.parse(text)
   if (!Number.isNaN(atMs)) return atMs
   throw storageError('invalidConfiguration', {
-    message: `--at ${text} is no time: 2026-12-17T18:00:00Z is one`,
+    message: `--at ${text} is not a timestamp; use the form 2026-12-17T18:00:00Z`,
   })
 }

@@ -22,19 +22,22 @@ import type { RunSource } from '../../storage/objects/run-reader.ts'
 import { renderColumns } from '../columns.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import { reportError } from '../report-error.ts'
-import { showBytes } from '../status/render-status.ts'
+import { counted, showBytes } from '../status/render-status.ts'
 import type { DeleteFlags, StoreFlags } from './backup-flags.ts'
 import { newestBackups, openBackup, withBackups } from './open-backups.ts'
 
 export async function showBackups(flags: StoreFlags, context: CommandContext): Promise<number> {
-  return attempt("can't list the backups", context, () =>
+  return attempt('cannot list the backups', context, () =>
     withBackups(flags, context, async ({ store }) => {
       const backups = await listBackups(store)
       if (flags.json === true) context.write(`${JSON.stringify(backups.map(summarise), null, 2)}\n`)
       else if (backups.length === 0) context.write(`no backups in ${store.location}\n`)
       else
         context.write(
-          renderColumns(['NAME', 'CLUSTER', 'MADE', 'KIND', 'RECORDS', 'SIZE', 'VERIFIED'], backups.map(row)),
+          renderColumns(
+            ['NAME', 'CLUSTER', 'CREATED', 'KIND', 'RECORDS', 'SIZE', 'VERIFIED'],
+            backups.map(row),
+          ),
         )
       return backups.every(({ manifest }) => manifest !== null)
     }),
@@ -46,7 +49,7 @@ export async function describeBackup(
   flags: StoreFlags,
   context: CommandContext,
 ): Promise<number> {
-  return attempt("can't describe the backup", context, () =>
+  return attempt('cannot describe the backup', context, () =>
     withBackups(flags, context, async ({ store }) => {
       const { manifest } = await readManifest(store, checkName(name))
       context.write(flags.json === true ? `${JSON.stringify(manifest, null, 2)}\n` : renderManifest(manifest))
@@ -61,7 +64,7 @@ export async function verifyBackups(
   flags: StoreFlags,
   context: CommandContext,
 ): Promise<number> {
-  return attempt("the backup can't be relied on", context, () =>
+  return attempt('verification failed', context, () =>
     withBackups(flags, context, async (source) => {
       const chosen = names.length === 0 ? await newestBackups(source) : names.map(checkName)
       // One that is bad, or another cluster's, says nothing about the others.
@@ -71,7 +74,7 @@ export async function verifyBackups(
           context.write(`${name}: ${await verifyOne(source, name)}\n`)
         } catch (thrown) {
           isGood = false
-          reportError(context, `backup ${name} can't be relied on`, thrown)
+          reportError(context, `backup ${name} failed verification`, thrown)
         }
       }
       return isGood
@@ -86,7 +89,7 @@ async function verifyOne(source: RunSource, name: string): Promise<string> {
   const storedBytes = runs.reduce((sum, run) => sum + run.storedBytes, 0)
   if (keyCheck !== null && source.codec.key?.check !== keyCheck) {
     await verifyRuns(source, runs, async () => undefined)
-    return `all ${showBytes(storedBytes)} are there as they were written; without its key no more can be said`
+    return `checksums of ${showBytes(storedBytes)} match; verifying the contents requires the encryption key`
   }
   const manifest = await openBackup(source, name)
   refuseNewerBackup(manifest)
@@ -95,7 +98,7 @@ async function verifyOne(source: RunSource, name: string): Promise<string> {
     await verifyState(source, manifest, group, (key: ByteString) => machine.partitionOf(key))
   }
   const records = groups.reduce((sum, group) => sum + group.records, 0)
-  return `good: ${records} records from ${showBytes(storedBytes)}, with the hash of the state they were taken from`
+  return `verified: ${records} records, ${showBytes(storedBytes)}, state hash matches`
 }
 
 export async function deleteBackups(
@@ -103,7 +106,7 @@ export async function deleteBackups(
   flags: DeleteFlags,
   context: CommandContext,
 ): Promise<number> {
-  return attempt("can't remove the backups", context, () =>
+  return attempt('cannot delete the backups', context, () =>
     withBackups(flags, context, async ({ store }) => {
       for (const name of names) await assertThere(store, checkName(name))
       const lease = await JobLease.take(
@@ -115,7 +118,7 @@ export async function deleteBackups(
         await removeBackups(store, names)
         const runs = await removeGarbage(store, () => lease.renew())
         context.write(
-          `${names.length} removed from ${store.location}, with ${runs} runs that nothing else needs\n`,
+          `deleted ${counted(names.length, 'backup')} and ${counted(runs, 'unreferenced run')} from ${store.location}\n`,
         )
       } finally {
         await lease.release([])
@@ -137,14 +140,14 @@ function refuseLast(all: readonly StoredBackup[], names: readonly string[]): voi
     const isGoodLeft = left.some(({ manifest }) => manifest?.verified !== 'none')
     if (newest === undefined || !names.includes(newest) || isGoodLeft) continue
     throw storageError('lastBackup', {
-      message: `${newest} is the last good backup of cluster ${clusterId}: nothing was removed`,
+      message: `${newest} is the last verified backup of cluster ${clusterId}; nothing was deleted`,
     })
   }
 }
 
 function checkName(name: string): string {
   if (isBackupName(name)) return name
-  throw storageError('backupNotFound', { message: `${name} is not the name of a backup` })
+  throw storageError('backupNotFound', { message: `${name} is not a valid backup name` })
 }
 
 async function attempt(what: string, context: CommandContext, run: () => Promise<boolean>): Promise<number> {
@@ -162,9 +165,9 @@ function summarise({ name, madeMs, manifest }: StoredBackup): unknown {
 
 function row({ name, madeMs, manifest }: StoredBackup): readonly string[] {
   const made = showTime(madeMs)
-  if (manifest === null) return [name, '-', made, 'DAMAGED', '-', '-', 'no']
+  if (manifest === null) return [name, '-', made, 'CORRUPT', '-', '-', 'no']
   const { clusterId, fullMs, groups, verified, keyCheck } = manifest
-  const kind = `${fullMs === madeMs ? 'full' : 'changes'}${keyCheck === null ? '' : ', encrypted'}`
+  const kind = `${fullMs === madeMs ? 'full' : 'incremental'}${keyCheck === null ? '' : ', encrypted'}`
   const records = groups.reduce((sum, group) => sum + group.records, 0)
   const isVerified = verified === 'none' ? 'no' : 'yes'
   return [name, clusterId, made, kind, String(records), showBytes(bytesOf(manifest)), isVerified]
@@ -180,7 +183,7 @@ function renderManifest(manifest: Manifest): string {
   const rows = groups.flatMap(({ group, records, runs }) =>
     runs.map((run, at) => [
       String(group),
-      at === 0 ? 'full' : 'changes',
+      at === 0 ? 'full' : 'incremental',
       run.records,
       run.pieces,
       showBytes(run.storedBytes),
@@ -188,10 +191,10 @@ function renderManifest(manifest: Manifest): string {
     ]),
   )
   return (
-    `${name}: cluster ${clusterId} as it was at ${showTime(madeMs)}, made by ${nodeId} (version ${version})\n` +
-    `last full one ${showTime(fullMs)}; read back before it counted: ${verified}; ` +
+    `${name}: cluster ${clusterId} as of ${showTime(madeMs)}, created by ${nodeId} (version ${version})\n` +
+    `last full backup ${showTime(fullMs)}; objects verified at creation: ${verified}; ` +
     `${keyCheck === null ? 'not encrypted' : `encrypted (key ${keyCheck})`}\n\n` +
-    renderColumns(['GROUP', 'RUN', 'RECORDS', 'PIECES', 'SIZE', 'STATE'], rows)
+    renderColumns(['GROUP', 'RUN', 'RECORDS', 'CHUNKS', 'SIZE', 'TOTAL RECORDS'], rows)
   )
 }
 

@@ -53,5 +53,5 @@ export function readBenchPlan(flags: Readonly<Record<keyof BenchPlan, string>>):
 }
 
 function countKind(max: number): ValueKind<number> {
-  return integerKind(1, max, 'N', `a whole number, 1 to ${max}`)
+  return integerKind(1, max, 'N', `an integer from 1 to ${max}`)
 }

@@ -72,7 +72,7 @@ export class ReplyCounter {
 
   #beginLine(byte: number): void {
     if (byte !== SIMPLE && byte !== ERROR && byte !== INTEGER && byte !== BULK && byte !== ARRAY)
-      throw new Error(`the server sent what is not RESP: a reply begins with byte ${byte}`)
+      throw new Error(`the server reply is not RESP: it begins with byte ${byte}`)
     if (this.#missing === 0) this.#missing = 1
     this.#kind = byte
     this.#number = 0

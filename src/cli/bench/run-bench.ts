@@ -17,13 +17,14 @@ const FILL_PIPELINE = 64
 const OWN_LOAD_HIGH = 0.9
 const HEADINGS = ['TEST', 'REQUESTS/S', 'P50 MS', 'P99 MS', 'P99.9 MS', 'MAX MS', 'ERRORS', 'LOOP']
 
+type BenchRun = BenchPlan & { readonly password: string | null }
 type Output = Pick<CommandContext, 'write' | 'writeError'>
 
 /** False when a server answered with errors. */
-export async function runBench(plan: BenchPlan, output: Output): Promise<boolean> {
+export async function runBench(plan: BenchRun, output: Output): Promise<boolean> {
   const { host, port, clients, pipeline, requests, valueBytes } = plan
   output.writeError(
-    `${host}:${port}, ${clients} clients, pipeline ${pipeline}, ${requests} requests of each test, values of ${valueBytes} bytes\n`,
+    `${host}:${port}, ${clients} clients, pipeline ${pipeline}, ${requests} requests per test, values of ${valueBytes} bytes\n`,
   )
   const rows: (readonly Cell[])[] = []
   const notes = new Set<string>()
@@ -39,14 +40,14 @@ export async function runBench(plan: BenchPlan, output: Output): Promise<boolean
     rows.push(rowOf(test, outcome))
     if (outcome.errors > 0) notes.add(`${test}: ${outcome.errors} errors, the first: ${outcome.firstError}`)
     if (outcome.ownLoad >= OWN_LOAD_HIGH)
-      notes.add('LOOP is how busy the load itself kept one processor: near 100 % it is the limit.')
+      notes.add('LOOP is the CPU usage of the load generator: near 100 %, it limits the result.')
   }
   output.write(renderColumns(HEADINGS, rows))
   for (const note of notes) output.writeError(`${note}\n`)
   return rows.every((row) => row[HEADINGS.indexOf('ERRORS')] === 0)
 }
 
-function fill({ host, port, clients, keys, valueBytes }: BenchPlan): ReturnType<typeof startLoad> {
+function fill({ host, port, password, clients, keys, valueBytes }: BenchRun): ReturnType<typeof startLoad> {
   const inTurn = keysInTurn(keys)
   const makeRequests = (client: number): ReturnType<typeof createRespRequests> =>
     createRespRequests({
@@ -56,11 +57,19 @@ function fill({ host, port, clients, keys, valueBytes }: BenchPlan): ReturnType<
       keys: inTurn,
       seed: client,
     })
-  return startLoad({ host, port, clients, pipeline: FILL_PIPELINE, makeRequests, extent: { requests: keys } })
+  return startLoad({
+    host,
+    port,
+    password,
+    clients,
+    pipeline: FILL_PIPELINE,
+    makeRequests,
+    extent: { requests: keys },
+  })
 }
 
-function startTest(plan: BenchPlan, test: LoadTest): ReturnType<typeof startLoad> {
-  const { host, port, clients, pipeline, requests, keys, valueBytes } = plan
+function startTest(plan: BenchRun, test: LoadTest): ReturnType<typeof startLoad> {
+  const { host, port, password, clients, pipeline, requests, keys, valueBytes } = plan
   const makeRequests = (client: number): ReturnType<typeof createRespRequests> =>
     createRespRequests({
       words: LOAD_TESTS[test],
@@ -69,7 +78,7 @@ function startTest(plan: BenchPlan, test: LoadTest): ReturnType<typeof startLoad
       keys: randomKeys(keys, client + 1),
       seed: client,
     })
-  return startLoad({ host, port, clients, pipeline, makeRequests, extent: { requests } })
+  return startLoad({ host, port, password, clients, pipeline, makeRequests, extent: { requests } })
 }
 
 async function withProgress(

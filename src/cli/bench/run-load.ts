@@ -21,6 +21,7 @@ const MICROSECONDS_PER_MS = 1_000
 export type LoadPlan = {
   readonly host: string
   readonly port: number
+  readonly password?: string | null
   readonly clients: number
   readonly pipeline: number
   readonly makeRequests: (client: number) => Requests
@@ -87,11 +88,11 @@ class LoadLoop {
   }
 
   async #connect(client: number): Promise<Connection> {
-    const { host, port, makeRequests } = this.#plan
+    const { host, port, password = null, makeRequests } = this.#plan
     const connection = new Connection(makeRequests(client), (chunk, length) =>
       this.#receive(connection, chunk, length),
     )
-    await connection.open(host, port)
+    await connection.open(host, port, password)
     connection.socket.on('error', (error) => this.#fail(error))
     connection.socket.on('close', () => {
       if (!connection.isClosed) this.#fail(new Error('the server closed a connection'))
@@ -129,7 +130,7 @@ class LoadLoop {
         lastAnswered = this.answered
         silentSinceMs = nowMs
       } else if (nowMs - silentSinceMs >= STALL_MS)
-        this.#fail(new Error(`the server answered nothing for ${STALL_MS} ms`))
+        this.#fail(new Error(`the server sent no reply for ${STALL_MS} ms`))
     }, STALL_CHECK_MS)
   }
 
@@ -228,8 +229,8 @@ class Connection {
     return this.#socket ?? assert.fail('the connection is not open')
   }
 
-  async open(host: string, port: number): Promise<void> {
-    const receive = this.#receive
+  async open(host: string, port: number, password: string | null): Promise<void> {
+    let receive = this.#receive
     // One buffer for all reads of the connection: nothing is made for a reply.
     const socket = createConnection({
       host,
@@ -245,6 +246,14 @@ class Connection {
     })
     this.#socket = socket
     await once(socket, 'connect')
+    if (password !== null) {
+      // Skip the reply to AUTH: if it failed, every request fails and is counted as an error.
+      receive = (chunk, length) =>
+        void (chunk.subarray(0, length).includes('\n') && socket.emit('authenticated'))
+      socket.write(`*2\r\n$4\r\nAUTH\r\n$${Buffer.byteLength(password)}\r\n${password}\r\n`)
+      await once(socket, 'authenticated', { signal: AbortSignal.timeout(STALL_MS) })
+      receive = this.#receive
+    }
     if (this.requests.preface !== null) socket.write(this.requests.preface)
   }
 

@@ -7,7 +7,7 @@ import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts
 import type { NodeFlags } from '../commands/node-flags.ts'
 import { findNode } from '../find-node.ts'
 import { reportError } from '../report-error.ts'
-import { showBytes, showSlots } from '../status/render-status.ts'
+import { counted, showBytes, showSlots } from '../status/render-status.ts'
 
 export type PlacementFlags = NodeFlags & {
   readonly json?: true
@@ -41,13 +41,31 @@ export async function changePlacement(
     const placement = JSON.parse(last ?? answer) as Placement
     context.write(flags.json === true ? `${last ?? answer}\n` : render(placement))
     if (last === null) return silence(context)
-    if (flags.wait !== true || hasWhatWasAsked(words, placement)) return EXIT_OK
-    context.writeError('not all slots have gone there: somebody has cancelled a move, or moved them on\n')
+    if (flags.wait !== true || hasWhatWasAsked(words, placement)) {
+      if (flags.json !== true)
+        context.write(describeOutcome(words, JSON.parse(answer) as Placement, placement))
+      return EXIT_OK
+    }
+    context.writeError('migration incomplete: a move was cancelled or superseded\n')
     return EXIT_FAILED
   } catch (thrown) {
-    reportError(context, 'the cluster was not asked, or refused', thrown)
+    reportError(context, 'cluster request failed', thrown)
     return EXIT_FAILED
   }
+}
+
+/** `accepted` is the reply to the request, `latest` the placement after any wait. */
+function describeOutcome(words: readonly string[], accepted: Placement, latest: Placement): string {
+  const [kind, subject] = words
+  if (kind === 'SHOW') return ''
+  if (kind === 'CANCEL') return `cancellation of move ${subject} requested\n`
+  if (pendingOf(words)(latest).length > 0) return 'in progress; follow it with holdfast cluster show\n'
+  if (kind === 'REMOVENODE') return `node ${subject} removed\n`
+  if (kind === 'REMOVEGROUP') return `group ${subject} removed\n`
+  if (kind === 'ADDGROUP') return 'group added; assign slots to it with holdfast cluster rebalance\n'
+  if (movesOf(accepted).length > 0) return 'slot migration finished\n'
+  if (kind === 'MOVE') return `nothing to move: group ${words.at(-1)} already owns these slots\n`
+  return kind === 'REBALANCE' ? 'nothing to move: the slots are already balanced\n' : ''
 }
 
 /** The result is a new configuration. Slots of groups that are gone stay where they are. */
@@ -73,14 +91,14 @@ export async function rollBack(
     const code = await changePlacement(['SHOW'], flags, context)
     const gone = before.groups.filter((one) => !present.includes(one) && one.slots.length > 0)
     for (const { group, slots } of gone)
-      context.writeError(`group ${group} is gone: its slots ${showSlots(slots)} stay where they are\n`)
+      context.writeError(`group ${group} no longer exists: slots ${showSlots(slots)} were not moved back\n`)
     if (gone.length > 0) return EXIT_FAILED
     const after = await ask('SHOW')
     if (code !== EXIT_OK || flags.wait !== true || hasAll(after, present)) return code
-    context.writeError('not all slots have gone back: somebody has cancelled a move, or moved them on\n')
+    context.writeError('rollback incomplete: a move was cancelled or superseded\n')
     return EXIT_FAILED
   } catch (thrown) {
-    reportError(context, 'not all slots go back', thrown)
+    reportError(context, 'rollback failed', thrown)
     return EXIT_FAILED
   }
 }
@@ -93,7 +111,7 @@ function hasAll(present: Placement, wanted: Placement['groups']): boolean {
 
 function silence(context: CommandContext): number {
   context.writeError(
-    'no node says how far it is: it goes on without this command; holdfast cluster show tells more\n',
+    'stopped waiting because no node responds; the change continues, see holdfast cluster show\n',
   )
   return EXIT_FAILED
 }
@@ -109,7 +127,7 @@ export async function transferLeader(
     context.write(flags.json === true ? `${answer}\n` : render(JSON.parse(answer) as Placement))
     return EXIT_OK
   } catch (thrown) {
-    reportError(context, 'the leader is who it was', thrown)
+    reportError(context, 'leadership transfer failed', thrown)
     return EXIT_FAILED
   }
 }
@@ -139,7 +157,7 @@ async function askLeader(target: NodeTarget, group: string, words: readonly stri
 type Pending = (placement: Placement) => readonly string[]
 
 const movesOf: Pending = ({ moves = [] }) =>
-  moves.length === 0 ? [] : [`${moves.length} ranges of slots are to move`]
+  moves.length === 0 ? [] : [`${counted(moves.length, 'slot range')} left to migrate`]
 
 /** Of what was asked for: a node that never comes back may keep other changes waiting. */
 function pendingOf([kind, name]: readonly string[]): Pending {
@@ -221,7 +239,7 @@ function render({ configuration, groups, changes = [], moves = [] }: Placement):
     isCancelled
       ? 'cancelled'
       : sentBytes === null
-        ? 'waits, or goes on elsewhere'
+        ? 'queued or running on another node'
         : `${showBytes(sentBytes)} sent`,
   ])
   return `${table}\n${renderColumns(['MOVE', 'SLOTS', 'FROM', 'TO', 'STATE'], moving)}`

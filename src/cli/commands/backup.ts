@@ -6,75 +6,83 @@
 import type { Command } from 'commander'
 import type { CreateFlags, DeleteFlags, RestoreFlags, StoreFlags } from '../backup/backup-flags.ts'
 import type { CommandContext } from '../command-context.ts'
-import { type NodeFlags, withNodeFlags } from './node-flags.ts'
+import { type NodeFlags, withConfigFlag, withNodeFlags } from './node-flags.ts'
 
 const STORE =
-  'file:///folder, s3://bucket/prefix, azure://container/prefix?account=name or gs://bucket/prefix'
+  'a directory, file:///path, s3://bucket/prefix, azure://container/prefix?account=name or gs://bucket/prefix'
 
 export function addBackupCommand(
   program: Command,
   context: CommandContext,
   finish: (code: number) => void,
 ): void {
-  const backup = program.command('backup').summary('make, check and restore backups')
+  const backup = program.command('backup').summary('create, verify and restore backups')
   addNodeCommands(backup, context, finish)
   addStoreCommands(backup, context, finish)
-  const restore = fromStore(backup, 'restore', 'make a new node out of a backup', finish, async (flags) => {
+  const restore = fromStore(backup, 'restore', 'restore a backup', finish, async (flags) => {
     const { restoreBackup } = await import('../backup/restore-backup.ts')
     return restoreBackup(flags as RestoreFlags, context)
   })
-  restore
+  withNodeFlags(restore)
     .description(
-      'Fills an empty data directory. holdfast start then founds a new cluster there, with the data of the old one; ' +
-        'other nodes join it with empty directories.\n' +
-        'With --redis and --prefix it writes the keys into a cluster that runs, under other names.',
+      'Restores into an empty data directory, or one left by an interrupted restore. holdfast start then bootstraps a ' +
+        'new cluster from it, which other nodes join with empty directories.\n' +
+        'With --prefix, writes the keys into a running cluster instead.',
     )
-    .option('--data-dir <PATH>', 'directory to fill; it must be empty, or one that a restore did not finish')
-    .option('--name <NAME>', 'which backup (default: the newest)')
-    .option('--at <TIME>', 'the newest backup of that time or before: 2026-12-17T18:00:00Z')
-    .option('--node-id <ID>', 'name of the new node (default: drawn)')
-    .option('--redis <HOST:PORT>', 'Redis address of a node to write the keys to')
-    .option('--password-file <PATH>', 'file whose first line is its password (or HOLDFAST_PASSWORD)')
-    .option('--prefix <TEXT>', 'what the names of the keys get in front')
+
+    .option('--name <NAME>', 'backup to restore (default: the newest)')
+    .option('--at <TIME>', 'use the newest backup at or before this time, such as 2026-12-17T18:00:00Z')
+    .option('--node-id <ID>', 'ID of the new node (default: the node-id option, here or at the first start)')
+
+    .option('--prefix <TEXT>', 'restore into a running cluster, adding this prefix to every key')
 }
 
 function addNodeCommands(backup: Command, context: CommandContext, finish: (code: number) => void): void {
-  onNode(backup, 'create', 'make a backup of the cluster')
-    .option('--to <URL>', `where: ${STORE} (default: the node's backup-to)`)
-    .option('--full', 'build on no other backup')
+  onNode(backup, 'create', 'back up the cluster')
+    .option('--to <URL>', `destination: ${STORE} (default: the node's backup-to)`)
+    .option('--full', 'take a full instead of an incremental backup')
     .action(async (flags: CreateFlags) => {
       const { createOnNode } = await import('../backup/create-on-node.ts')
       finish(await createOnNode(flags, context))
     })
-  onNode(backup, 'status', 'show what a node makes and has made').action(async (flags: NodeFlags) => {
-    const { showBackupStatus } = await import('../backup/create-on-node.ts')
-    finish(await showBackupStatus(flags, context))
-  })
+  onNode(backup, 'status', 'show the backup schedule, progress and last result').action(
+    async (flags: NodeFlags) => {
+      const { showBackupStatus } = await import('../backup/create-on-node.ts')
+      finish(await showBackupStatus(flags, context))
+    },
+  )
 }
 
 function addStoreCommands(backup: Command, context: CommandContext, finish: (code: number) => void): void {
-  fromStore(backup, 'list', 'show the backups there are', finish, async (flags) => {
+  const list = fromStore(backup, 'list', 'list backups', finish, async (flags) => {
     const { showBackups } = await import('../backup/store-commands.ts')
     return showBackups(flags, context)
   })
-  fromStore(backup, 'describe <name>', 'show what a backup holds', finish, async (flags, names) => {
-    const { describeBackup } = await import('../backup/store-commands.ts')
-    return describeBackup(names[0] as string, flags, context)
-  })
-  fromStore(
+  const describe = fromStore(
+    backup,
+    'describe <name>',
+    'show the contents of a backup',
+    finish,
+    async (flags, names) => {
+      const { describeBackup } = await import('../backup/store-commands.ts')
+      return describeBackup(names[0] as string, flags, context)
+    },
+  )
+  const verify = fromStore(
     backup,
     'verify [names...]',
-    'read backups back (default: the newest)',
+    'verify the integrity of backups (default: the newest)',
     finish,
     async (flags, names) => {
       const { verifyBackups } = await import('../backup/store-commands.ts')
       return verifyBackups(names, flags, context)
     },
   )
-  fromStore(backup, 'delete <names...>', 'remove backups', finish, async (flags, names) => {
+  const remove = fromStore(backup, 'delete <names...>', 'delete backups', finish, async (flags, names) => {
     const { deleteBackups } = await import('../backup/store-commands.ts')
     return deleteBackups(names, flags as DeleteFlags, context)
-  }).option('--force', 'also the last good one')
+  }).option('--force', 'allow deleting the last verified backup')
+  for (const command of [list, describe, verify, remove]) withConfigFlag(command)
 }
 
 function onNode(backup: Command, name: string, summary: string): Command {
@@ -95,8 +103,8 @@ function fromStore(
     .command(usage)
     .summary(summary)
     .description(`${summary[0]?.toUpperCase()}${summary.slice(1)}.`)
-    .option('--from <URL>', `where the backups are: ${STORE} (or HOLDFAST_BACKUP_TO)`)
-    .option('--key-file <PATH>', 'file with the key of encrypted backups (or HOLDFAST_BACKUP_KEY)')
+    .option('--from <URL>', `backup location: ${STORE} (default: the backup-to option)`)
+    .option('--key-file <PATH>', 'encryption key file (default: the backup-key or backup-key-file option)')
     .option('--json', 'print JSON')
     .action(async (...given: unknown[]) => {
       // Arguments, then flags, then the command itself.

@@ -1,10 +1,13 @@
 /** `holdfast bench`: how fast a server that speaks Redis' protocol answers, from here. */
 
 import type { Command } from 'commander'
+import type { Address } from '../../env/network.ts'
 import { configurationError } from '../../runtime/options/option-problem.ts'
+import type { NodeTarget } from '../ask-node.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
+import { type NodeFlags, withNodeFlags } from './node-flags.ts'
 
-export type BenchFlags = {
+export type BenchFlags = NodeFlags & {
   readonly host: string
   readonly port: string
   readonly clients: string
@@ -20,23 +23,38 @@ export function addBenchCommand(
   context: CommandContext,
   finish: (code: number) => void,
 ): void {
-  program
-    .command('bench')
-    .summary('measure the speed of a server')
+  withNodeFlags(program.command('bench'))
+    .summary('benchmark a Redis-compatible server')
     .description(
-      "Loads a server that speaks Redis' protocol, one test after the other, and prints rates and latencies.\n" +
-        'Each client sends a batch, waits for its replies, and sends the next. Writes keys that begin with\n' +
-        'bench: and leaves them there; get first sets all of its keys.',
+      'Runs each test in turn and prints throughput and latency. Each client waits for the replies to one batch before ' +
+        'it sends the next. Keys have the prefix bench: and are not deleted; the get test populates its keys first. ' +
+        'Because it writes data, only flags select the server, never the environment.',
     )
-    .option('--host <HOST>', 'where the server is', '127.0.0.1')
-    .option('--port <PORT>', 'its port', '6379')
-    .option('--clients <N>', 'connections', '50')
-    .option('--pipeline <N>', 'requests in a batch', '1')
-    .option('--requests <N>', 'how many for each test', '100000')
-    .option('--tests <LIST>', 'of ping, set, get, incr, hset', 'set,get,incr,hset')
-    .option('--keys <N>', 'different keys, taken at random', '100000')
-    .option('--value-bytes <N>', 'size of a value', '128')
+    .option('--host <HOST>', 'server host', '127.0.0.1')
+    .option('--port <PORT>', 'server port', '6379')
+    .option('--clients <N>', 'number of connections', '50')
+    .option('--pipeline <N>', 'requests per batch', '1')
+    .option('--requests <N>', 'requests per test', '100000')
+    .option('--tests <LIST>', 'any of ping, set, get, incr, hset', 'set,get,incr,hset')
+    .option('--keys <N>', 'number of distinct keys, chosen at random', '100000')
+    .option('--value-bytes <N>', 'value size in bytes', '128')
     .action(async (flags: BenchFlags) => finish(await bench(flags, context)))
+}
+
+async function findServer(
+  flags: NodeFlags,
+  { host, port }: Address,
+  context: CommandContext,
+): Promise<NodeTarget> {
+  const { askNode } = await import('../ask-node.ts')
+  const { findNode } = await import('../find-node.ts')
+  const { findPassword } = await import('../target/settings.ts')
+  const isNamed = (flags.address ?? flags.redis ?? flags.http ?? flags.config ?? flags.dataDir) !== undefined
+  const target = isNamed
+    ? await findNode(flags, context)
+    : { address: { host, port }, password: await findPassword(flags, context) }
+  if (target.password !== null) await askNode(target, ['PING'])
+  return target
 }
 
 export async function bench(flags: BenchFlags, context: CommandContext): Promise<number> {
@@ -44,14 +62,17 @@ export async function bench(flags: BenchFlags, context: CommandContext): Promise
   const { reportError } = await import('../report-error.ts')
   const { plan, problems } = readBenchPlan(flags)
   if (plan === null) {
-    reportError(context, "can't measure", configurationError(problems))
+    reportError(context, 'cannot run the benchmark', configurationError(problems))
     return EXIT_FAILED
   }
   const { runBench } = await import('../bench/run-bench.ts')
+  let server: Address = plan
   try {
-    return (await runBench(plan, context)) ? EXIT_OK : EXIT_FAILED
+    const { address, password } = await findServer(flags, plan, context)
+    server = address
+    return (await runBench({ ...plan, ...address, password }, context)) ? EXIT_OK : EXIT_FAILED
   } catch (thrown) {
-    reportError(context, `can't measure ${flags.host}:${flags.port}`, thrown)
+    reportError(context, `cannot benchmark ${server.host}:${server.port}`, thrown)
     return EXIT_FAILED
   }
 }

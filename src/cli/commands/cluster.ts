@@ -4,7 +4,7 @@ import { type Command, InvalidArgumentError } from 'commander'
 import type { PlacementFlags } from '../cluster/change-placement.ts'
 import type { SurvivorFlags } from '../cluster/recover-alone.ts'
 import type { CommandContext } from '../command-context.ts'
-import { withNodeFlags } from './node-flags.ts'
+import { withDirectoryFlags, withNodeFlags } from './node-flags.ts'
 
 export function addClusterCommand(
   program: Command,
@@ -13,52 +13,46 @@ export function addClusterCommand(
 ): void {
   const cluster = program
     .command('cluster')
-    .summary('see and change nodes, groups, and which group has which keys')
+    .summary('manage nodes, groups and slot placement')
     .description(
-      'A cluster shares its 16,384 hash slots, and with them its keys, among groups (start --groups N). Slots move while ' +
-        'clients use them. A node is added by starting it (start --join).',
+      'A cluster divides its 16,384 hash slots among groups (start --groups N). Slots migrate online. ' +
+        'To add a node, start it with --join.',
     )
   const add: Add = (name, description) =>
-    withNodeFlags(cluster.command(name))
-      .description(description)
-      .option('--json', 'the answer of the node as it is')
+    withNodeFlags(cluster.command(name)).description(description).option('--json', 'print JSON')
   const run: Run = async (words, flags) => {
     const { changePlacement } = await import('../cluster/change-placement.ts')
     finish(await changePlacement(words, flags, context))
   }
-  add('show', 'Who has which slots, and what is moving; or who had them in an earlier configuration.')
+  add('show', 'Show slot placement and migrations, or an earlier configuration.')
     .alias('query')
-    .argument('[configuration]', 'its number')
+    .argument('[configuration]', 'configuration number')
     .action((number: string | undefined, flags: PlacementFlags) =>
       run(['SHOW', ...(number === undefined ? [] : [number])], flags),
     )
   addSlotCommands(add, run)
-  add('rollback', 'Lets all slots go back to the groups that had them in an earlier configuration.')
-    .argument('<configuration>', 'its number, as show tells')
-    .option('--wait', 'until they have gone')
+  add('rollback', 'Restore the slot placement of an earlier configuration.')
+    .argument('<configuration>', 'configuration number, from cluster show')
+    .option('--wait', 'wait until the slots have migrated')
     .action(async (configuration: string, flags: PlacementFlags) => {
       const { rollBack } = await import('../cluster/change-placement.ts')
       finish(await rollBack(configuration, flags, context))
     })
   addMemberCommands(add, run)
-  add(
-    'transfer-leader',
-    'Lets another node lead a group, for the moment: leaders spread over the nodes by themselves.',
-  )
-    .argument('<group>', 'its number')
-    .argument('<node>', 'the name of a node that has a replica of it')
+  add('transfer-leader', 'Transfer leadership of a group. Automatic leader balancing may move it again.')
+    .argument('<group>', 'group number')
+    .argument('<node>', 'ID of a node with a replica of the group')
     .action(async (group: string, node: string, flags: PlacementFlags) => {
       const { transferLeader } = await import('../cluster/change-placement.ts')
       finish(await transferLeader(group, node, flags, context))
     })
-  cluster
-    .command('unsafe-recover')
+  withDirectoryFlags(cluster.command('unsafe-recover'))
     .description(
-      'Lets one node go on alone when most of a cluster is lost for good, and nothing else helps. What it never got is lost. ' +
-        'Without --cluster it says what the node has, and changes nothing.',
+      'Force a new cluster from one stopped node after permanent quorum loss. Writes that the node never received are lost. ' +
+        'Without --cluster, this is a dry run.',
     )
-    .requiredOption('--data-dir <PATH>', 'data directory of the node, which must not be running')
-    .option('--cluster <ID>', 'the id of the cluster that is given up, to say that you mean it')
+
+    .option('--cluster <ID>', 'ID of the cluster to abandon, as confirmation')
     .action(async (flags: SurvivorFlags) => {
       const { recoverAlone } = await import('../cluster/recover-alone.ts')
       finish(await recoverAlone(flags, context))
@@ -69,38 +63,35 @@ type Add = (name: string, description: string) => Command
 type Run = (words: readonly string[], flags: PlacementFlags) => Promise<void>
 
 function addSlotCommands(add: Add, run: Run): void {
-  add('move', 'Lets slots go to another group.')
-    .argument('<slots>', 'a slot or a range, as 100-199', parseSlots)
-    .argument('<group>', 'its number')
-    .option('--wait', 'until they have gone')
+  add('move', 'Migrate slots to another group.')
+    .argument('<slots>', 'a slot or a range, such as 100-199', parseSlots)
+    .argument('<group>', 'group number')
+    .option('--wait', 'wait until the slots have migrated')
     .action((slots: readonly string[], group: string, flags: PlacementFlags) =>
       run(['MOVE', ...slots, group], flags),
     )
-  add('cancel', 'Lets the slots of a move stay, if they have not gone yet.')
-    .argument('<move>', 'its number, as show tells')
+  add('cancel', 'Cancel a slot migration that has not completed.')
+    .argument('<move>', 'move number, from cluster show')
     .action((move: string, flags: PlacementFlags) => run(['CANCEL', move], flags))
-  add('rebalance', 'Moves as few slots as it takes for all groups to have equally many.')
-    .option('--wait', 'until they have gone')
+  add('rebalance', 'Distribute slots evenly among the groups, migrating as few as possible.')
+    .option('--wait', 'wait until the slots have migrated')
     .action((flags: PlacementFlags) => run(['REBALANCE'], flags))
 }
 
 function addMemberCommands(add: Add, run: Run): void {
-  add('add-group', 'Makes one more group. It has no slots: rebalance gives it some.')
+  add('add-group', 'Add an empty group. Run rebalance to assign slots to it.')
     .alias('join')
-    .option('--wait', 'until it is there')
+    .option('--wait', 'wait until the group is ready')
     .action((flags: PlacementFlags) => run(['ADDGROUP'], flags))
-  add('remove-group', 'Lets the slots of a group go to the others, and then ends it.')
+  add('remove-group', 'Migrate all slots off a group, then remove it.')
     .alias('leave')
-    .argument('<group>', 'its number')
-    .option('--wait', 'until it is gone')
+    .argument('<group>', 'group number')
+    .option('--wait', 'wait until the group is removed')
     .action((group: string, flags: PlacementFlags) => run(['REMOVEGROUP', group], flags))
-  add(
-    'remove-node',
-    'Takes a node out of the cluster for good: one that works, or one that will never come back.',
-  )
-    .argument('<node>', 'its name')
-    .option('--force', 'also where the groups then have fewer replicas than they should')
-    .option('--wait', 'until nobody counts on it any more')
+  add('remove-node', 'Permanently remove a running or failed node.')
+    .argument('<node>', 'node ID')
+    .option('--force', 'remove it even if groups become under-replicated')
+    .option('--wait', 'wait until the node is removed')
     .action((node: string, flags: PlacementFlags) =>
       run(['REMOVENODE', node, ...(flags.force === true ? ['FORCE'] : [])], flags),
     )
@@ -109,6 +100,6 @@ function addMemberCommands(add: Add, run: Run): void {
 function parseSlots(text: string): readonly string[] {
   const [, first, last = first] = /^(\d+)(?:-(\d+))?$/.exec(text) ?? []
   if (first === undefined || last === undefined)
-    throw new InvalidArgumentError('It is neither a slot nor a range of slots, as 100-199.')
+    throw new InvalidArgumentError('Expected a slot or a range, such as 100-199.')
   return [first, last]
 }

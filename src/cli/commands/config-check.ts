@@ -1,6 +1,7 @@
 /** `holdfast config check FILE`: reads a configuration file without starting anything. */
 import type { Command } from 'commander'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
+import { type DirectoryFlags, withConfigFlag } from './node-flags.ts'
 
 export function addConfigCommand(
   program: Command,
@@ -8,31 +9,39 @@ export function addConfigCommand(
   finish: (code: number) => void,
 ): void {
   const config = program.command('config').summary('work with configuration files')
-  config
-    .command('check')
+  withConfigFlag(config.command('check'))
     .summary('check a configuration file')
     .description(
-      'Reports everything that is wrong in a file, with line and column. The environment is not looked at.',
+      'Validates a configuration file and the files that it refers to. Options in the environment are ignored.',
     )
-    .argument('<file>', 'YAML file')
-    .action(async (path: string) => finish(await checkConfig(path, context)))
+    .argument('[file]', 'same as --config')
+    .action(async (file: string | undefined, flags: DirectoryFlags, command: Command) => {
+      const path = file ?? flags.config ?? context.environment['HOLDFAST_CONFIG']
+      finish(await checkConfig(path || command.error("error: missing required argument 'file'"), context))
+    })
 }
 
 export async function checkConfig(path: string, context: CommandContext): Promise<number> {
-  const { readConfigFile } = await import('../../runtime/options/load-options.ts')
+  const { checkFiles } = await import('../../runtime/options/check-files.ts')
+  const { counted } = await import('../status/render-status.ts')
+  const { readOptionInputs } = await import('../../runtime/options/load-options.ts')
   const { resolveOptions } = await import('../../runtime/options/resolve-options.ts')
   const { describeProblem } = await import('../../runtime/options/option-problem.ts')
   const { reportError } = await import('../report-error.ts')
   try {
-    const file = await readConfigFile(path)
-    const { problems } = resolveOptions({ flags: new Map(), environment: {}, file })
+    const inputs = await readOptionInputs(new Map([['config', path]]), context.environment)
+    const options = resolveOptions({ ...inputs, environment: {} })
+    const files = await checkFiles(options.resolved)
+    const problems = [...options.problems, ...files.problems]
+    const warnings = [...options.warnings, ...files.warnings]
+    for (const warning of warnings) context.writeError(`warning: ${describeProblem(warning)}\n`)
     for (const problem of problems) context.writeError(`${describeProblem(problem)}\n`)
     if (problems.length > 0) return EXIT_FAILED
-    const count = file.entries.size
-    context.write(`${path}: no problems, ${count} ${count === 1 ? 'option' : 'options'}\n`)
+    const verdict = warnings.length === 0 ? 'no problems' : counted(warnings.length, 'warning')
+    context.write(`${path}: ${verdict}, ${counted(inputs.file?.entries.size ?? 0, 'option')}\n`)
     return EXIT_OK
   } catch (thrown) {
-    reportError(context, "can't check the file", thrown)
+    reportError(context, 'cannot check the file', thrown)
     return EXIT_FAILED
   }
 }

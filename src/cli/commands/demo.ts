@@ -13,27 +13,27 @@ export function addDemoCommand(
 ): void {
   program
     .command('demo')
-    .summary('run a cluster on this machine')
+    .summary('run a local demo cluster')
     .description(
-      'Starts several nodes as processes of their own and joins them into a cluster.\n' +
-        'Ctrl-C stops them all; started again on the same directory, they go on where they were.',
+      'Starts a cluster on this host, with one process per node.\n' +
+        'Ctrl-C stops all nodes. Running it again on the same directory keeps their data.',
     )
-    .option('--nodes <N>', 'how many', '3')
-    .option('--data-dir <PATH>', 'holds one data directory for each node', './holdfast-demo')
-    .option('--restart', 'start a node again when it dies')
+    .option('--nodes <N>', 'number of nodes', '3')
+    .option('--data-dir <PATH>', 'parent of the data directories', './holdfast-demo')
+    .option('--restart', 'restart a node when it exits')
     .action(async (flags: DemoFlags) => finish(await demo(flags, context)))
 }
 
 export async function demo(flags: DemoFlags, context: CommandContext): Promise<number> {
   const { DEMO_NODES_MAX } = await import('../demo/demo-plan.ts')
   const { integerKind } = await import('../../runtime/options/value-kinds.ts')
-  const kind = integerKind(1, DEMO_NODES_MAX, 'N', `a whole number, 1 to ${DEMO_NODES_MAX}`)
+  const kind = integerKind(1, DEMO_NODES_MAX, 'N', `an integer from 1 to ${DEMO_NODES_MAX}`)
   const nodes = kind.parse(flags.nodes)
   if (nodes === null) {
     const { reportError } = await import('../report-error.ts')
     const message = `option nodes: ${JSON.stringify(flags.nodes)} is not allowed`
     const problem = { where: '--nodes', message, allowed: `it must be ${kind.allowed}` }
-    reportError(context, "the demo can't run", configurationError([problem]))
+    reportError(context, 'cannot run the demo', configurationError([problem]))
     return EXIT_FAILED
   }
   const { runDemo } = await import('../demo/run-demo.ts')

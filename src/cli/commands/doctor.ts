@@ -1,9 +1,11 @@
-/** `holdfast doctor`: looks at a whole cluster and says what is wrong and what to do. Exit code 0: nothing; 1: warnings; 2: something critical. */
+/** `holdfast doctor`: diagnoses a cluster and suggests remedies. */
 import type { Command } from 'commander'
 import { StorageError, toStorageError } from '../../base/errors.ts'
 import type { CommandContext } from '../command-context.ts'
 import type { Finding } from '../doctor/examine.ts'
-import { firstStatus, type StatusFlags } from './status.ts'
+import { type NodeFlags, withNodeFlags } from './node-flags.ts'
+
+type DoctorFlags = NodeFlags & { readonly json?: true }
 
 const EXIT_HEALTHY = 0
 const EXIT_WARNINGS = 1
@@ -14,32 +16,31 @@ export function addDoctorCommand(
   context: CommandContext,
   finish: (code: number) => void,
 ): void {
-  program
-    .command('doctor')
-    .summary('look for what is wrong, and say what to do')
+  withNodeFlags(program.command('doctor'))
+    .summary('diagnose problems and suggest remedies')
     .description(
-      'Asks every node of a cluster. Exit code 0: nothing is wrong; 1: warnings; 2: something is broken, or nobody answers.',
+      'Checks every node of a cluster. Exit code: 0 healthy, 1 warnings, 2 critical problems or no reachable node.',
     )
     .option('--json', 'print JSON')
-    .option('--data-dir <PATH>', 'data directory of a node, or of a demo')
-    .option('--http <HOST:PORT>', 'HTTP address of a node')
-    .action(async (flags: StatusFlags) => finish(await runDoctor(flags, context)))
+
+    .action(async (flags: DoctorFlags) => finish(await runDoctor(flags, context)))
 }
 
-async function runDoctor(flags: StatusFlags, context: CommandContext): Promise<number> {
-  const status = await firstStatus(flags).catch(toStorageError)
+async function runDoctor(flags: DoctorFlags, context: CommandContext): Promise<number> {
+  const { findStatus } = await import('../find-node.ts')
+  const status = await findStatus(flags, context).catch(toStorageError)
   if (status instanceof StorageError) {
     const { reportError } = await import('../report-error.ts')
-    reportError(context, 'there is nothing to examine', status)
+    reportError(context, 'cannot check the cluster', status)
     return EXIT_CRITICAL
   }
   const { askAllNodes } = await import('../doctor/ask-all-nodes.ts')
   const { examine } = await import('../doctor/examine.ts')
   const findings = examine(await askAllNodes(status.nodes))
   const { length } = status.nodes
-  const all = length === 1 ? 'the only node answers' : `all ${length} nodes answer`
+  const all = length === 1 ? 'the only node responds' : `all ${length} nodes respond`
   if (flags.json === true) context.write(`${JSON.stringify({ findings }, null, 2)}\n`)
-  else if (findings.length === 0) context.write(`nothing is wrong: ${all}, every group has a leader\n`)
+  else if (findings.length === 0) context.write(`no problems found: ${all}, every group has a leader\n`)
   else context.write(findings.map(render).join('\n'))
   if (findings.some(({ severity }) => severity === 'critical')) return EXIT_CRITICAL
   return findings.length > 0 ? EXIT_WARNINGS : EXIT_HEALTHY

@@ -11,7 +11,7 @@ export function addExplainCommand(
   program
     .command('explain')
     .summary('explain an error code')
-    .description('Says what an error means, whether it heals by itself, and what to do.')
+    .description('Describes an error, its remedy, and whether the node recovers automatically.')
     .argument('<code>', 'code or name of an error: 2002 or diskFull')
     .action(async (codeOrName: string) => finish(await explain(codeOrName, context)))
 }
@@ -26,17 +26,17 @@ export async function explain(codeOrName: string, context: CommandContext): Prom
   if (row === null) {
     const nearest = suggest(codeOrName, names)
     const hint = nearest === null ? 'docs/reference/errors.md lists them all' : `did you mean ${nearest}?`
-    context.writeError(`holdfast: there is no error ${codeOrName}; ${hint}\n`)
+    context.writeError(`holdfast: unknown error ${codeOrName}; ${hint}\n`)
     return EXIT_FAILED
   }
   context.write(
     `${row.code} ${row.name} (${row.type})\n\n` +
-      `  what it means      ${row.what}\n` +
-      `  what to do         ${row.hint}\n` +
-      `  heals by itself    ${row.healsByItself ? 'yes, when the cause is gone: no restart, no command' : 'no'}\n` +
-      `  may be sent again  ${row.retryable ? 'yes' : 'no'} (${row.advice})\n` +
-      `  Redis clients see  ${row.redis}\n` +
-      `  HTTP clients see   ${row.httpStatus}\n`,
+      `  meaning      ${row.what}\n` +
+      `  remedy       ${row.hint}\n` +
+      `  recovery     ${row.healsByItself ? 'automatic, once the cause is resolved' : 'manual'}\n` +
+      `  retryable    ${row.retryable ? 'yes' : 'no'} (${row.advice})\n` +
+      `  Redis error  ${row.redis}\n` +
+      `  HTTP status  ${row.httpStatus}\n`,
   )
   return EXIT_OK
 }

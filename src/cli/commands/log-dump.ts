@@ -1,38 +1,42 @@
-/** `holdfast log-dump DIR`: what is in a node's log, in words, damage included. */
+/** `holdfast log-dump DIR`: prints a node's WAL, including corrupt records. */
 import type { Command } from 'commander'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
+import { type DirectoryFlags, withDirectoryFlags } from './node-flags.ts'
 
-export type LogDumpFlags = { readonly entries?: true }
+export type LogDumpFlags = DirectoryFlags & { readonly entries?: true }
 
 export function addLogDumpCommand(
   program: Command,
   context: CommandContext,
   finish: (code: number) => void,
 ): void {
-  program
-    .command('log-dump')
-    .summary("print what is in a node's log")
-    .description('Reads the log of a node that is stopped, or of a copy. Changes nothing.')
-    .argument('<dir>', 'data directory of the node')
-    .option('--entries', 'one more line for each entry')
-    .action(async (directory: string, flags: LogDumpFlags) => finish(await dump(directory, flags, context)))
+  withDirectoryFlags(program.command('log-dump'))
+    .summary("print the contents of a node's WAL")
+    .description('Reads the WAL of a stopped node, or a copy of it, without modifying it.')
+    .argument('[dir]', 'same as --data-dir')
+    .option('--entries', 'also print one line per entry')
+    .action(async (dataDir: string | undefined, flags: LogDumpFlags) =>
+      finish(await dump(dataDir === undefined ? flags : { ...flags, dataDir }, context)),
+    )
 }
 
-export async function dump(directory: string, flags: LogDumpFlags, context: CommandContext): Promise<number> {
+export async function dump(flags: LogDumpFlags, context: CommandContext): Promise<number> {
   const { createNodeDisk } = await import('../../env-node/node-disk.ts')
   const { dumpLog } = await import('../../storage/log/log-dump.ts')
   const { LOG_DIRECTORY } = await import('../../storage/log/open-shared-log.ts')
   const { reportError } = await import('../report-error.ts')
-  const disk = createNodeDisk({ directory })
+  const { findDataDirectory } = await import('../target/settings.ts')
+  let disk: ReturnType<typeof createNodeDisk> | undefined
   try {
+    disk = createNodeDisk({ directory: await findDataDirectory(flags, context) })
     for await (const line of dumpLog(disk, LOG_DIRECTORY, { withEntries: flags.entries === true })) {
       context.write(`${line}\n`)
     }
     return EXIT_OK
   } catch (thrown) {
-    reportError(context, "can't read the log", thrown)
+    reportError(context, 'cannot read the WAL', thrown)
     return EXIT_FAILED
   } finally {
-    await disk.close()
+    await disk?.close()
   }
 }

@@ -1,15 +1,34 @@
-/** The options of every command that talks to a running node. */
+/** The flags that name a node and its credentials, shared by all admin commands. */
 import type { Command } from 'commander'
 
-export type NodeFlags = {
-  readonly dataDir?: string
+export type DirectoryFlags = { readonly config?: string; readonly dataDir?: string }
+
+export type NodeFlags = DirectoryFlags & {
+  readonly address?: string
+  readonly http?: string
   readonly redis?: string
+  readonly milvus?: string
   readonly passwordFile?: string
 }
 
+export function withConfigFlag(command: Command): Command {
+  return command.option('--config <PATH>', 'configuration file of a node (env: HOLDFAST_CONFIG)')
+}
+
+/** For commands that work on a data directory. */
+export function withDirectoryFlags(command: Command): Command {
+  return withConfigFlag(command).option('--data-dir <PATH>', 'data directory (env: HOLDFAST_DATA_DIR)')
+}
+
+/** For commands that connect to a running node. */
 export function withNodeFlags(command: Command): Command {
-  return command
-    .option('--data-dir <PATH>', 'data directory of a running node, or of a demo')
-    .option('--redis <HOST:PORT>', 'Redis address of a node')
-    .option('--password-file <PATH>', 'file whose first line is the password (or HOLDFAST_PASSWORD)')
+  return withDirectoryFlags(command.optionsGroup('Connection options:'))
+    .option('--address <HOST[:PORT]>', 'HTTP or Redis address of any node (env: HOLDFAST_ADDRESS)')
+    .option('--http <HOST[:PORT]>', 'HTTP address, for forwarded ports')
+    .option('--redis <HOST[:PORT]>', 'Redis address, for forwarded ports')
+    .option(
+      '--password-file <PATH>',
+      'file whose first line is the password (env: HOLDFAST_PASSWORD_FILE, HOLDFAST_PASSWORD)',
+    )
+    .optionsGroup('Options:')
 }

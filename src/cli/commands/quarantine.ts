@@ -1,6 +1,7 @@
-/** `holdfast quarantine list|inspect|release`: what a node put aside because it was damaged. */
+/** `holdfast quarantine list|inspect|release`: manages the corrupt files that a node has replaced. */
 import type { Command } from 'commander'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
+import { type DirectoryFlags, withDirectoryFlags } from './node-flags.ts'
 
 export function addQuarantineCommand(
   program: Command,
@@ -9,31 +10,37 @@ export function addQuarantineCommand(
 ): void {
   const quarantine = program
     .command('quarantine')
-    .summary('look at what a node put aside as damaged, and remove it')
+    .summary('inspect and delete quarantined files')
     .description(
-      'Damaged files are replaced, and kept until an operator has looked. The node may run or not.',
+      'A node replaces corrupt files and keeps the originals for inspection. These commands are safe while it runs.',
     )
-  quarantine
-    .command('list')
-    .description('Name, size, since when, and why.')
-    .argument('<dir>', 'data directory of the node')
-    .action(async (directory: string) => finish(await attempt(context, () => list(directory, context))))
-  quarantine
-    .command('inspect')
-    .description('Reads it all and says where the damage is.')
-    .argument('<dir>', 'data directory of the node')
-    .argument('<name>', 'as list shows it')
-    .action(async (directory: string, name: string) =>
-      finish(await attempt(context, () => inspect(directory, name, context))),
+  const run = async (
+    dataDir: string | undefined,
+    flags: DirectoryFlags,
+    work: (directory: string) => Promise<number>,
+  ): Promise<void> => {
+    const { findDataDirectory } = await import('../target/settings.ts')
+    const named = dataDir === undefined ? flags : { ...flags, dataDir }
+    finish(await attempt(context, async () => work(await findDataDirectory(named, context))))
+  }
+  withDirectoryFlags(quarantine.command('list [dir]'))
+    .description('List quarantined files.')
+    .action((dataDir: string | undefined, flags: DirectoryFlags) =>
+      run(dataDir, flags, (directory) => list(directory, context)),
     )
-  quarantine
-    .command('release')
-    .description('Removes it for good.')
-    .argument('<dir>', 'data directory of the node')
-    .argument('<name>', 'as list shows it')
-    .action(async (directory: string, name: string) =>
-      finish(await attempt(context, () => release(directory, name, context))),
-    )
+  for (const [verb, description, work] of [
+    ['inspect', 'Locate the corruption in a quarantined file.', inspect],
+    ['release', 'Permanently delete a quarantined file.', release],
+  ] as const) {
+    withDirectoryFlags(quarantine.command(`${verb} <dir-or-name> [name]`))
+      .usage('[options] [dir] <name>')
+      .description(description)
+      .action((first: string, name: string | undefined, flags: DirectoryFlags) =>
+        run(name === undefined ? undefined : first, flags, (directory) =>
+          work(directory, name ?? first, context),
+        ),
+      )
+  }
 }
 
 async function list(directory: string, context: CommandContext): Promise<number> {
@@ -43,7 +50,7 @@ async function list(directory: string, context: CommandContext): Promise<number>
   const found = await listEvidence(directory)
   const rows = found.map(({ name, bytes, since, why }) => [name, showBytes(bytes), since.toISOString(), why])
   context.write(
-    rows.length === 0 ? 'nothing is in quarantine\n' : renderColumns(['NAME', 'SIZE', 'SINCE', 'WHY'], rows),
+    rows.length === 0 ? 'no quarantined files\n' : renderColumns(['NAME', 'SIZE', 'SINCE', 'REASON'], rows),
   )
   return EXIT_OK
 }
@@ -59,7 +66,7 @@ async function release(directory: string, name: string, context: CommandContext)
   const { releaseEvidence } = await import('../quarantine/evidence.ts')
   if (!(await isThere(directory, name, context))) return EXIT_FAILED
   await releaseEvidence(directory, name)
-  context.write(`${name} is removed\n`)
+  context.write(`deleted ${name}\n`)
   return EXIT_OK
 }
 
@@ -67,9 +74,7 @@ async function release(directory: string, name: string, context: CommandContext)
 async function isThere(directory: string, name: string, context: CommandContext): Promise<boolean> {
   const { listEvidence } = await import('../quarantine/evidence.ts')
   if ((await listEvidence(directory)).some((one) => one.name === name)) return true
-  context.writeError(
-    `holdfast: there is no ${name} in quarantine; holdfast quarantine list ${directory} shows what there is\n`,
-  )
+  context.writeError(`holdfast: ${name} is not in quarantine; see holdfast quarantine list ${directory}\n`)
   return false
 }
 
@@ -78,7 +83,7 @@ async function attempt(context: CommandContext, run: () => Promise<number>): Pro
     return await run()
   } catch (thrown) {
     const { reportError } = await import('../report-error.ts')
-    reportError(context, "can't look into the quarantine", thrown)
+    reportError(context, 'cannot access the quarantine', thrown)
     return EXIT_FAILED
   }
 }

@@ -10,10 +10,9 @@ export function addResumeCommand(
 ): void {
   const command = program
     .command('resume')
-    .summary('let a node try its disk again at once')
+    .summary('retry storage recovery now')
     .description(
-      'After a full or failing disk a node tries again by itself, every few seconds. This does not wait for that, ' +
-        'and says what came of it.',
+      'After a disk failure, a node retries every few seconds. This command retries immediately and reports the result.',
     )
   withNodeFlags(command).action(async (flags: NodeFlags) => finish(await resume(flags, context)))
 }
@@ -24,10 +23,10 @@ async function resume(flags: NodeFlags, context: CommandContext): Promise<number
   const { reportError } = await import('../report-error.ts')
   try {
     await askNode(await findNode(flags, context), ['RESUME'])
-    context.write('storage is well\n')
+    context.write('storage is healthy\n')
     return EXIT_OK
   } catch (thrown) {
-    reportError(context, 'storage is not well', thrown)
+    reportError(context, 'resume failed', thrown)
     return EXIT_FAILED
   }
 }

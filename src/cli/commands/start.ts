@@ -12,10 +12,11 @@ export function addStartCommand(
     .command('start')
     .summary('start a node')
     .description(
-      'Starts a node, and a new cluster if the data directory is empty and --join is not given.\n' +
-        'Flags win over HOLDFAST_… variables, those over the file, that over the defaults.',
+      'Starts a node. It bootstraps a new cluster if the data directory is empty and --join is not given.\n' +
+        'Flags override HOLDFAST_* environment variables, which override the configuration file.',
     )
-  for (const name of OPTION_NAMES) command.addOption(flagOf(name))
+  for (const name of OPTION_NAMES)
+    command.addOption(flagOf(name).helpGroup(`${specOf(name).section} options:`))
   command.action(async (flags: Readonly<Record<string, string | true>>) => {
     const { runNode } = await import('../start/run-node.ts')
     finish(await runNode(collectFlags(flags), context))

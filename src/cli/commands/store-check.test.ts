@@ -29,7 +29,7 @@ test('a folder that is in order passes, and holds no object afterwards', async (
   t.after(() => rm(directory, { recursive: true }))
   const { code, out, err } = await run((context) => checkStore(pathToFileURL(directory).href, context))
   assert.deepEqual([code, err], [0, ''])
-  assert.match(out, /lets one writer create a name +yes\n/)
+  assert.match(out, /conditional create +yes\n/)
   assert.deepEqual(await readdir(directory), ['~incoming'])
 })
 
@@ -38,9 +38,9 @@ test('a store that ignores conditions fails, with what that means', async () => 
   const abilities: ObjectStoreAbilities = await store.probe()
   const { code, out, err } = await run((context) => printAbilities(abilities, context))
   assert.equal(code, 1)
-  assert.match(out, /lets one writer create a name +NO\n/)
-  assert.match(out, /gives back what was written +yes\n/)
-  assert.match(err, /two nodes that write at the same time may overwrite each other/)
+  assert.match(out, /conditional create +NO\n/)
+  assert.match(out, /read after write +yes\n/)
+  assert.match(err, /concurrent writers may overwrite each other/)
 })
 
 test('what can not be opened or reached is an error with a hint', async () => {

@@ -10,20 +10,20 @@ type Ability = Exclude<keyof ObjectStoreAbilities, 'tookMs'>
 
 const ABILITIES: Readonly<Record<Ability, { readonly what: string; readonly without: string }>> = {
   readsBack: {
-    what: 'gives back what was written',
-    without: 'nothing that is stored there can be relied on',
+    what: 'read after write',
+    without: 'stored data may be lost or corrupt',
   },
   readsRanges: {
-    what: 'gives parts of an object',
-    without: 'large backups can not be read',
+    what: 'range reads',
+    without: 'large backups cannot be read',
   },
   createsOnce: {
-    what: 'lets one writer create a name',
-    without: 'two nodes that write at the same time may overwrite each other: do not keep backups there',
+    what: 'conditional create',
+    without: 'concurrent writers may overwrite each other; do not keep backups there',
   },
   comparesVersions: {
-    what: 'replaces only what was read',
-    without: 'a change of a list that two nodes keep may be lost: do not keep backups there',
+    what: 'conditional update',
+    without: 'concurrent updates may be lost; do not keep backups there',
   },
 }
 
@@ -35,14 +35,14 @@ export function addStoreCommand(
   const store = program.command('store').summary('work with object stores')
   store
     .command('check')
-    .summary('check what an object store can do')
+    .summary('check that an object store supports backups')
     .description(
-      'Writes, reads and deletes a small object, and reports whether the store keeps what backups need. ' +
-        'Credentials come from where the tools of the service look for them.',
+      'Writes, reads and deletes a small object to test the features that backups need. ' +
+        'Credentials come from the default credential chain of the provider.',
     )
     .argument(
       '<url>',
-      'file:///folder, s3://bucket/prefix, azure://container/prefix?account=name or gs://bucket/prefix',
+      'a directory, file:///path, s3://bucket/prefix, azure://container/prefix?account=name or gs://bucket/prefix',
     )
     .action(async (url: string) => finish(await checkStore(url, context)))
 }
@@ -58,16 +58,17 @@ export async function checkStore(url: string, context: CommandContext): Promise<
       random: createNodeRandom(),
       settings: { attemptsMax: 2, deadlineMs: DEADLINE_MS },
     })
-    const store = await stores.open(url)
+    const { storeUrl } = await import('../target/store-location.ts')
+    const store = await stores.open(storeUrl(url, context))
     try {
       const abilities = await store.probe()
-      context.write(`${store.location} answers; the check took ${abilities.tookMs} ms\n\n`)
+      context.write(`${store.location} is reachable; the check took ${abilities.tookMs} ms\n\n`)
       return await printAbilities(abilities, context)
     } finally {
       await store.close()
     }
   } catch (thrown) {
-    reportError(context, "can't use the object store", thrown)
+    reportError(context, 'cannot use the object store', thrown)
     return EXIT_FAILED
   }
 }
@@ -79,9 +80,11 @@ export async function printAbilities(
   const { renderColumns } = await import('../columns.ts')
   const names = Object.keys(ABILITIES) as Ability[]
   const rows = names.map((name) => [ABILITIES[name].what, abilities[name] ? 'yes' : 'NO'])
-  context.write(renderColumns(['the store', 'works'], rows))
+  context.write(renderColumns(['FEATURE', 'SUPPORTED'], rows))
   const missing = names.filter((name) => !abilities[name])
   for (const name of missing)
-    context.writeError(`holdfast: the store never ${ABILITIES[name].what}: ${ABILITIES[name].without}\n`)
+    context.writeError(
+      `holdfast: the store does not support ${ABILITIES[name].what}: ${ABILITIES[name].without}\n`,
+    )
   return missing.length === 0 ? EXIT_OK : EXIT_FAILED
 }

@@ -42,7 +42,7 @@ export function startChild({ id, directory, flags, onLine }: ChildOptions): Chil
   const exited = new Promise<ChildExit>((resolve) => {
     child.once('close', (code, signal) => resolve({ code, signal }))
     child.once('error', (error) => {
-      onLine(`can't be started: ${error.message}`)
+      onLine(`failed to start: ${error.message}`)
       resolve({ code: null, signal: null })
     })
   })
@@ -84,28 +84,27 @@ async function waitUntilServing(
 ): Promise<Endpoints> {
   let timer: NodeJS.Timeout | undefined
   const late = new Promise<string>((resolve) => {
-    timer = setTimeout(() => resolve(`did not serve within ${SERVE_TIMEOUT_MS / 1_000} s`), SERVE_TIMEOUT_MS)
+    timer = setTimeout(() => resolve(`was not ready within ${SERVE_TIMEOUT_MS / 1_000} s`), SERVE_TIMEOUT_MS)
   })
-  const ended = exited.then((exit) => `${describeExit(exit)} before it served`)
+  const ended = exited.then((exit) => `${describeExit(exit)} during startup`)
   const trouble = await Promise.race([ready.then(() => null), ended, late])
   clearTimeout(timer)
   if (trouble !== null) throw notServing(id, trouble)
   const endpoints = await readEndpoints(directory)
-  if (endpoints === null || endpoints.pid !== child.pid)
-    throw notServing(id, 'left no endpoints.json of its own')
+  if (endpoints === null || endpoints.pid !== child.pid) throw notServing(id, 'did not write endpoints.json')
   return endpoints
 }
 
 export function describeExit({ code, signal }: ChildExit): string {
-  if (signal !== null) return `was ended by ${signal}`
-  return code === null ? 'could not run' : `ended with code ${code}`
+  if (signal !== null) return `was killed by ${signal}`
+  return code === null ? 'could not be spawned' : `exited with code ${code}`
 }
 
 function notServing(id: string, trouble: string): StorageError {
   return storageError('connectionFailed', {
     message: `node ${id} ${trouble}`,
     healsByItself: false,
-    hint: `The lines above that begin with ${id} say why.`,
+    hint: `See the log lines prefixed with ${id} above.`,
   })
 }
 

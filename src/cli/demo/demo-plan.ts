@@ -85,7 +85,7 @@ async function readPorts(path: string): Promise<DemoPorts | null> {
   if (ports !== null) return ports
   throw storageError('invalidConfiguration', {
     message: `${path} does not name the ports of a demo node`,
-    hint: 'It was changed by hand, or is not ours: restore it, or start the demo in another --data-dir.',
+    hint: 'Restore the file, or start the demo in another --data-dir.',
   })
 }
 

@@ -33,7 +33,7 @@ export async function runDemo(options: DemoOptions, context: CommandContext): Pr
   try {
     return await demo.run(signals)
   } catch (thrown) {
-    reportError(context, "the demo can't run", thrown)
+    reportError(context, 'cannot run the demo', thrown)
     return EXIT_FAILED
   } finally {
     await demo.stopAll()
@@ -59,7 +59,7 @@ class Demo {
     const nodes = await planDemo(directory, count)
     const leftOut = await findLeftOut(directory, count)
     if (leftOut.length > 0)
-      this.#say(`warning: ${leftOut.join(', ')} of an earlier demo in ${directory} stay stopped`)
+      this.#say(`warning: ${leftOut.join(', ')} from an earlier demo in ${directory} will not be started`)
     const serving = this.#startAll(nodes)
     const first = await Promise.race([serving, signals.requested])
     if (typeof first === 'string') {
@@ -69,7 +69,7 @@ class Demo {
     }
     this.#context.write(this.#renderTable(first))
     const ended = await Promise.race([signals.requested, this.#allGone.promise.then(() => null)])
-    if (ended === null) this.#say('no node is left')
+    if (ended === null) this.#say('all nodes have exited')
     return ended === null ? EXIT_FAILED : EXIT_OK
   }
 
@@ -108,11 +108,11 @@ class Demo {
     this.#children.delete(node.id)
     if (this.#isStopping) return
     if (this.#options.restarts) {
-      this.#say(`node ${node.id} ${how}; it is started again`)
+      this.#say(`node ${node.id} ${how}; restarting`)
       void this.#restart(node, joinPort)
       return
     }
-    this.#say(`node ${node.id} ${how}; the others go on (--restart would start it again)`)
+    this.#say(`node ${node.id} ${how}; not restarting it (see --restart)`)
     if (this.#children.size === 0) this.#allGone.resolve()
   }
 
@@ -122,7 +122,7 @@ class Demo {
       if (this.#isStopping) return
       try {
         await this.#start(node, joinPort)
-        this.#say(`node ${node.id} serves again`)
+        this.#say(`node ${node.id} restarted`)
         return
       } catch (thrown) {
         if (this.#isStopping) return
@@ -130,7 +130,7 @@ class Demo {
         await this.#endChild(node.id)
       }
     }
-    this.#say(`node ${node.id} stays stopped`)
+    this.#say(`node ${node.id} could not be restarted`)
     if (this.#children.size === 0) this.#allGone.resolve()
   }
 
@@ -145,7 +145,7 @@ class Demo {
     if (child === undefined) return
     child.stop('SIGTERM')
     const timer = setTimeout(() => {
-      this.#say(`node ${id} did not stop within ${STOP_TIMEOUT_MS / 1_000} s and is killed`)
+      this.#say(`node ${id} did not stop within ${STOP_TIMEOUT_MS / 1_000} s; sending SIGKILL`)
       child.stop('SIGKILL')
     }, STOP_TIMEOUT_MS)
     await child.exited

@@ -15,12 +15,12 @@ export function askAllNodes(nodes: readonly NodeSummary[]): Promise<readonly Exa
 
 async function askOne(node: NodeSummary): Promise<Examined> {
   if (node.http === null)
-    return { node, answer: null, silence: 'the cluster does not know its HTTP address', closedPorts: [] }
+    return { node, answer: null, silence: 'its HTTP address is unknown', closedPorts: [] }
   try {
     const answer = await ask(node.http, node.id)
     const ports = [
-      ['the port for Redis clients', node.redis],
-      ['the port for other nodes', node.address],
+      ['the Redis port', node.redis],
+      ['the peer port', node.address],
     ] as const
     const closed = await Promise.all(
       ports.map(async ([name, address]) =>

@@ -44,7 +44,7 @@ test('a cluster that is well, of three nodes or one', () => {
 test('a node that is gone', () => {
   const nodes = cluster()
   nodes[1] = { node: NODES[1] as NodeSummary, answer: null, silence: 'refused', closedPorts: [] }
-  assert.equal(only(examine(nodes)), 'critical node n2: it does not answer: refused')
+  assert.equal(only(examine(nodes)), 'critical node n2: unreachable: refused')
 })
 
 test('a partition: both run, and one does not hear the other', () => {
@@ -52,7 +52,7 @@ test('a partition: both run, and one does not hear the other', () => {
   const nodes = NODES.map((node) => (node.id === 'n3' ? { ...node, state } : node) as NodeSummary)
   assert.equal(
     only(examine(cluster(0, { nodes }))),
-    'critical node n1: it has no connection to n3, and both run',
+    'critical node n1: not connected to n3, although both are running',
   )
 })
 
@@ -62,7 +62,7 @@ test('a group without a leader counts as such only when nobody with news knows o
   const nodes = cluster(0, {
     groups: [{ ...group, leader: null, term: (group.term + 1) as typeof group.term }],
   })
-  assert.match(only(examine(nodes)), /critical group 1: it has no leader/)
+  assert.match(only(examine(nodes)), /critical group 1: no leader/)
 })
 
 test('slots that nobody has, too few replicas, storage in trouble, alerts, versions, clocks, closed ports', () => {
@@ -75,7 +75,7 @@ test('slots that nobody has, too few replicas, storage in trouble, alerts, versi
   })
   const whats = examine(few).map(({ severity, what }) => `${severity} ${what}`)
   assert.match(whats[0] ?? '', /critical 16284 of 16384 slots/)
-  assert.match(whats[1] ?? '', /warning it has 2 replicas/)
+  assert.match(whats[1] ?? '', /warning only 2 voters/)
   const trouble = {
     part: 'disk',
     code: 3001,
@@ -101,8 +101,8 @@ test('slots that nobody has, too few replicas, storage in trouble, alerts, versi
     'critical node n2, group 1: A group has no leader (HoldfastNoLeader)',
   )
   assert.match(only(examine(cluster(1, { version: '0.0.9' }))), /different versions: 0.0.9, 0.1.0/)
-  assert.match(only(examine(cluster(1, {}, -7_000))), /clock of n[13] is 7 s ahead of that of n2/)
+  assert.match(only(examine(cluster(1, {}, -7_000))), /clock of n[13] is 7 s ahead of n2/)
   const closed = cluster()
   closed[0] = { ...(closed[0] as Examined), closedPorts: ['the port for Redis clients (h:1)'] }
-  assert.match(only(examine(closed)), /warning node n1: nobody can connect to the port for Redis clients/)
+  assert.match(only(examine(closed)), /warning node n1: cannot connect to the port for Redis clients/)
 })

@@ -60,17 +60,17 @@ function silent({ node, answer, silence, closedPorts }: Examined): readonly Find
       {
         severity: 'critical',
         about,
-        what: `it does not answer: ${silence ?? 'no reason is known'}`,
+        what: `unreachable: ${silence ?? 'unknown cause'}`,
         action:
-          'If the process is gone, start it again; its log says why it ended. If it runs, this is not where it can be reached: its options host and advertise-host say what others are told. If the machine never comes back, add a node and let go of this one: holdfast cluster remove-node.',
+          'If the process exited, check its log and restart it. If it is running, check its host and advertise-host options. If the host is permanently lost, add a node and run holdfast cluster remove-node.',
       },
     ]
   return closedPorts.map((port) => ({
     severity: 'warning',
     about,
-    what: `nobody can connect to ${port} from here`,
+    what: `cannot connect to ${port} from this host`,
     action:
-      'Where clients or other nodes are meant to reach it from here, look for a firewall, and at the options host and advertise-host.',
+      'If the port should be reachable from this host, check the firewall and the host and advertise-host options.',
   }))
 }
 
@@ -83,8 +83,8 @@ function unheard(nodes: readonly Examined[]): readonly Finding[] {
       .map(({ id, address }) => ({
         severity: 'critical',
         about: `node ${node.id}`,
-        what: `it has no connection to ${id}, and both run`,
-        action: `The network between them is cut: from ${node.id}, port ${address.port} of ${address.host} must be reachable.`,
+        what: `not connected to ${id}, although both are running`,
+        action: `Check for a network partition: ${node.id} must be able to reach ${address.host} on port ${address.port}.`,
       })),
   )
 }
@@ -101,18 +101,18 @@ function examineGroup({ gid, leader, replicas }: GroupStatus, nodes: number): re
     found.push({
       severity: 'critical',
       about,
-      what: `it has no leader: what it holds can neither be written nor read`,
+      what: 'no leader: reads and writes are unavailable',
       action: `A majority of ${replicas.map(({ nodeId }) => nodeId).join(', ')} must run and reach each other.`,
     })
   if (nodes > 1 && voters < VOTERS_WANTED)
     found.push({
       severity: 'warning',
       about,
-      what: `it has ${voters === 1 ? 'one replica' : `${voters} replicas`}: one failure stops it`,
+      what: `only ${voters === 1 ? '1 voter' : `${voters} voters`}: cannot tolerate a node failure`,
       action:
         nodes < VOTERS_WANTED
           ? 'Add a node: holdfast start --join.'
-          : 'Others are being filled; if this lasts, holdfast status shows who lags.',
+          : 'New replicas are catching up. If this persists, check their lag with holdfast status.',
     })
   return found
 }
@@ -127,8 +127,8 @@ function unservedSlots(nodes: readonly Examined[]): readonly Finding[] {
     {
       severity: 'critical',
       about: 'cluster',
-      what: `${missing} of ${SLOT_COUNT} slots belong to no group that any node knows`,
-      action: 'The nodes that have those groups do not answer: start them.',
+      what: `${missing} of ${SLOT_COUNT} slots have no reachable group`,
+      action: 'Start the nodes that host the missing groups.',
     },
   ]
 }
@@ -163,7 +163,7 @@ function disagreements(nodes: readonly Examined[]): readonly Finding[] {
       severity: 'warning',
       about: 'cluster',
       what: `nodes run different versions: ${versions.join(', ')}`,
-      action: 'Finish the upgrade: one node after the other.',
+      action: 'Complete the rolling upgrade, one node at a time.',
     })
   const offsets = answers
     .map(({ id, clockMs, ownClockMs }) => ({ id, ms: clockMs - ownClockMs }))
@@ -173,8 +173,8 @@ function disagreements(nodes: readonly Examined[]): readonly Finding[] {
     found.push({
       severity: 'warning',
       about: 'cluster',
-      what: `the clock of ${fastest.id} is ${Math.round((fastest.ms - slowest.ms) / 1_000)} s ahead of that of ${slowest.id}`,
-      action: 'Keys expire by the clocks of the majority: let NTP or chrony set all clocks.',
+      what: `the clock of ${fastest.id} is ${Math.round((fastest.ms - slowest.ms) / 1_000)} s ahead of ${slowest.id}`,
+      action: 'Synchronize the clocks with NTP or chrony: key expiry follows the majority of the clocks.',
     })
   return found
 }

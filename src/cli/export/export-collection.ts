@@ -7,34 +7,25 @@ import { createHash } from 'node:crypto'
 import { readdir, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { storageError } from '../../base/errors.ts'
-import type { Address } from '../../env/network.ts'
 import { syncFolder } from '../../env-node/sync-folder.ts'
 import { typeName } from '../../milvus/data-types.ts'
-import { readEndpoints } from '../../runtime/endpoints-file.ts'
 import { makeDirectory } from '../../runtime/make-directory.ts'
-import { readPasswordFile } from '../../runtime/options/load-options.ts'
-import { parseAddress } from '../../runtime/options/value-kinds.ts'
+import { expandHome } from '../../runtime/options/expand-home.ts'
 import type { Rows } from '../../vector/column.ts'
 import { rowsBytes } from '../../vector/rows-codec.ts'
 import type { Schema } from '../../vector/schema.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
+import type { NodeFlags } from '../commands/node-flags.ts'
+import { findNode } from '../find-node.ts'
 import { reportError } from '../report-error.ts'
-import { findFolders } from '../status/fetch-status.ts'
 import { showBytes } from '../status/render-status.ts'
 import { encodeArrowFile } from './arrow-file.ts'
 import { type Key, type Page, RemoteCollection } from './remote-collection.ts'
 
-export type ExportFlags = {
-  readonly to: string
-  readonly database: string
-  readonly dataDir?: string
-  readonly milvus?: string
-  readonly passwordFile?: string
-}
+export type ExportFlags = NodeFlags & { readonly to: string; readonly database: string }
 
 const FORMAT = 1
 const FILE_BYTES = 64 * 1024 * 1024
-const DEFAULT_DIRECTORIES = ['./holdfast-data', './holdfast-demo'] as const
 
 export type ExportedFile = {
   readonly name: string
@@ -60,13 +51,11 @@ export async function exportCollection(
   flags: ExportFlags,
   context: CommandContext,
 ): Promise<number> {
-  const { to, database } = flags
+  const { database } = flags
+  const to = expandHome(flags.to, context.environment)
   let remote: RemoteCollection | null = null
   try {
-    const address = await findAddress(flags)
-    const given = context.environment['HOLDFAST_PASSWORD'] ?? null
-    const password =
-      flags.passwordFile === undefined ? given : await readPasswordFile(flags.passwordFile, '--password-file')
+    const { address, password } = await findNode(flags, context, 'milvus')
     remote = new RemoteCollection({ address, password, database, collection })
     const schema = await remote.schema()
     await makeEmptyFolder(to)
@@ -85,7 +74,7 @@ export async function exportCollection(
     context.write(`${collection}: ${rowCount} rows, ${showBytes(bytes)} in ${where}\n`)
     return EXIT_OK
   } catch (thrown) {
-    reportError(context, `collection ${collection} was not exported`, thrown)
+    reportError(context, `cannot export collection ${collection}`, thrown)
     return EXIT_FAILED
   } finally {
     remote?.close()
@@ -136,24 +125,6 @@ async function makeEmptyFolder(to: string): Promise<void> {
   if ((await readdir(to)).length > 0)
     throw storageError('invalidConfiguration', {
       message: `--to ${to} is not empty`,
-      hint: 'Name a folder that is empty or not there yet.',
+      hint: 'Use an empty or new directory.',
     })
-}
-
-async function findAddress({ milvus, dataDir }: ExportFlags): Promise<Address> {
-  if (milvus !== undefined) {
-    const address = parseAddress(milvus)
-    if (address !== null) return address
-    throw storageError('invalidConfiguration', { message: `--milvus ${milvus} is no HOST:PORT` })
-  }
-  const directories = dataDir === undefined ? DEFAULT_DIRECTORIES : [dataDir]
-  for (const folder of await findFolders(directories)) {
-    const endpoints = await readEndpoints(folder)
-    if (endpoints !== null && endpoints.milvus !== null) return endpoints.milvus
-  }
-  throw storageError('connectionFailed', {
-    message: `no node serves Milvus' clients from ${directories.join(' or ')}`,
-    healsByItself: false,
-    hint: 'Say where one is with --data-dir DIR or --milvus HOST:PORT.',
-  })
 }

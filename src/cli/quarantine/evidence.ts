@@ -55,9 +55,9 @@ export async function releaseEvidence(directory: string, name: string): Promise<
 }
 
 async function reasonOf(path: string): Promise<string> {
-  if (path.endsWith('.segment')) return 'a segment of the log with damage'
+  if (path.endsWith('.segment')) return 'corrupt WAL segment'
   const text = await readFile(join(path, WHY), 'utf8').catch((error: unknown) => {
-    if ((error as { code?: unknown }).code === 'ENOENT') return 'not noted'
+    if ((error as { code?: unknown }).code === 'ENOENT') return 'not recorded'
     throw error
   })
   return text.trim()

@@ -1,21 +1,39 @@
-/** A node knows of the groups that it has a replica of; of the others their own nodes tell. */
+/** A node reports only its own replicas and Milvus address; its peers supply the rest. */
 import type { GroupStatus, NodeStatus } from '../../server/monitoring/node-status.ts'
 import { askStatus } from './fetch-status.ts'
 
-/** With the groups that the answering node has nothing of, as far as others answer. */
+/** A stalled peer must not delay the status for long when only its address is missing. */
+const ADDRESS_TIMEOUT_MS = 1_000
+
+/** Completes `status` from the peers that respond. */
 export async function withAllGroups(status: NodeStatus): Promise<NodeStatus> {
   const missing = new Set(status.groupsElsewhere)
-  if (missing.size === 0) return status
+  const timeoutMs = missing.size === 0 ? ADDRESS_TIMEOUT_MS : undefined
   const answers = await Promise.allSettled(
     status.nodes.flatMap(({ id, http }) =>
-      http === null || id === status.nodeId ? [] : [askStatus({ address: http, who: `node ${id}` })],
+      http === null || id === status.nodeId
+        ? []
+        : [askStatus({ address: http, who: `node ${id}` }, timeoutMs)],
     ),
   )
-  const told = answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value.status.groups : []))
+  const peers = answers
+    .flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value.status] : []))
+    .filter(({ clusterId }) => clusterId === status.clusterId)
+  const reported = peers.flatMap((peer) => peer.nodes)
+  const nodes = status.nodes.map((node) => ({
+    ...node,
+    milvus: node.milvus ?? reported.find(({ id, milvus }) => id === node.id && milvus)?.milvus ?? null,
+  }))
+  const told = peers.flatMap((peer) => peer.groups)
   const others = newestOfGroups(told.filter(({ gid }) => missing.has(gid)))
   const groups = [...status.groups, ...others.map((group) => ({ ...group, local: null }))]
   const silent = status.groupsElsewhere.filter((gid) => !others.some((group) => group.gid === gid))
-  return { ...status, groups: groups.sort((left, right) => left.gid - right.gid), groupsElsewhere: silent }
+  return {
+    ...status,
+    nodes,
+    groups: groups.sort((left, right) => left.gid - right.gid),
+    groupsElsewhere: silent,
+  }
 }
 
 /** Of each group what the replica says that knows the newest term. */

@@ -1,5 +1,6 @@
 /** What `holdfast status` prints. Pure. */
 
+import { CONTROL_GROUP } from '../../base/ids.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
 import type {
   GroupStatus,
@@ -12,23 +13,37 @@ import { type Cell, renderColumns } from '../columns.ts'
 export function renderStatus(status: NodeStatus): string {
   const { clusterId, nodeId, version, uptimeMs, nodes, groups, groupsElsewhere } = status
   const silent =
-    groupsElsewhere.length === 0
-      ? ''
-      : `groups ${groupsElsewhere.join(', ')}: no node that has them answers\n`
+    groupsElsewhere.length === 0 ? '' : `groups ${groupsElsewhere.join(', ')}: no replica is responding\n`
   return (
-    `cluster ${clusterId ?? '(not joined yet)'}, answered by ${nodeId} (version ${version}, up ${showUptime(uptimeMs)})\n` +
-    `${renderStorage(status)}${renderScrub(status)}${renderBackup(status)}${renderChanges(status)}\n` +
+    `cluster ${clusterId ?? '(not joined yet)'}, reported by ${nodeId} (version ${version}, up ${showUptime(uptimeMs)})\n` +
+    `${renderData(status)}${renderStorage(status)}${renderScrub(status)}${renderBackup(status)}${renderChanges(status)}\n` +
     renderAlerts(status) +
-    `${renderColumns(['NODE', 'STATE', 'PEERS', 'REDIS', 'HTTP', 'PID', 'ROLES'], nodes.map(nodeRow))}\n` +
-    renderColumns(['GROUP', 'LEADER', 'TERM', 'COMMIT', 'SLOTS', 'REPLICAS', 'HERE'], groups.map(groupRow)) +
+    `${renderColumns(['NODE', 'STATE', 'PEERS', 'REDIS', 'MILVUS', 'HTTP', 'PID', 'ROLES'], nodes.map(nodeRow))}\n` +
+    renderColumns(
+      ['GROUP', 'LEADER', 'TERM', 'COMMIT', 'KEYS', 'SLOTS', 'REPLICAS', 'LOCAL'],
+      groups.map(groupRow),
+    ) +
     silent
   )
+}
+
+function renderData({ groups, groupsElsewhere, collections }: NodeStatus): string {
+  if (collections === undefined) return ''
+  const counts = groups.filter(({ gid }) => gid !== CONTROL_GROUP).map(({ keys }) => keys ?? Number.NaN)
+  const total = counts.reduce((sum, count) => sum + count, 0)
+  const keys =
+    Number.isNaN(total) || groupsElsewhere.length > 0 ? 'key count unavailable' : counted(total, 'key')
+  return `data: ${keys}, ${counted(collections.total, 'collection')} (${collections.loaded} loaded)\n`
+}
+
+export function counted(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`
 }
 
 function renderStorage({ storage }: NodeStatus): string {
   const reason = storage.reason === null ? '' : ` (${storage.reason})`
   const free = `${showBytes(storage.freeBytes)} free of ${showBytes(storage.totalBytes)}`
-  return `storage ${storage.state}${reason}: log ${showBytes(storage.logBytes)}, ${free}\n`
+  return `storage ${storage.state}${reason}: WAL ${showBytes(storage.logBytes)}, ${free}\n`
 }
 
 function renderAlerts({ alerts }: NodeStatus): string {
@@ -37,7 +52,7 @@ function renderAlerts({ alerts }: NodeStatus): string {
     const where = Object.entries(labels).map(([label, value]) => `${label} ${value}`)
     return [severity.toUpperCase(), since, where.join(', ') || '-', name, summary]
   })
-  return `${renderColumns(['ALERT', 'SINCE', 'WHERE', 'NAME', 'WHAT'], rows)}\n`
+  return `${renderColumns(['ALERT', 'SINCE', 'LABELS', 'NAME', 'SUMMARY'], rows)}\n`
 }
 
 /** Nothing where none is made and none was asked for. */
@@ -49,36 +64,65 @@ function renderBackup({ backup }: NodeStatus): string {
   if (last !== null) return `backup ${last.name} in ${last.location}\n`
   return schedule === null
     ? ''
-    : `backups go to ${schedule.location}; this node has made none since it started\n`
+    : `backups scheduled to ${schedule.location}; none taken by this node since startup\n`
 }
 
 function renderChanges({ changes, moves }: NodeStatus): string {
   const lines = changes.map((change) => `${change}\n`).join('')
   return moves === 0
     ? lines
-    : `${lines}${moves} ranges of slots are on their way to another group: holdfast cluster show\n`
+    : `${lines}${counted(moves, 'slot range')} migrating; see holdfast cluster show\n`
 }
 
 function renderScrub({ storage: { scrub } }: NodeStatus): string {
   const last =
-    scrub.lastPassMs === null ? 'not checked yet' : `checked ${new Date(scrub.lastPassMs).toISOString()}`
-  const now = scrub.part === null ? '' : `, checking ${scrub.part}`
-  const found = scrub.findings.map(({ part, what, fate }) => `  damage in ${part}, ${fate}: ${what}\n`)
+    scrub.lastPassMs === null
+      ? 'no completed pass'
+      : `last completed ${new Date(scrub.lastPassMs).toISOString()}`
+  const now = scrub.part === null ? '' : `, scanning ${scrub.part}`
+  const found = scrub.findings.map(({ part, what, fate }) => `  corruption in ${part}, ${fate}: ${what}\n`)
   const older = scrub.found - scrub.findings.length
-  return `stored bytes ${last}${now}: damages since the start ${scrub.found}\n${found.join('')}${older > 0 ? `  and ${older} before\n` : ''}`
+  return `scrub: ${last}${now}; ${counted(scrub.found, 'error')} since startup\n${found.join('')}${older > 0 ? `  and ${older} earlier\n` : ''}`
 }
 
-function nodeRow({ id, state, address, redis, http, pid, roles }: NodeSummary): readonly Cell[] {
+function nodeRow({
+  id,
+  state,
+  address,
+  redis,
+  milvus = null,
+  http,
+  pid,
+  roles,
+}: NodeSummary): readonly Cell[] {
   const place = (known: NodeSummary['redis']): string => (known === null ? '-' : showAddress(known))
-  return [id, state, showAddress(address), place(redis), place(http), pid ?? '-', roles.join(',')]
+  return [
+    id,
+    state,
+    showAddress(address),
+    place(redis),
+    place(milvus),
+    place(http),
+    pid ?? '-',
+    roles.join(','),
+  ]
 }
 
-function groupRow({ gid, leader, term, commit, slots, replicas, local }: GroupStatus): readonly Cell[] {
+function groupRow({ gid, leader, term, commit, keys, slots, replicas, local }: GroupStatus): readonly Cell[] {
   const here =
     local === null
       ? '-'
       : `${local.role}, applied ${local.applied}${local.healthy ? '' : `, UNHEALTHY: ${local.reason ?? 'no reason given'}`}`
-  return [gid, leader ?? 'none', term, commit, showSlots(slots), replicas.map(showReplica).join(', '), here]
+  return [
+    gid,
+    leader ?? 'none',
+    term,
+    commit,
+    keys ?? '-',
+    showSlots(slots),
+    replicas.map(showReplica).join(', '),
+    here,
+  ]
 }
 
 function showReplica({ nodeId, role, lag }: ReplicaStatus): string {

@@ -8,7 +8,6 @@ import { makeGroupId, makeNodeId, makeReplicaId } from '../../base/ids.ts'
 import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
 import type { HttpResponse } from '../../env/http.ts'
 import type { Logger } from '../../env/logger.ts'
-import { LOCK_HOLDER_FILE } from '../../env-node/directory-lock.ts'
 import { listenHttp } from '../../env-node/http-server.ts'
 import {
   type Endpoints,
@@ -17,8 +16,9 @@ import {
   writeEndpoints,
 } from '../../runtime/endpoints-file.ts'
 import type { NodeStatus, NodeSummary } from '../../server/monitoring/node-status.ts'
+import { findStatus } from '../find-node.ts'
 import { withAllGroups } from './all-groups.ts'
-import { fetchStatus, findTargets } from './fetch-status.ts'
+import { askStatus } from './fetch-status.ts'
 import { renderStatus, showBytes, showSlots, showUptime } from './render-status.ts'
 
 const N1 = makeNodeId('n1')
@@ -127,22 +127,22 @@ async function failureOf(promise: Promise<unknown>): Promise<StorageError> {
 test('tables show nodes, groups, lag and what is wrong', () => {
   assert.equal(
     renderStatus(STATUS),
-    'cluster c0ffee, answered by n1 (version 0.1.0, up 1 h 2 min)\n' +
-      'storage degraded (2002 diskFull): log 5.00 MiB, 0 B free of 1.00 TiB\n' +
-      'stored bytes checked 2026-07-01T00:00:00.000Z, checking log: damages since the start 2\n' +
-      '  damage in engine 1, replacing: 7.sst changed\n' +
-      '  and 1 before\n' +
-      '2 ranges of slots are on their way to another group: holdfast cluster show\n' +
+    'cluster c0ffee, reported by n1 (version 0.1.0, up 1 h 2 min)\n' +
+      'storage degraded (2002 diskFull): WAL 5.00 MiB, 0 B free of 1.00 TiB\n' +
+      'scrub: last completed 2026-07-01T00:00:00.000Z, scanning log; 2 errors since startup\n' +
+      '  corruption in engine 1, replacing: 7.sst changed\n' +
+      '  and 1 earlier\n' +
+      '2 slot ranges migrating; see holdfast cluster show\n' +
       '\n' +
-      'ALERT     SINCE                     WHERE    NAME              WHAT\n' +
+      'ALERT     SINCE                     LABELS   NAME              SUMMARY\n' +
       'CRITICAL  2026-01-01T00:00:00.000Z  group 1  HoldfastNoLeader  This node knows no leader of a group\n' +
       '\n' +
-      'NODE  STATE        PEERS           REDIS       HTTP  PID  ROLES\n' +
-      'n1    serving      127.0.0.1:7400  [::1]:6379  -     7    data\n' +
-      'n2    unreachable  127.0.0.1:7400  -           -     -    data\n' +
+      'NODE  STATE        PEERS           REDIS       MILVUS  HTTP  PID  ROLES\n' +
+      'n1    serving      127.0.0.1:7400  [::1]:6379  -       -     7    data\n' +
+      'n2    unreachable  127.0.0.1:7400  -           -       -     -    data\n' +
       '\n' +
-      'GROUP  LEADER  TERM  COMMIT  SLOTS    REPLICAS                  HERE\n' +
-      '    1  none       3      42  0-16383  n1, n2 (learner, lag 12)  follower, applied 41, UNHEALTHY: 1005 logDamaged\n',
+      'GROUP  LEADER  TERM  COMMIT  KEYS  SLOTS    REPLICAS                  LOCAL\n' +
+      '    1  none       3      42  -     0-16383  n1, n2 (learner, lag 12)  follower, applied 41, UNHEALTHY: 1005 logDamaged\n',
   )
 })
 
@@ -197,9 +197,7 @@ test('a node is found through its directory, and through the directory of a demo
   await mkdir(join(directory, 'n1'))
   await writeEndpoints(join(directory, 'n1'), endpoints(http))
   for (const folder of [directory, join(directory, 'n1')]) {
-    const targets = await findTargets([folder])
-    assert.equal(targets.length, 1)
-    assert.deepEqual(await fetchStatus(targets, [folder]), STATUS)
+    assert.deepEqual(await findStatus({ dataDir: folder }, { environment: {} }), STATUS)
   }
 })
 
@@ -218,49 +216,31 @@ test('groups that the node has nothing of are told by those that have them', asy
       [3, true],
     ],
   )
-  assert.match(renderStatus(whole), /\ngroups 4: no node that has them answers\n$/)
+  assert.match(renderStatus(whole), /\ngroups 4: no replica is responding\n$/)
 })
 
 test('a node that does not answer is passed over; when none answers, the error names it', async (t) => {
   const dead = await listenHttp({ host: '127.0.0.1', port: 0 }, async () => assert.fail(), silent)
   await dead.close()
   const alive = await serve(t, { status: 200, headers: {}, body: JSON.stringify(STATUS) })
-  const targets = [
-    { address: dead.address, who: 'node n9' },
-    { address: alive, who: 'node n1' },
-  ]
-  assert.deepEqual(await fetchStatus(targets, ['d']), STATUS)
-  const error = await failureOf(fetchStatus(targets.slice(0, 1), ['d']))
+  const dataDir = await temporaryDirectory(t)
+  for (const [name, address] of Object.entries({ a: dead.address, b: alive })) {
+    await mkdir(join(dataDir, name))
+    await writeEndpoints(join(dataDir, name), endpoints(address))
+  }
+  assert.deepEqual(await findStatus({ dataDir }, { environment: {} }), STATUS)
+  const error = await failureOf(findStatus({ dataDir: join(dataDir, 'a') }, { environment: {} }))
   assert.equal(error.name, 'connectionRefused')
-  assert.match(error.message, /^node n9 does not answer at http:/)
-})
-
-test('one that does not serve yet is told from none at all', async (t) => {
-  const directory = await temporaryDirectory(t)
-  assert.match((await failureOf(fetchStatus([], [directory]))).message, /^no node serves from/)
-  await writeFile(join(directory, LOCK_HOLDER_FILE), `${process.pid}\n`)
-  const error = await failureOf(fetchStatus([], [directory]))
-  assert.match(error.message, new RegExp(`process ${process.pid}\\) does not serve yet`))
-})
-
-test('a process that is gone is said to be gone', async (t) => {
-  const directory = await temporaryDirectory(t)
-  await writeEndpoints(directory, endpoints({ host: '127.0.0.1', port: 1 }, 2 ** 30))
-  const [target] = await findTargets([directory])
-  assert.match(target?.who ?? '', /^node n1 \(.*, pid 1073741824, which no longer runs\)$/)
+  assert.match(error.message, /^node n1 .* is not responding at http:/)
 })
 
 test('a node that is starting, and something that is no node, are told apart', async (t) => {
   const starting = await serve(t, { status: 503, headers: {}, body: '{"detail":"the node is starting"}' })
-  const error = await failureOf(fetchStatus([{ address: starting, who: 'node n1' }], []))
+  const error = await failureOf(askStatus({ address: starting, who: 'node n1' }))
   assert.equal(error.name, 'replicaRecovering')
   assert.match(error.message, /the node is starting/)
   for (const body of ['', '{}', '<html>', '[]', 'null']) {
     const other = await serve(t, { status: 200, headers: {}, body })
-    assert.equal(
-      (await failureOf(fetchStatus([{ address: other, who: 'x' }], []))).name,
-      'peerProtocol',
-      body,
-    )
+    assert.equal((await failureOf(askStatus({ address: other, who: 'x' }))).name, 'peerProtocol', body)
   }
 })

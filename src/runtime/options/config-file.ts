@@ -46,6 +46,7 @@ class ConfigReader {
 
   read(text: string): void {
     const document = this.#yaml.parseDocument(text, { lineCounter: this.#lines, prettyErrors: false })
+    if (document.errors.length > 0 && this.#reportPasteArtifact(text)) return
     for (const error of document.errors) this.#report(error.pos[0], firstLine(error.message))
     if (document.errors.length > 0 || document.contents === null) return
     if (!this.#yaml.isMap(document.contents)) {
@@ -61,6 +62,15 @@ class ConfigReader {
         this.#yaml.isAlias(node) ? (node.resolve(document) as Node | undefined) : node,
       )
     }
+  }
+
+  /** The parser's own errors do not name what text copied from a web page brings along. */
+  #reportPasteArtifact(text: string): boolean {
+    const fence = text.search(/^```/m)
+    const space = text.search(/(?<=^[ \w-]*:?)[\u00a0\u200b]/m)
+    if (fence >= 0) this.#report(fence, 'Markdown code fence', 'remove the ``` lines')
+    if (space >= 0) this.#report(space, 'no-break or zero-width space', 'use a plain space')
+    return fence >= 0 || space >= 0
   }
 
   #readPair(pair: Pair<Node, Node | null>, resolve: (node: Node) => Node | undefined): void {

@@ -73,6 +73,7 @@ test('placeholders and stray characters cause a warning that does not quote the 
   for (const [text, expected] of [
     [`\${REDIS_PASSWORD}`, /h.yaml:1:11: option password .* REDIS_PASSWORD, which is used literally/],
     [`\${REDIS_PASSWORD:-S3CRET}`, /REDIS_PASSWORD/],
+    ['S3CRET\u00a0x', /no-break/],
     ['$S3CRET', /placeholder/],
     ['"S3CRET\\n"', /whitespace/],
     ['“S3CRET”', /quotation marks/],

@@ -35,7 +35,7 @@ export async function readOptionInputs(
   return { flags, environment, file, expandPath }
 }
 
-export async function readConfigFile(path: string): Promise<ConfigFile> {
+async function readConfigFile(path: string): Promise<ConfigFile> {
   return parseConfigFile(path, await readTextFile(path, CONFIG_FILE_BYTES_MAX, 'the configuration file'))
 }
 
@@ -43,17 +43,13 @@ export async function readConfigFile(path: string): Promise<ConfigFile> {
 export async function loadPassword(resolved: ResolvedOptions): Promise<string | null> {
   const path = resolved.values['password-file']
   if (path === null) return resolved.values.password
-  return readPasswordFile(path, sourceOf(resolved, 'password-file'))
-}
 
-/** `where`: who names the file. */
-export async function readPasswordFile(path: string, where: string): Promise<string> {
   const text = await readTextFile(path, PASSWORD_FILE_BYTES_MAX, 'the password file')
   const password = OPTIONS.password.kind.parse(firstLine(text))
   if (password !== null) return password
-  const message = `option password-file: the first line of ${path} is ${firstLine(text) === '' ? 'empty' : 'not a valid password'}`
-  const allowed = `it must be ${OPTIONS.password.kind.allowed}`
-  throw configurationError([{ where, message, allowed }])
+  const message = `the first line of ${path} is ${firstLine(text) === '' ? 'empty' : `not ${OPTIONS.password.kind.allowed}`}`
+  const hint = `Save the password as the first line of the password file (${sourceOf(resolved, 'password-file')}).`
+  throw storageError('invalidConfiguration', { message, hint })
 }
 
 /** The key of the backups, from wherever it is; null when they are not encrypted. */
@@ -63,7 +59,7 @@ export async function loadBackupKey(resolved: ResolvedOptions): Promise<BackupKe
   return path === null ? (text === null ? null : BackupKey.parse(text)) : readBackupKey(path)
 }
 
-export async function readBackupKey(path: string): Promise<BackupKey> {
+async function readBackupKey(path: string): Promise<BackupKey> {
   const text = await readTextFile(path, PASSWORD_FILE_BYTES_MAX, 'the key file')
   const key = BackupKey.parse(firstLine(text))
   if (key !== null) return key

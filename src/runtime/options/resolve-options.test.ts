@@ -91,6 +91,8 @@ test('YAML that can not be read, names its place', async () => {
   const cases: readonly (readonly [string, RegExp])[] = [
     ['host: "a\n', /^h\.yaml:\d+:\d+: /],
     ['host: a\nhost: b\n', /^h\.yaml:2:1: Map keys must be unique/],
+    ['```yaml\nhost: a\n```\n', /^h\.yaml:1:1: Markdown code fence/],
+    ['host:\u00a0a\ngroups: 1\n', /^h\.yaml:1:6: no-break/],
     ['- host\n', /^h\.yaml:1:1: the file is not a YAML mapping/],
     ['host:\n', /^h\.yaml:1:\d+: option host has no value/],
     ['config: other.yaml\n', /^h\.yaml:1:1: option config cannot be set in a file/],

@@ -55,6 +55,8 @@ export type NodeStatus = {
   readonly moves: number
   /** Nodes and groups that come or go, for people. */
   readonly changes: readonly string[]
+  /** Counts only, because the HTTP port is unauthenticated. Absent from nodes of the first release. */
+  readonly collections?: { readonly total: number; readonly loaded: number }
   readonly storage: StorageStatus
   readonly clients: ClientStatus
   /** Those that fire on this node; each node has its own. */
@@ -72,6 +74,8 @@ export type NodeSummary = {
   /** Where its peers reach it. */
   readonly address: Address
   readonly redis: Address | null
+  /** Each node knows only its own. */
+  readonly milvus?: Address | null
   readonly http: Address | null
   readonly roles: readonly Role[]
   readonly state: NodeState
@@ -84,6 +88,8 @@ export type GroupStatus = {
   readonly leader: NodeId | null
   readonly replicas: readonly ReplicaStatus[]
   readonly commit: LogIndex
+  /** Keys in the reporting replica; null for the control group, and while the count is not in memory. */
+  readonly keys?: number | null
   /** Ranges with both ends included, ascending: `[0, 16383]` is every slot. */
   readonly slots: readonly (readonly [number, number])[]
   /** null: another node has told this. */

@@ -98,6 +98,7 @@ function holdfastFacts(status: NodeStatus): (readonly [string, string | number])
   const facts: (readonly [string, string | number])[] = [
     ['node_id', status.nodeId],
     ['cluster_id', status.clusterId ?? ''],
+    ['http_port', status.nodes.find(({ id }) => id === status.nodeId)?.http?.port ?? 0],
     ['nodes', status.nodes.length],
     ['storage_state', status.storage.state],
   ]
