@@ -45,6 +45,7 @@ const SCENARIOS = [
   'test/integration/doctor.test.ts',
   'test/integration/eraft.test.ts',
   'test/integration/history-checker.test.ts',
+  'test/integration/library-lifecycle.test.ts',
   'test/integration/milvus-failover.test.ts',
   'test/integration/moving-slots.test.ts',
   'test/integration/power-cut.test.ts',

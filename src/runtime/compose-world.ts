@@ -34,7 +34,7 @@ export type WorldParts = {
   readonly logger: Logger
   readonly measurements: Measurements
   readonly maxConnections: number
-  readonly watchdog: Watchdog
+  readonly watchdog: Watchdog | null
   readonly loop: EventLoopMonitor
   /** Null: nodes trust whoever reaches them. */
   readonly peerCertificates: string | null
@@ -45,7 +45,7 @@ export type WorldParts = {
 export function composeWorld(parts: WorldParts): ComposedWorld {
   const { directory, logger, measurements, maxConnections, watchdog, loop, peerCertificates } = parts
   const clock = createNodeClock((lateMs) => loop.timerFired(lateMs))
-  const disk = createNodeDisk({ directory, dedicatedProgress: watchdog })
+  const disk = createNodeDisk({ directory, ...(watchdog === null ? {} : { dedicatedProgress: watchdog }) })
   const network = createNodeNetwork({
     maxConnections: maxConnections + CONNECTIONS_HEADROOM,
     onAcceptFault: (fault) => logger.warning('a connection could not be accepted', { error: fault }),

@@ -4,6 +4,7 @@
  *
  * Failure model: a failed start releases everything that it acquired, and names the option to change.
  */
+
 import { resolve } from 'node:path'
 import type { HttpListener } from '../env/http.ts'
 import type { Logger } from '../env/logger.ts'
@@ -14,7 +15,7 @@ import { startWatchdog, type Watchdog } from '../env-node/watchdog.ts'
 import { makeHttpRoutes } from '../server/http/http-routes.ts'
 import { countingLogger, createMeasurements } from '../server/monitoring/measurements.ts'
 import { startNode } from '../server/node.ts'
-import type { NodeOptions, RunningNode } from '../server/node-options.ts'
+import type { NodeOptions, RunningNode, World } from '../server/node-options.ts'
 import { composeWorld } from './compose-world.ts'
 import { acquireDataDirectory } from './data-directory.ts'
 import { type Endpoints, removeEndpoints, writeEndpoints } from './endpoints-file.ts'
@@ -27,6 +28,7 @@ import type { ResolvedOptions } from './options/resolved-options.ts'
 import { isLoopback } from './options/validate-options.ts'
 import { showAddress } from './options/value-kinds.ts'
 import { makeProcessMetrics } from './process-metrics.ts'
+import { UNBOUND_NETWORK, unboundListener } from './unbound-network.ts'
 
 export type Runtime = {
   readonly node: RunningNode
@@ -40,7 +42,13 @@ export type RuntimeHost = {
   readonly logger: Logger
   /** Whether the watchdog thread logs text instead of JSON. */
   readonly isPretty: boolean
+  /** Default: all. A node without a peer listener is standalone, and runs no watchdog. */
+  readonly listeners?: Listeners
 }
+
+export type Listeners = Readonly<Record<'redis' | 'milvus' | 'http' | 'peer', boolean>>
+
+const ALL_LISTENERS: Listeners = { redis: true, milvus: true, http: true, peer: true }
 
 type Cleanup = () => void | Promise<void>
 
@@ -60,7 +68,7 @@ export async function startRuntime(resolved: ResolvedOptions, host: RuntimeHost)
 /** Deferred cleanups run in reverse order. */
 async function start(
   resolved: ResolvedOptions,
-  { processId, isPretty, ...host }: RuntimeHost,
+  { processId, isPretty, listeners = ALL_LISTENERS, ...host }: RuntimeHost,
   defer: (cleanup: Cleanup) => void,
 ): Promise<Omit<Runtime, 'stop'>> {
   const { values } = resolved
@@ -73,22 +81,25 @@ async function start(
   defer(() => lock.release())
   const measurements = createMeasurements({ monotonicMs: () => performance.now() })
   const logger = countingLogger(host.logger, measurements.errors)
-  warnOfExposure(resolved, logger)
+  if (listeners.peer || listeners.http) warnOfExposure(resolved, logger)
   let serving: RunningNode | null = null
   const loop = createEventLoopMonitor()
   const processMetrics = makeProcessMetrics(loop)
   const routes = makeHttpRoutes({ node: () => serving, processMetrics })
-  const http = await listenHttp({ host: values.host, port: values['http-port'] }, routes, logger)
+  const httpAddress = { host: values.host, port: values['http-port'] }
+  const http = listeners.http ? await listenHttp(httpAddress, routes, logger) : unboundListener(httpAddress)
   defer(() => http.close())
   const eraft = await listenEraft(values, () => serving?.eraft ?? null, logger)
   const closeEraft = once(() => eraft?.close())
   defer(closeEraft)
   const milvusAddress = { host: values.host, port: values['milvus-port'] }
-  const milvus = await listenMilvus(milvusAddress, () => serving?.milvus ?? null, logger)
-  const closeMilvus = once(() => milvus.close())
+  const milvus = listeners.milvus
+    ? await listenMilvus(milvusAddress, () => serving?.milvus ?? null, logger)
+    : null
+  const closeMilvus = once(() => milvus?.close())
   defer(closeMilvus)
-  const watchdog = await watch(resolved, logger, isPretty)
-  defer(() => watchdog.stop())
+  const watchdog = listeners.peer ? await watch(resolved, logger, isPretty) : null
+  defer(() => watchdog?.stop())
   const composed = composeWorld({
     directory,
     logger,
@@ -109,7 +120,10 @@ async function start(
     processMetrics,
     backupKey,
   })
-  const node = await startNode(composed.world, options)
+  const node = await startNode(restrict(composed.world, listeners), {
+    ...options,
+    isStandalone: !listeners.peer,
+  })
   serving = node
   defer(() => node.stop())
   // The gRPC listeners drain while the node can still answer their calls.
@@ -117,8 +131,16 @@ async function start(
   defer(closeEraft)
   defer(() => removeEndpoints(directory))
   const endpoints = endpointsOf(node, options, { http, eraft, milvus })
-  await writeEndpoints(directory, endpoints)
+  if (listeners.redis && listeners.http) await writeEndpoints(directory, endpoints)
   return { node, endpoints }
+}
+
+function restrict(world: World, { redis, peer }: Listeners): World {
+  return {
+    ...world,
+    network: redis ? world.network : UNBOUND_NETWORK,
+    peerNetwork: peer ? (world.peerNetwork ?? world.network) : UNBOUND_NETWORK,
+  }
 }
 
 /** Runs every cleanup even if one fails, then throws what failed. */
@@ -143,14 +165,14 @@ function once(cleanup: Cleanup): Cleanup {
 function endpointsOf(
   node: RunningNode,
   options: NodeOptions,
-  { http, eraft, milvus }: { http: HttpListener; eraft: GrpcListener | null; milvus: MilvusListener },
+  { http, eraft, milvus }: { http: HttpListener; eraft: GrpcListener | null; milvus: MilvusListener | null },
 ): Endpoints {
   const host = localHost(options.host)
   return {
     nodeId: node.nodeId,
     pid: options.processId,
     redis: { host, port: node.endpoints.redis.port },
-    milvus: { host, port: milvus.address.port },
+    milvus: milvus === null ? null : { host, port: milvus.address.port },
     http: { host, port: http.address.port },
     peer: { host, port: node.endpoints.peer.port },
     ...(eraft === null ? {} : { eraft: { host, port: eraft.address.port } }),

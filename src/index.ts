@@ -1,0 +1,35 @@
+/** The embedded library: `import { open } from 'holdfast'`. See docs/library.md. */
+import type { Database, OpenOptions } from './library/api.ts'
+import { openDatabase } from './library/database.ts'
+import { HoldfastError } from './library/holdfast-error.ts'
+import { findPlatformProblem } from './runtime/platform-check.js'
+
+export type {
+  Argument,
+  Collection,
+  CollectionOptions,
+  Collections,
+  CommandReply,
+  Database,
+  Endpoint,
+  Endpoints,
+  Filter,
+  Hit,
+  Id,
+  Keys,
+  LogEntry,
+  OpenOptions,
+  QueryOptions,
+  Row,
+  SearchOptions,
+  SetOptions,
+  Vector,
+} from './library/api.ts'
+export { HoldfastError }
+
+/** Opens a data directory, creating it if necessary, and resolves when the database accepts requests. */
+export async function open(options: OpenOptions): Promise<Database> {
+  const problem = findPlatformProblem()
+  if (problem !== null) throw new HoldfastError({ code: 'unsupportedPlatform', message: problem })
+  return openDatabase(options)
+}

@@ -1,0 +1,18 @@
+/** Argument checks for JavaScript callers, whom no compiler warns of a misspelled option. */
+import { HoldfastError } from './holdfast-error.ts'
+
+export function invalidArgument(message: string): HoldfastError {
+  return new HoldfastError({ code: 'parameterInvalid', message })
+}
+
+export function isPlainObject(value: unknown): value is Record<string, unknown> {
+  return Object.prototype.toString.call(value) === '[object Object]'
+}
+
+export function checkOptions(what: string, options: unknown, known: readonly string[]): void {
+  if (!isPlainObject(options))
+    throw invalidArgument(`${what} takes an object with the options ${known.join(', ')}`)
+  const unknown = Object.keys(options).find((name) => !known.includes(name))
+  if (unknown !== undefined)
+    throw invalidArgument(`${what} has no option '${unknown}'; its options are ${known.join(', ')}`)
+}

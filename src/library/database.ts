@@ -1,0 +1,35 @@
+/** Starts an embedded node and builds the application's handle on it. A failed start leaves no thread behind. */
+import { workerUrl } from '../env-node/worker-url.ts'
+import type { Database, LogEntry, OpenOptions } from './api.ts'
+import { checkOptions, invalidArgument } from './arguments.ts'
+import { createCollections } from './collections.ts'
+import { createKeys } from './keys.ts'
+import { NodeThread } from './node-thread.ts'
+
+export async function openDatabase(options: OpenOptions): Promise<Database> {
+  checkOptions('open()', options, ['dataDir', 'listen', 'password', 'settings', 'onLog'])
+  const { onLog = logToStandardError, ...nodeOptions } = options
+  checkOptions('listen', options.listen ?? {}, ['host', 'redis', 'milvus', 'http'])
+  if (typeof options.dataDir !== 'string')
+    throw invalidArgument('open() requires dataDir, the path of a directory')
+  if (typeof onLog !== 'function') throw invalidArgument('onLog must be a function')
+  const thread = new NodeThread(workerUrl(import.meta.url, 'worker/node-worker'), onLog)
+  const close = (): Promise<void> => thread.close()
+  try {
+    return {
+      endpoints: await thread.call('start', nodeOptions),
+      keys: createKeys(thread),
+      collections: createCollections(thread),
+      close,
+      [Symbol.asyncDispose]: close,
+    }
+  } catch (error) {
+    await close()
+    throw error
+  }
+}
+
+function logToStandardError({ level, message, fields }: LogEntry): void {
+  // oxlint-disable-next-line no-console -- unlike process.stderr, the console survives a closed pipe
+  console.error('holdfast: %s: %s %j', level, message, fields)
+}

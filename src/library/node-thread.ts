@@ -1,0 +1,106 @@
+/**
+ * The worker thread in which an embedded node runs. The thread keeps a busy application from stalling the node, and
+ * confines a failed assertion, which ends a server's process, to the database.
+ *
+ * Failure model: when the node fails or its thread dies, pending and later calls reject with the cause.
+ */
+import { Worker } from 'node:worker_threads'
+import type { LogEntry } from './api.ts'
+import { invalidArgument } from './arguments.ts'
+import { type ErrorFields, HoldfastError } from './holdfast-error.ts'
+import type { FromWorker, ToWorker } from './messages.ts'
+import type { Operations } from './worker/node-worker.ts'
+
+const CLOSED: ErrorFields = { code: 'closed', message: 'the database is closed' }
+
+export class NodeThread {
+  readonly #worker: Worker
+  readonly #onLog: (entry: LogEntry) => void
+  readonly #pending = new Map<number, PromiseWithResolvers<unknown>>()
+  #lastId = 0
+  #failure: ErrorFields | null = null
+  #hasExited = false
+  #closing: Promise<void> | null = null
+
+  constructor(source: URL, onLog: (entry: LogEntry) => void) {
+    this.#onLog = onLog
+    // The application's flags, such as --input-type and --import, are not meant for this thread.
+    this.#worker = new Worker(source, { name: 'holdfast-node', execArgv: [] })
+    this.#worker.on('message', (message: FromWorker) => this.#receive(message))
+    this.#worker.on('error', (error: Error) => {
+      const hint = 'No acknowledged write is lost. Close the database and open it again.'
+      this.#fail({ code: 'internalError', message: `the database thread failed: ${error.stack}`, hint })
+    })
+    this.#worker.on('exit', () => {
+      this.#hasExited = true
+      this.#failure ??= CLOSED
+      this.#rejectPending(this.#failure)
+    })
+  }
+
+  /** The arguments are copied before this returns. */
+  call<Name extends keyof Operations>(
+    operation: Name,
+    ...args: Parameters<Operations[Name]>
+  ): ReturnType<Operations[Name]> {
+    const refusal = this.#closing === null ? this.#failure : CLOSED
+    const result = refusal === null ? this.#send(operation, args) : Promise.reject(new HoldfastError(refusal))
+    return result as ReturnType<Operations[Name]>
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#close()
+    return this.#closing
+  }
+
+  async #close(): Promise<void> {
+    await Promise.allSettled([...this.#pending.values()].map(({ promise }) => promise))
+    try {
+      if (!this.#hasExited) await this.#send('stop', [])
+    } finally {
+      await this.#worker.terminate()
+    }
+  }
+
+  async #send(operation: keyof Operations, args: readonly unknown[]): Promise<unknown> {
+    const id = ++this.#lastId
+    try {
+      this.#worker.postMessage({ id, operation, args } satisfies ToWorker)
+    } catch (error) {
+      throw invalidArgument(`arguments must be plain data: ${(error as Error).message}`)
+    }
+    const pending = Promise.withResolvers<unknown>()
+    this.#pending.set(id, pending)
+    try {
+      return await pending.promise
+    } catch (fields) {
+      // Created here so that its stack trace leads to the caller.
+      throw new HoldfastError(fields as ErrorFields)
+    } finally {
+      this.#pending.delete(id)
+    }
+  }
+
+  #receive(message: FromWorker): void {
+    switch (message.kind) {
+      case 'result':
+        return this.#pending.get(message.id)?.resolve(message.value)
+      case 'error':
+        return this.#pending.get(message.id)?.reject(message.error)
+      case 'log':
+        return this.#onLog(message.entry)
+      case 'failed':
+        this.#rejectPending(message.error)
+        return this.#fail(message.error)
+    }
+  }
+
+  #fail(error: ErrorFields): void {
+    this.#failure ??= error
+    this.#onLog({ level: 'error', message: 'the database stopped after a fatal error', fields: { error } })
+  }
+
+  #rejectPending(error: ErrorFields): void {
+    for (const { reject } of this.#pending.values()) reject(error)
+  }
+}

@@ -1,0 +1,96 @@
+/**
+ * Creates, lists, loads and drops collections for the library.
+ *
+ * Failure model: creation is three idempotent steps, so calling it again completes one that a crash interrupted.
+ */
+import type { KeyValue } from '../../milvus/messages.ts'
+import { decodeSchema } from '../../milvus/schema-codec.ts'
+import { MilvusError } from '../../milvus/status.ts'
+import { ChangeRefused } from '../../server/collections/collection-catalog.ts'
+import { DataType, fieldNamed, primaryKeyOf } from '../../vector/schema.ts'
+import type { CollectionOptions } from '../api.ts'
+import { checkOptions, invalidArgument } from '../arguments.ts'
+import { HoldfastError } from '../holdfast-error.ts'
+import { describeSchema, type MilvusCaller, parameters } from './milvus-caller.ts'
+
+const METRICS = ['COSINE', 'IP', 'L2']
+const ID_FIELDS = {
+  integer: { data_type: DataType.int64 },
+  auto: { data_type: DataType.int64, autoID: true },
+  string: { data_type: DataType.varChar, type_params: parameters({ max_length: 65_535 }) },
+}
+
+export type CollectionOperations = {
+  create(name: string, options: CollectionOptions): Promise<void>
+  list(): Promise<string[]>
+  load(name: string): Promise<void>
+  drop(name: string): Promise<void>
+}
+
+export function collectionOperations(call: MilvusCaller): CollectionOperations {
+  return {
+    async create(name, options) {
+      checkOptions('create()', options, ['dimension', 'metric', 'id'])
+      const { dimension, metric = 'COSINE', id = 'integer' } = options
+      if (!Number.isInteger(dimension)) throw invalidArgument('dimension must be an integer')
+      if (!METRICS.includes(metric)) throw invalidArgument(`metric must be one of ${METRICS.join(', ')}`)
+      if (!Object.hasOwn(ID_FIELDS, id)) throw invalidArgument("id must be 'integer', 'string' or 'auto'")
+      await ensureCollection(call, name, dimension, id)
+      await ensureIndex(call, name, metric)
+      await call('LoadCollection', name)
+    },
+    list: async () => (await call<{ collection_names: string[] }>('ShowCollections', '')).collection_names,
+    load: async (name) => void (await call('LoadCollection', name)),
+    drop: async (name) => void (await call('DropCollection', name)),
+  }
+}
+
+async function ensureCollection(
+  call: MilvusCaller,
+  name: string,
+  dimension: number,
+  id: keyof typeof ID_FIELDS,
+): Promise<void> {
+  const fields = [
+    { name: 'id', is_primary_key: true, ...ID_FIELDS[id] },
+    { name: 'vector', data_type: DataType.floatVector, type_params: parameters({ dim: dimension }) },
+  ]
+  try {
+    if (!(await call<{ value: boolean }>('HasCollection', name)).value)
+      await call('CreateCollection', name, { schema: { name, fields, enable_dynamic_field: true } })
+  } catch (error) {
+    // A concurrent call created it first.
+    if (!(error instanceof ChangeRefused && error.kind === 'collectionExists')) throw error
+  }
+  const { schema } = decodeSchema(await describeSchema(call, name))
+  const key = primaryKeyOf(schema)
+  requireSame(name, 'dimension', fieldNamed(schema, 'vector')?.dimension, dimension)
+  requireSame(name, 'id', key.isAutoId ? 'auto' : key.type === DataType.int64 ? 'integer' : 'string', id)
+}
+
+async function ensureIndex(call: MilvusCaller, name: string, metric: string): Promise<void> {
+  type Described = { index_descriptions: { params: KeyValue[] }[] }
+  try {
+    const [index] = (await call<Described>('DescribeIndex', name, { field_name: 'vector' }))
+      .index_descriptions
+    requireSame(name, 'metric', index?.params.find(({ key }) => key === 'metric_type')?.value, metric)
+  } catch (error) {
+    if (!(error instanceof MilvusError && error.kind === 'indexNotFound')) throw error
+    const extra_params = parameters({ index_type: 'AUTOINDEX', metric_type: metric })
+    await call('CreateIndex', name, { field_name: 'vector', extra_params })
+  }
+}
+
+function requireSame(
+  name: string,
+  option: string,
+  found: string | number | undefined,
+  wanted: string | number,
+): void {
+  if (found === wanted) return
+  throw new HoldfastError({
+    code: 'collectionExists',
+    message: `collection '${name}' exists with ${option} ${found ?? 'unset'}, not ${wanted}`,
+    hint: 'Use collections.get() to open it as it is, or drop it first.',
+  })
+}

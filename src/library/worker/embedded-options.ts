@@ -1,0 +1,50 @@
+/** Maps the options of `open()` onto the server's option table. Environment variables and files are not read. */
+import { configurationError } from '../../runtime/options/option-problem.ts'
+import { OPTION_NAMES, type OptionName } from '../../runtime/options/option-table.ts'
+import { resolveOptions } from '../../runtime/options/resolve-options.ts'
+import type { ResolvedOptions } from '../../runtime/options/resolved-options.ts'
+import type { Listeners } from '../../runtime/start-runtime.ts'
+import type { OpenOptions } from '../api.ts'
+import { checkOptions } from '../arguments.ts'
+
+/** The other options concern a process or a cluster, or have a counterpart in `OpenOptions`. */
+const SETTING =
+  /^(max|min|backup|snapshot|scrub|resume|alert|hold)-|^(log-level|node-id|groups|password-file|drain-timeout|advertise-host|force-insecure-bind)$/
+
+export function resolveEmbeddedOptions(options: OpenOptions): {
+  resolved: ResolvedOptions
+  listeners: Listeners
+} {
+  const { dataDir, password, settings = {} } = options
+  const { host, redis, milvus, http } = options.listen ?? {}
+  checkOptions(
+    'settings',
+    settings,
+    OPTION_NAMES.filter((name) => SETTING.test(name)),
+  )
+  const given = {
+    ...settings,
+    'log-level': settings['log-level'] ?? 'warning',
+    'data-dir': dataDir,
+    host,
+    password,
+    'redis-port': redis ?? 0,
+    'milvus-port': milvus ?? 0,
+    'http-port': http ?? 0,
+    'peer-port': 0,
+  }
+  const flags = new Map<OptionName, string>()
+  for (const [name, value] of Object.entries(given))
+    if (isGiven(value)) flags.set(name as OptionName, String(value))
+  const { resolved, problems } = resolveOptions({ flags, environment: {}, file: null })
+  if (problems.length > 0)
+    throw configurationError(problems.map((problem) => ({ ...problem, where: 'open()' })))
+  return {
+    resolved,
+    listeners: { redis: isGiven(redis), milvus: isGiven(milvus), http: isGiven(http), peer: false },
+  }
+}
+
+function isGiven(value: unknown): boolean {
+  return value !== undefined && value !== null
+}

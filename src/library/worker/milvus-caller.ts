@@ -1,0 +1,47 @@
+/**
+ * Calls the node's Milvus methods without a socket. Requests pass through the protocol's codec, which fills in
+ * defaults, so the methods see exactly what a gRPC client would send.
+ */
+import assert from 'node:assert/strict'
+import { fileURLToPath } from 'node:url'
+import type { ServiceDefinition } from '@grpc/proto-loader'
+import type { CollectionSchemaMessage } from '../../milvus/messages.ts'
+import type { MilvusService } from '../../server/milvus/milvus-service.ts'
+import { invalidArgument } from '../arguments.ts'
+
+const PROTOCOL = new URL('../../../protocols/milvus.proto', import.meta.url)
+
+/** Rejects with the method's own error. */
+export type MilvusCaller = <Reply = unknown>(
+  method: string,
+  collection: string,
+  request?: object,
+) => Promise<Reply>
+
+export function createMilvusCaller(service: () => MilvusService): MilvusCaller {
+  let loading: Promise<ServiceDefinition> | undefined
+  return async <Reply>(method: string, collection: string, request: object = {}) => {
+    if (typeof collection !== 'string') throw invalidArgument('a collection name must be a string')
+    loading ??= loadProtocol()
+    const codec = (await loading)[method] ?? assert.fail(`the protocol has no method ${method}`)
+    const bytes = codec.requestSerialize({ collection_name: collection, ...request })
+    return (await service().execute(method, codec.requestDeserialize(bytes))) as Reply
+  }
+}
+
+export async function describeSchema(call: MilvusCaller, name: string): Promise<CollectionSchemaMessage> {
+  return (await call<{ schema: CollectionSchemaMessage }>('DescribeCollection', name)).schema
+}
+
+/** The protocol's key-value list, without the undefined values. */
+export function parameters(values: Readonly<Record<string, string | number | undefined>>): object[] {
+  return Object.entries(values).flatMap(([key, value]) =>
+    value === undefined ? [] : [{ key, value: String(value) }],
+  )
+}
+
+async function loadProtocol(): Promise<ServiceDefinition> {
+  const { loadSync } = await import('@grpc/proto-loader')
+  const definitions = loadSync(fileURLToPath(PROTOCOL), { keepCase: true, longs: String, defaults: true })
+  return definitions['milvus.proto.milvus.MilvusService'] as ServiceDefinition
+}

@@ -1,0 +1,79 @@
+/** The entry point of an embedded node's thread: executes the operations that `NodeThread` sends. */
+import assert from 'node:assert/strict'
+import { parentPort } from 'node:worker_threads'
+import { toStorageError } from '../../base/errors.ts'
+import { redact } from '../../base/redaction.ts'
+import type { LogFields, Logger } from '../../env/logger.ts'
+import { MilvusError } from '../../milvus/status.ts'
+import { type Runtime, startRuntime } from '../../runtime/start-runtime.ts'
+import { ChangeRefused } from '../../server/collections/collection-catalog.ts'
+import type { RunningNode } from '../../server/node-options.ts'
+import type { Endpoints, LogEntry, OpenOptions } from '../api.ts'
+import { type ErrorFields, HoldfastError } from '../holdfast-error.ts'
+import type { FromWorker, ToWorker } from '../messages.ts'
+import { collectionOperations } from './collection-operations.ts'
+import { resolveEmbeddedOptions } from './embedded-options.ts'
+import { keyOperations } from './key-operations.ts'
+import { createMilvusCaller } from './milvus-caller.ts'
+import { rowOperations } from './row-operations.ts'
+
+const LEVELS = ['debug', 'info', 'warning', 'error'] as const
+
+const port = parentPort ?? assert.fail('this module runs in a worker thread')
+const post = (message: FromWorker): void => port.postMessage(message)
+let runtime: Runtime | null = null
+const node = (): RunningNode => runtime?.node ?? assert.fail('the node has not started')
+const milvus = createMilvusCaller(() => node().milvus)
+
+const operations = {
+  async start(options: OpenOptions): Promise<Endpoints> {
+    const { resolved, listeners } = resolveEmbeddedOptions(options)
+    const logger = createLogger(resolved.values['log-level'], {})
+    runtime = await startRuntime(resolved, { processId: process.pid, logger, isPretty: true, listeners })
+    void runtime.node.failed.then((error) => post({ kind: 'failed', error: fieldsOf(error) }))
+    const { redis, milvus, http } = runtime.endpoints
+    return { redis: listeners.redis ? redis : null, milvus, http: listeners.http ? http : null }
+  },
+  stop: async (): Promise<void> => runtime?.stop(),
+  ...keyOperations(node),
+  ...collectionOperations(milvus),
+  ...rowOperations(milvus),
+}
+
+export type Operations = typeof operations
+
+port.on('message', (request: ToWorker) => void execute(request))
+
+async function execute({ id, operation, args }: ToWorker): Promise<void> {
+  const run = operations[operation as keyof Operations] as (...args: readonly unknown[]) => Promise<unknown>
+  try {
+    post({ kind: 'result', id, value: await run(...args) })
+  } catch (error) {
+    post({ kind: 'error', id, error: fieldsOf(error) })
+  }
+}
+
+function fieldsOf(error: unknown): ErrorFields {
+  if (error instanceof HoldfastError) return { code: error.code, message: error.message, hint: error.hint }
+  if (error instanceof MilvusError || error instanceof ChangeRefused)
+    return { code: error.kind, message: error.message }
+  const { name, message, hint } = toStorageError(error)
+  return { code: name, message, hint }
+}
+
+function createLogger(lowest: LogEntry['level'], bound: LogFields): Logger {
+  const at =
+    (level: LogEntry['level']) =>
+    (message: string, given: LogFields = {}): void => {
+      if (LEVELS.indexOf(level) < LEVELS.indexOf(lowest)) return
+      const error = given['error'] === undefined ? {} : { error: fieldsOf(given['error']) }
+      post({ kind: 'log', entry: { level, message, fields: redact({ ...bound, ...given, ...error }) } })
+    }
+  return {
+    debug: at('debug'),
+    info: at('info'),
+    warning: at('warning'),
+    error: at('error'),
+    with: (fields) => createLogger(lowest, { ...bound, ...fields }),
+  }
+}

@@ -1,0 +1,90 @@
+/** The columns of a Milvus reply to JavaScript rows. Integers stay exact: those beyond 2^53 become bigints. */
+import { Buffer } from 'node:buffer'
+import type {
+  FieldDataMessage,
+  IdsMessage,
+  ScalarFieldMessage,
+  VectorFieldMessage,
+} from '../../milvus/messages.ts'
+import { unpackBooleans, unpackDoubles, unpackFloats, unpackInts, unpackLongs } from '../../milvus/packed.ts'
+import { type DataType, vectorBytes } from '../../vector/schema.ts'
+import type { Id, Row } from '../api.ts'
+
+export function rowsFromMessages(messages: readonly FieldDataMessage[]): Row[] {
+  const columns = messages.map(decodeColumn)
+  return (columns[0] ?? []).map((_, row) => {
+    const declared: [string, unknown][] = []
+    let extra: unknown = null
+    for (const [at, { is_dynamic, field_name }] of messages.entries()) {
+      if (is_dynamic) extra = columns[at]?.[row]
+      else declared.push([field_name, columns[at]?.[row]])
+    }
+    // A field that was added to the schema hides an older dynamic value of the same name.
+    const fields = Object.fromEntries(declared)
+    return { ...fields, ...(extra as Row | null), ...fields }
+  })
+}
+
+export function idsFromMessage({ int_id, str_id }: IdsMessage): Id[] {
+  return int_id === undefined
+    ? (str_id?.data ?? []).map(textOf)
+    : Array.from(unpackLongs(int_id.data), narrow)
+}
+
+/** Scalars have a value for every row; vectors only for the rows that are not null. */
+function decodeColumn({ type, scalars = {}, vectors, valid_data }: FieldDataMessage): unknown[] {
+  const values = vectors === undefined ? decodeScalars(scalars) : decodeVectors(type as DataType, vectors)
+  if (valid_data.length === 0) return values
+  let next = 0
+  return Array.from(valid_data, (isValid, row) =>
+    isValid === 0 ? null : values[vectors === undefined ? row : next++],
+  )
+}
+
+function decodeScalars(message: ScalarFieldMessage): unknown[] {
+  if (message.bool_data) return Array.from(unpackBooleans(message.bool_data.data), Boolean)
+  if (message.int_data) return [...unpackInts(message.int_data.data)]
+  if (message.long_data) return Array.from(unpackLongs(message.long_data.data), narrow)
+  if (message.float_data) return [...unpackFloats(message.float_data.data)]
+  if (message.double_data) return [...unpackDoubles(message.double_data.data)]
+  if (message.array_data) return message.array_data.data.map(decodeScalars)
+  if (message.json_data) return message.json_data.data.map(decodeJson)
+  return ((message.string_data ?? message.geometry_wkt_data)?.data ?? []).map(textOf)
+}
+
+function decodeVectors(type: DataType, message: VectorFieldMessage): unknown[] {
+  if (message.sparse_float_vector) return message.sparse_float_vector.contents.map(decodeSparse)
+  const width = vectorBytes({ type, dimension: Number(message.dim) })
+  const split = (bytes: Uint8Array = new Uint8Array()): Uint8Array[] =>
+    Array.from(
+      { length: bytes.length / width },
+      (_, row) => new Uint8Array(bytes.subarray(row * width, (row + 1) * width)),
+    )
+  if (message.float_vector) return split(message.float_vector.data).map((bytes) => [...unpackFloats(bytes)])
+  if (message.int8_vector) return split(message.int8_vector).map((bytes) => [...new Int8Array(bytes)])
+  return split(message.binary_vector ?? message.float16_vector ?? message.bfloat16_vector)
+}
+
+function decodeSparse({ buffer, byteOffset, length }: Uint8Array): Record<number, number> {
+  const view = new DataView(buffer, byteOffset, length)
+  const weights: Record<number, number> = {}
+  for (let at = 0; at < length; at += 8) weights[view.getUint32(at, true)] = view.getFloat32(at + 4, true)
+  return weights
+}
+
+function decodeJson(bytes: Uint8Array): unknown {
+  if (bytes.length === 0) return null
+  return JSON.parse(
+    textOf(bytes),
+    (_key: string, value: unknown, { source = '' }: { source?: string } = {}) =>
+      /^-?\d{16,}$/.test(source) ? narrow(BigInt(source)) : value,
+  )
+}
+
+function narrow(value: bigint): number | bigint {
+  return Number.isSafeInteger(Number(value)) ? Number(value) : value
+}
+
+function textOf({ buffer, byteOffset, length }: Uint8Array): string {
+  return Buffer.from(buffer, byteOffset, length).toString()
+}

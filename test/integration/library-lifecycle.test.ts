@@ -1,0 +1,105 @@
+import assert from 'node:assert/strict'
+import { spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after, type TestContext, test } from 'node:test'
+import { fileURLToPath, pathToFileURL } from 'node:url'
+import { Redis } from 'ioredis'
+import { open } from '../../src/index.ts'
+import { NodeThread } from '../../src/library/node-thread.ts'
+import { readEndpoints } from '../../src/runtime/endpoints-file.ts'
+
+const SOURCE = new URL('../../src/', import.meta.url).href
+const root = mkdtempSync(join(tmpdir(), 'holdfast-lifecycle-'))
+after(() => rmSync(root, { recursive: true }))
+
+function runApplication(body: string) {
+  const program = `import { open } from ${JSON.stringify(`${SOURCE}index.ts`)}\n${body}`
+  return spawnSync(process.execPath, ['--input-type=module', '-e', program], {
+    cwd: root,
+    encoding: 'utf8',
+    timeout: 120_000,
+  })
+}
+
+async function startServer(t: TestContext, dataDir: string, ...flags: string[]) {
+  const ports = ['redis', 'milvus', 'http', 'peer'].map((name) => `--${name}-port=0`)
+  const args = [fileURLToPath(`${SOURCE}cli/main.js`), 'start', '--data-dir', dataDir, ...ports, ...flags]
+  const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'ignore'] })
+  const exited = once(child, 'exit')
+  t.after(() => child.kill('SIGKILL'))
+  await Promise.race([once(child.stdout, 'data'), exited])
+  const stop = () => child.kill() && exited
+  return { ...(await readEndpoints(dataDir))!, stop }
+}
+
+test('two databases coexist, open no socket, add no process listener and leave nothing open', () => {
+  const { status, stdout, stderr } = runApplication(`
+    import assert from 'node:assert/strict'
+    const listeners = process.eventNames()
+    {
+      await using first = await open({ dataDir: 'first' })
+      await using second = await open({ dataDir: 'second' })
+      await first.keys.set('k', 'first')
+      await (await second.collections.create('c', { dimension: 2 })).search([1, 2])
+      console.log(JSON.stringify([await second.keys.get('k'), await first.collections.list()]))
+      assert.deepEqual(process.eventNames(), listeners)
+      const { workers } = process.report.getReport()
+      assert.equal(workers.length, 2)
+      assert.deepEqual(workers.flatMap(({ libuv }) => libuv.filter(({ type }) => type === 'tcp')), [])
+    }
+    assert.deepEqual(process.report.getReport().workers, [])`)
+  assert.deepEqual({ status, stdout, stderr }, { status: 0, stdout: '[null,[]]\n', stderr: '' })
+})
+
+for (const [name, ending, expected] of [
+  ['exit', 'process.exit(7)', 7],
+  ['kill', 'process.kill(process.pid, 9)', 'SIGKILL'],
+] as const) {
+  test(`acknowledged writes survive ${ending} without close()`, async () => {
+    const { status, signal, stderr } = runApplication(`
+      const db = await open({ dataDir: '${name}' })
+      await (await db.collections.create('c', { dimension: 2 })).insert([{ id: 1, vector: [1, 2] }])
+      await db.keys.set('k', 'v')
+      ${ending}`)
+    assert.equal(signal ?? status, expected, stderr)
+    await using db = await open({ dataDir: join(root, name) })
+    assert.equal((await db.collections.get('c').search([1, 2]))[0]?.id, 1)
+    assert.equal(await db.keys.get('k'), 'v')
+  })
+}
+
+test('an uncaught error in the node fails the database, not the process, and the directory opens again', async () => {
+  const [dataDir, faulty] = [join(root, 'crash'), join(root, 'faulty.mjs')]
+  writeFileSync(
+    faulty,
+    `import ${JSON.stringify(`${SOURCE}library/worker/node-worker.ts`)}
+    import { parentPort } from 'node:worker_threads'
+    parentPort.on('message', ({ operation }) => { if (operation === 'list') throw new Error('planted bug') })`,
+  )
+  const thread = new NodeThread(pathToFileURL(faulty), () => {})
+  await thread.call('start', { dataDir })
+  await thread.call('command', ['set', 'k', 'v'])
+  await assert.rejects(thread.call('list'), /planted bug/)
+  await assert.rejects(thread.call('command', ['get', 'k']), { code: 'internalError' })
+  await thread.close()
+  await using db = await open({ dataDir })
+  assert.equal(await db.keys.get('k'), 'v')
+})
+
+test('close() finishes pending writes; the directory then starts as a server and grows into a cluster', async (t) => {
+  const dataDir = join(root, 'grown')
+  const db = await open({ dataDir })
+  const [written] = await Promise.all([db.keys.set('k', 'v'), db.close(), db.close()])
+  assert.equal(written, true)
+  await assert.rejects(db.keys.get('k'), { code: 'closed' })
+  const first = await startServer(t, dataDir)
+  const second = await startServer(t, join(root, 'joined'), '--join', `127.0.0.1:${first.peer.port}`)
+  const redis = new Redis(second.redis)
+  assert.equal(await redis.get('k').finally(() => redis.disconnect()), 'v')
+  await Promise.all([first.stop(), second.stop()])
+  for (const name of ['grown', 'joined'])
+    await assert.rejects(open({ dataDir: join(root, name) }), /member of a cluster/)
+})
