@@ -8,6 +8,7 @@ import assert from 'node:assert/strict'
 import { StorageError } from '../../src/base/errors.ts'
 import type { Clock } from '../../src/env/clock.ts'
 import type { Status } from '../../src/milvus/status.ts'
+import { REQUEST_ID_HEADER } from '../../src/server/milvus/request-tags.ts'
 import type { SimRandom } from '../world/random.ts'
 import type { SimNode } from './sim-node.ts'
 
@@ -16,6 +17,8 @@ const OK = 0
 /** Node, collection or partition as it was a moment ago: the node's copy of the catalog lags behind. */
 const LAGGING: ReadonlySet<number> = new Set([100, 101, 200, 201])
 const INTERNAL = 5
+/** The share of answered requests with an id that are sent again, as if the reply had been lost. */
+const RESEND_SHARE = 0.3
 
 export type MilvusAnswer<Reply> =
   | { readonly kind: 'done'; readonly reply: Reply }
@@ -45,6 +48,7 @@ export class MilvusClient {
     method: string,
     request: object,
     read: (reply: never) => Reply,
+    requestId?: string,
   ): Promise<MilvusAnswer<Reply>> {
     const { running, clock: process } = node
     if (running === null || process === null)
@@ -65,7 +69,7 @@ export class MilvusClient {
       }
       process.setTimer(this.#latencyMs(), () => {
         running.milvus
-          .call(method, request, () => undefined)
+          .call(method, request, (name) => (name === REQUEST_ID_HEADER ? requestId : undefined))
           .then(
             (reply) => answer(readReply(method, reply as AnyReply, read)),
             (error: unknown) => answer(readError(method, error)),
@@ -73,6 +77,25 @@ export class MilvusClient {
           .catch(reject)
       })
     })
+  }
+
+  /** Sends a write with a request id to any node, and perhaps once more. Both must get the same reply. */
+  async callWithId<Reply>(
+    nodes: readonly SimNode[],
+    requestId: string,
+    method: string,
+    request: object,
+    read: (reply: never) => Reply,
+  ): Promise<MilvusAnswer<Reply>> {
+    const send = (): Promise<MilvusAnswer<Reply>> =>
+      this.call(this.#random.pick(nodes), method, request, read, requestId)
+    const first = await send()
+    if (first.kind !== 'unknown' && !this.#random.chance(RESEND_SHARE)) return first
+    const second = await send()
+    if (first.kind !== 'done') return second.kind === 'done' || first.kind !== 'unknown' ? second : first
+    if (second.kind === 'done')
+      assert.deepEqual(second.reply, first.reply, `a retried ${method} got another reply`)
+    return first
   }
 
   #latencyMs(): number {
@@ -88,6 +111,7 @@ function readReply<Reply>(
   const { code = OK, reason = '' } = reply.status ?? reply
   if (code === OK) return { kind: 'done', reply: read(reply as never) }
   if (LAGGING.has(code)) return { kind: 'notThere', text: reason }
+  if (reason.startsWith('request ids require cluster version')) return { kind: 'refused', text: reason }
   if (code === INTERNAL) return { kind: 'unknown', text: reason }
   return assert.fail(`${method} is answered with ${code}: ${reason}`)
 }
@@ -95,6 +119,6 @@ function readReply<Reply>(
 /** Such calls fail as unavailable. */
 function readError(method: string, error: unknown): MilvusAnswer<never> {
   if (error instanceof StorageError && error.type === 'temporary')
-    return { kind: error.name === 'partlyWritten' ? 'unknown' : 'refused', text: error.message }
+    return { kind: 'refused', text: error.message }
   throw new Error(`${method} fails with something that no client knows what to do about`, { cause: error })
 }

@@ -9,8 +9,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/collections/shard-reader.ts',
-        '    const next = head?.next ?? 1\n',
-        '    const next = Math.min(1, head?.next ?? 1)\n',
+        'isFresh ? await this.nextSequence(shard) : 1',
+        'isFresh ? Math.min(1, await this.nextSequence(shard)) : 1',
       ),
     ],
   },
@@ -38,13 +38,7 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'deletion-overlooks-new-rows',
     source: 'a deletion by an expression finds its rows with a read that may be stale',
-    edits: [
-      edit(
-        'src/server/milvus/write-methods.ts',
-        '    true,\n  )\n  return deleteKeys(',
-        '    false,\n  )\n  return deleteKeys(',
-      ),
-    ],
+    edits: [edit('src/server/milvus/read-rows.ts', 'await reader.nextSequence(shard)', '1')],
   },
   {
     name: 'restart-forgets-a-piece',
@@ -97,9 +91,9 @@ const BUGS: readonly Mutant[] = [
       'docs/internals/formats/collections.md: one write is one entry of the log, all its pieces or none',
     edits: [
       edit(
-        'src/server/collections/collection-writer.ts',
-        '        const args = [ShardStep.write, String(inserted), ...pieces.map(encodePiece)]\n',
-        "        for (const piece of pieces.slice(1))\n          await this.#router.ask(shardId({ collection: id, number }), [ShardStep.write, '0', encodePiece(piece)], true)\n        const args = [ShardStep.write, String(inserted), ...pieces.slice(0, 1).map(encodePiece)]\n",
+        'src/server/collections/shard-writer.ts',
+        '    if (supportsGuards()) {\n',
+        "    for (const piece of encoded.splice(1)) await router.ask(shard, [ShardStep.write, '0', piece], true)\n    if (supportsGuards()) {\n",
       ),
     ],
   },
@@ -164,6 +158,51 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit('src/server/milvus/read-rows.ts', ' && !mustBeFresh(known, decodeConsistency(request))', ''),
     ],
+  },
+  {
+    name: 'filtered-delete-is-unguarded',
+    source: 'a delete by filter removes a row that a concurrent upsert changed',
+    edits: [
+      edit(
+        'src/server/collections/collection-writer.ts',
+        '      counts.set(number, change.rows.count)\n',
+        "      counts.set(number, change.rows.count)\n      if (change.kind === 'delete') return shardWrite(collection, number, change, tag)\n",
+      ),
+    ],
+  },
+  {
+    name: 'partial-upsert-is-unguarded',
+    source: 'a partial upsert overwrites a concurrent update of another field',
+    edits: [
+      edit(
+        'src/server/collections/collection-writer.ts',
+        '      counts.set(number, change.rows.count)\n',
+        "      counts.set(number, change.rows.count)\n      if (change.kind === 'upsert') return shardWrite(collection, number, change, tag)\n",
+      ),
+    ],
+  },
+  {
+    name: 'conflict-check-skips-tombstones',
+    source: 'a partial upsert restores the fields of a row deleted after its read',
+    edits: [
+      edit(
+        'src/vector/shard/written-keys.ts',
+        "piece.kind === 'expiry'",
+        "piece.kind === 'expiry' || piece.kind === 'deletion'",
+      ),
+    ],
+  },
+  {
+    name: 'retried-write-is-applied-again',
+    source: 'a shard recognises a retry and still appends its pieces',
+    edits: [
+      edit('src/vector/shard/guarded-write.ts', 'earlier === null && pieces.length > 0', 'pieces.length > 0'),
+    ],
+  },
+  {
+    name: 'retried-insert-reports-new-keys',
+    source: 'the retry of an autoID insert returns keys that no row has',
+    edits: [edit('src/server/collections/collection-writer.ts', 'firstKey: decided.result', 'firstKey')],
   },
 ]
 

@@ -26,6 +26,7 @@ const SEARCH_SHARE = 0.3
 const LAST_SEARCHES = 10
 const HITS_MAX = 8
 const DELETE_SHARE = 0.15
+const REQUEST_ID_SHARE = 0.3
 const ROWS_MAX = 3
 const DELETED_MAX = 100
 /** A read is of all rows, and there are many reads: more would cost more than they show. */
@@ -103,7 +104,10 @@ export class AutoIdClient {
     this.#written += count
     this.#oracle.write(serials)
     const request = insertRequest(name, serials)
-    const answer = await this.#world.milvus.call(node, 'Insert', request, readKeysReply)
+    const { milvus, nodes } = this.#world
+    const answer = await (this.#random.chance(REQUEST_ID_SHARE)
+      ? milvus.callWithId(nodes, serials.join(), 'Insert', request, readKeysReply)
+      : milvus.call(node, 'Insert', request, readKeysReply))
     if (answer.kind === 'done') this.#oracle.written(serials, answer.reply)
     else if (answer.kind !== 'unknown') this.#oracle.refused(serials)
   }

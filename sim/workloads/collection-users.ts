@@ -8,6 +8,7 @@ import { AutoIdClient, type AutoIdWorkload } from './auto-id-client.ts'
 import { CollectionClient, type CollectionWorkload } from './collection-client.ts'
 import { CollectionKeeper } from './collection-keeper.ts'
 import { RenamingClient } from './renaming-client.ts'
+import { RowRaceClient } from './row-race-client.ts'
 
 export type CollectionUsersWorld = {
   /** Of a new machine. */
@@ -24,6 +25,7 @@ export class CollectionUsers {
   readonly #clients: readonly CollectionClient[]
   readonly #autoIds: AutoIdClient
   readonly #renaming: RenamingClient
+  readonly #races: RowRaceClient
   readonly done: Promise<unknown>
 
   constructor(world: CollectionUsersWorld, workload: CollectionUsersWorkload, random: SimRandom) {
@@ -48,7 +50,8 @@ export class CollectionUsers {
     const autoIds = { ...place('auto-ids'), nodes, onShard, nextSerial }
     this.#autoIds = new AutoIdClient(autoIds, workload.autoIds, random.fork('auto-ids'))
     this.#renaming = new RenamingClient({ ...place('renaming'), nodes, onShard }, random.fork('renaming'))
-    const all = [this.#keeper, this.#autoIds, this.#renaming, ...this.#clients]
+    this.#races = new RowRaceClient({ ...place('races'), nodes, onShard }, random.fork('races'))
+    const all = [this.#races, this.#keeper, this.#autoIds, this.#renaming, ...this.#clients]
     this.done = Promise.all(all.map(({ done }) => done))
   }
 
@@ -61,6 +64,7 @@ export class CollectionUsers {
     this.#keeper.stop()
     this.#autoIds.stop()
     this.#renaming.stop()
+    this.#races.stop()
     for (const client of this.#clients) client.stop()
   }
 

@@ -18,9 +18,14 @@ export type CollectionShape = {
   readonly isKeyed: boolean
   /** Rows get their keys from the store. */
   readonly isAutoId: boolean
+  /** Names of additional Int64 fields, which default to 0. */
+  readonly counters?: readonly string[]
 }
 
-export function createRequest(name: string, { shardCount, isKeyed, isAutoId }: CollectionShape): object {
+export function createRequest(
+  name: string,
+  { shardCount, isKeyed, isAutoId, counters = [] }: CollectionShape,
+): object {
   return {
     ...ofCollection(name),
     schema: {
@@ -30,6 +35,9 @@ export function createRequest(name: string, { shardCount, isKeyed, isAutoId }: C
         fieldSchema('id', DataType.int64, { is_primary_key: true, autoID: isAutoId }),
         fieldSchema('serial', DataType.int64, { is_partition_key: isKeyed }),
         fieldSchema('place', DataType.floatVector, { type_params: [{ key: 'dim', value: '2' }] }),
+        ...counters.map((counter) =>
+          fieldSchema(counter, DataType.int64, { default_value: { long_data: '0' } }),
+        ),
       ],
       enable_dynamic_field: false,
       properties: [],
@@ -86,6 +94,16 @@ export function writeRequest(name: string, partition: string, rows: readonly Row
   return writeOf(name, partition, serials, [longs('id', keys)])
 }
 
+export function updateRequest(
+  name: string,
+  [key, serial]: Row,
+  counters: Readonly<Record<string, number>>,
+  isPartial: boolean,
+): object {
+  const columns = Object.entries({ id: key, ...counters }).map(([field, value]) => longs(field, [value]))
+  return { ...writeOf(name, '', [serial], columns), partial_update: isPartial }
+}
+
 /** Of rows that get their keys from the store. */
 export function insertRequest(name: string, serials: readonly number[]): object {
   return writeOf(name, '', serials, [])
@@ -95,7 +113,7 @@ function writeOf(
   name: string,
   partition: string,
   serials: readonly number[],
-  keys: readonly object[],
+  columns: readonly object[],
 ): object {
   const points = serials.flatMap((serial) => [...vectorOfSerial(serial)])
   const place = { dim: 2, float_vector: { data: packNumbers(Float32Array.from(points)) } }
@@ -107,7 +125,7 @@ function writeOf(
     partial_update: false,
     field_ops: [],
     fields_data: [
-      ...keys,
+      ...columns,
       longs('serial', serials),
       { ...fieldData('place', DataType.floatVector), vectors: place },
     ],
@@ -131,12 +149,11 @@ function fieldData(name: string, type: DataType): object {
 /** By their keys alone, or with a condition for which the node has to find the rows first. */
 export function deleteRequest(name: string, keys: readonly number[]): object {
   const named = `id in [${keys.join()}]`
-  return {
-    ...ofCollection(name),
-    partition_name: '',
-    expr: keys.length % 2 === 1 ? named : `${named} and serial >= 0`,
-    expr_template_values: {},
-  }
+  return deleteWhereRequest(name, keys.length % 2 === 1 ? named : `${named} and serial >= 0`)
+}
+
+export function deleteWhereRequest(name: string, expr: string): object {
+  return { ...ofCollection(name), partition_name: '', expr, expr_template_values: {} }
 }
 
 export function queryRequest(name: string, partition: string | null): object {
@@ -215,7 +232,7 @@ export function readSearchReply({
   }
 }
 
-function longsOf(columns: readonly FieldDataMessage[], name: string): readonly number[] {
+export function longsOf(columns: readonly FieldDataMessage[], name: string): readonly number[] {
   const data = columns.find(({ field_name }) => field_name === name)?.scalars?.long_data?.data
   assert(data !== undefined, `an answer without ${name}`)
   return Array.from(unpackLongs(data), Number)

@@ -4,11 +4,13 @@
  * Failure model: what a service wants its clients to know of is in its replies. A handler that throws a temporary error of ours is
  * answered with UNAVAILABLE, which clients take as a reason to try again; anything else is logged, and answered with INTERNAL.
  */
+import { randomUUID } from 'node:crypto'
 import type { Socket } from 'node:net'
 import {
   type Metadata,
   Server,
   ServerCredentials,
+  type ServerUnaryCall,
   type ServiceDefinition,
   status,
   type UntypedHandleCall,
@@ -17,14 +19,21 @@ import { loadSync } from '@grpc/proto-loader'
 import { StorageError } from '../base/errors.ts'
 import type { Logger } from '../env/logger.ts'
 import { type Address, NetworkFault } from '../env/network.ts'
-import { type Doorkeeper, unaryCalls } from './grpc-unary-call.ts'
+import { type Doorkeeper, stateOfCall, unaryCalls } from './grpc-unary-call.ts'
 
 export type GrpcService = {
   /** A file that defines it, and its full name there. */
   readonly file: string
   readonly name: string
   /** Any of its methods. Requests have the names of its fields, 64-bit numbers as texts. */
-  readonly call: (method: string, request: unknown, metadata: GrpcMetadata) => Promise<unknown>
+  readonly call: (
+    method: string,
+    request: unknown,
+    metadata: GrpcMetadata,
+    context: GrpcContext,
+  ) => Promise<unknown>
+  /** The reply to a call that is still running when the server closes; null: the call fails with its connection. */
+  readonly interrupt?: (method: string) => object | null
   /**
    * The reply to a call that is not answered, whatever it asks: its request is not even unpacked. Null: it is answered. What it throws
    * is told as what `call` throws.
@@ -35,10 +44,21 @@ export type GrpcService = {
 /** What the client sent beside its request, by name. */
 export type GrpcMetadata = (name: string) => string | undefined
 
+export type GrpcContext = {
+  /** Aborts when the deadline passes, the client cancels, or the connection closes. */
+  readonly signal: AbortSignal
+  readonly stream: { readonly connection: string; readonly isHalfClosed: () => Promise<boolean> }
+}
+
+/** For each running call, the function that interrupts it. */
+type RunningCalls = Set<() => void>
+
 export type GrpcListener = { readonly address: Address; close(): Promise<void> }
 
 const RECEIVE_BYTES_MAX = 64 * 1024 * 1024
 const CLOSE_GRACE_MS = 1_000
+/** For the replies to interrupted calls to reach their clients. */
+const FLUSH_MS = 250
 
 /** Rejects with `NetworkFault` when the address can't be bound. */
 export async function listenGrpc(
@@ -46,9 +66,10 @@ export async function listenGrpc(
   services: readonly GrpcService[],
   logger: Logger,
 ): Promise<GrpcListener> {
-  const server = makeServer(services, logger)
+  const running: RunningCalls = new Set()
+  const server = makeServer(services, running, logger)
   const port = await bind(server, address)
-  return { address: { host: address.host, port }, close: () => close(server) }
+  return { address: { host: address.host, port }, close: () => close(server, running) }
 }
 
 export type GrpcEndpoint = {
@@ -58,19 +79,19 @@ export type GrpcEndpoint = {
 }
 
 export function openGrpc(services: readonly GrpcService[], logger: Logger): GrpcEndpoint {
-  const server = makeServer(services, logger)
+  const running: RunningCalls = new Set()
+  const server = makeServer(services, running, logger)
   const injector = server.createConnectionInjector(ServerCredentials.createInsecure())
   return {
     serve: (socket) => injector.injectConnection(socket),
     close: async () => {
-      injector.drain(CLOSE_GRACE_MS)
-      await close(server)
+      await close(server, running, () => injector.drain(0))
       injector.destroy()
     },
   }
 }
 
-function makeServer(services: readonly GrpcService[], logger: Logger): Server {
+function makeServer(services: readonly GrpcService[], running: RunningCalls, logger: Logger): Server {
   const server = new Server({
     'grpc.max_receive_message_length': RECEIVE_BYTES_MAX,
     'grpc.max_send_message_length': -1,
@@ -82,7 +103,7 @@ function makeServer(services: readonly GrpcService[], logger: Logger): Server {
     if (definition === undefined || 'format' in definition)
       throw new Error(`${file} defines no service ${name}`)
     const methods = Object.keys(definition)
-    server.addService(definition as ServiceDefinition, answering(service, methods, logger))
+    server.addService(definition as ServiceDefinition, answering(service, methods, running, logger))
   }
   return server
 }
@@ -114,16 +135,38 @@ function failureOf(error: unknown, method: string, logger: Logger): { code: stat
 function answering(
   service: GrpcService,
   methods: readonly string[],
+  running: RunningCalls,
   logger: Logger,
 ): Record<string, UntypedHandleCall> {
+  const serverId = randomUUID()
   const calls = methods.map((method) => {
     const call: UntypedHandleCall = (
-      { request, metadata }: { readonly request: unknown; readonly metadata: Metadata },
+      unary: ServerUnaryCall<unknown, unknown>,
       reply: (error: object | null, value?: unknown) => void,
     ) => {
-      service.call(method, request, readerOf(metadata)).then(
-        (value) => reply(null, value),
-        (error: unknown) => reply(failureOf(error, `${service.name}/${method}`, logger)),
+      const state = stateOfCall(unary.metadata)
+      const { signal } = state
+      const finish = (error: object | null, value?: unknown): void => {
+        state.onAnswer()
+        if (running.delete(interrupt) && !signal.aborted) reply(error, value)
+      }
+      const interrupt = (): void => {
+        const value = service.interrupt?.(method) ?? null
+        if (value !== null) finish(null, value)
+      }
+      running.add(interrupt)
+      const stream = {
+        connection: `${serverId} ${unary.getPeer()}`,
+        isHalfClosed: () => state.isHalfClosed(),
+      }
+      service.call(method, unary.request, readerOf(unary.metadata), { signal, stream }).then(
+        (value) => finish(null, value),
+        (error: unknown) => {
+          const isCancelled = signal.aborted && error === signal.reason
+          finish(
+            isCancelled ? { code: status.CANCELLED } : failureOf(error, `${service.name}/${method}`, logger),
+          )
+        },
       )
     }
     return [method, call]
@@ -146,15 +189,18 @@ function codeOf(message: string): string {
   return /\bE[A-Z]{3,}\b/.exec(message)?.[0] ?? 'EUNKNOWN'
 }
 
-function close(server: Server): Promise<void> {
+/** Open connections keep the process alive; `tryShutdown` can return before injected ones have ended, so the timers outlive it. */
+function close(server: Server, running: RunningCalls, destroyInjected = (): void => {}): Promise<void> {
   return new Promise((resolve) => {
-    const timer = setTimeout(() => {
+    const force = (): void => {
+      destroyInjected()
       server.forceShutdown()
       resolve()
-    }, CLOSE_GRACE_MS)
-    server.tryShutdown(() => {
-      clearTimeout(timer)
-      resolve()
-    })
+    }
+    setTimeout(() => {
+      for (const interrupt of running) interrupt()
+      setTimeout(force, FLUSH_MS).unref()
+    }, CLOSE_GRACE_MS).unref()
+    server.tryShutdown(() => resolve())
   })
 }

@@ -4,7 +4,11 @@
  *
  * Whoever is refused is so by what came before the request: that is never unpacked, and may be made to fill the memory.
  */
+import assert from 'node:assert/strict'
 import { type Metadata, ServerInterceptingCall, type ServerInterceptor, status } from '@grpc/grpc-js'
+import { CallState } from './grpc-call-state.ts'
+
+const states = new WeakMap<Metadata, CallState>()
 
 type Listener = Parameters<ServerInterceptingCall['start']>[0]
 
@@ -27,6 +31,7 @@ class UnaryCall extends ServerInterceptingCall {
   }
 
   override start(listener: Listener): void {
+    const state = new CallState()
     let isComplete = false
     const complete = (): void => {
       if (isComplete) return
@@ -35,6 +40,7 @@ class UnaryCall extends ServerInterceptingCall {
     }
     super.start({
       onReceiveMetadata: (metadata) => {
+        states.set(metadata, state)
         const refusal = this.#refuse(metadata)
         if (refusal === null) listener.onReceiveMetadata(metadata)
         else this.#end(refusal)
@@ -46,8 +52,14 @@ class UnaryCall extends ServerInterceptingCall {
         complete()
       },
       // Without a message before it, this is an error, which the server answers.
-      onReceiveHalfClose: complete,
-      onCancel: () => listener.onCancel(),
+      onReceiveHalfClose: () => {
+        state.onHalfClose()
+        complete()
+      },
+      onCancel: () => {
+        state.onClose()
+        listener.onCancel()
+      },
     })
   }
 
@@ -55,6 +67,11 @@ class UnaryCall extends ServerInterceptingCall {
     if ('failure' in refusal) this.sendStatus(refusal.failure)
     else this.sendMessage(refusal.reply, () => this.sendStatus({ code: status.OK, details: '' }))
   }
+}
+
+/** The metadata is the only object that an interceptor and a handler share. */
+export function stateOfCall(metadata: Metadata): CallState {
+  return states.get(metadata) ?? assert.fail('every call passes the interceptor')
 }
 
 export function unaryCalls(doorkeeper: Doorkeeper): ServerInterceptor {

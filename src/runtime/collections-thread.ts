@@ -20,18 +20,24 @@ import { isLongSearch, searchInSlices } from '../server/collections/search-in-sl
 import { shardOfIndexFile } from '../server/collections/view/index-file-name.ts'
 import type { ShardStatus } from '../server/collections/view/view-host.ts'
 import type { ShardDefinition, ViewReply, ViewRequest } from '../server/collections/view-messages.ts'
+import { CancellationFlags } from './cancellation-flags.ts'
 
 /** On their way to the thread or in it; more would only wait longer. */
 const QUESTIONS_MAX = 4_096
 
-export type CollectionsThreadData = { readonly directory: string }
+export type CollectionsThreadData = { readonly directory: string; readonly cancellations: SharedArrayBuffer }
 
 type OfShard = { readonly shard: ByteString; readonly number: number }
 export type ToCollectionsThread =
   | (OfShard & { readonly call: 'open' | 'change'; readonly definition: ShardDefinition })
   | (OfShard & { readonly call: 'apply'; readonly pieces: readonly Uint8Array<ArrayBuffer>[] })
   | (OfShard & { readonly call: 'close' })
-  | (OfShard & { readonly call: 'ask'; readonly request: ViewRequest; readonly sinceSeconds: number })
+  | (OfShard & {
+      readonly call: 'ask'
+      readonly request: ViewRequest
+      readonly sinceSeconds: number
+      readonly flag: number
+    })
   | { readonly call: 'status' | 'settled'; readonly number: number }
 /** `error`: there is no value. */
 export type FromCollectionsThread = {
@@ -49,6 +55,7 @@ export class ThreadViews implements CollectionViews {
   readonly #logger: Logger
   #worker: Worker | null = null
   readonly #open = new Map<number, Open>()
+  readonly #flags = new CancellationFlags(QUESTIONS_MAX)
   #last = 0
   /** Of this turn. */
   #messages: ToCollectionsThread[] = []
@@ -58,7 +65,7 @@ export class ThreadViews implements CollectionViews {
 
   /** `directory`: for indexes, which can be built again. */
   constructor(directory: string, logger: Logger) {
-    this.#data = { directory }
+    this.#data = { directory, cancellations: this.#flags.buffer }
     this.#logger = logger
   }
 
@@ -85,16 +92,31 @@ export class ThreadViews implements CollectionViews {
     if (this.#worker !== null) this.#post({ call: 'close', shard })
   }
 
-  ask(shard: ByteString, request: ViewRequest, sinceSeconds: number): Promise<ViewReply> {
-    if (this.#open.size >= QUESTIONS_MAX)
-      return Promise.reject(
-        storageError('overloaded', {
-          message: `${QUESTIONS_MAX} searches and queries of collections wait already`,
-        }),
-      )
+  async ask(
+    shard: ByteString,
+    request: ViewRequest,
+    sinceSeconds: number,
+    signal?: AbortSignal,
+  ): Promise<ViewReply> {
+    signal?.throwIfAborted()
+    const flag = this.#flags.acquire()
+    if (flag === null)
+      throw storageError('overloaded', {
+        message: `${QUESTIONS_MAX} searches and queries of collections wait already`,
+      })
+    const cancel = (): void => this.#flags.cancel(flag)
+    signal?.addEventListener('abort', cancel)
     const askOnce = (one: ViewRequest): Promise<ViewReply> =>
-      this.#ask({ call: 'ask', shard, request: one, sinceSeconds })
-    return isLongSearch(request) ? searchInSlices(request, askOnce) : askOnce(request)
+      this.#ask({ call: 'ask', shard, request: one, sinceSeconds, flag })
+    try {
+      return await (isLongSearch(request) ? searchInSlices(request, askOnce) : askOnce(request))
+    } catch (error) {
+      signal?.throwIfAborted()
+      throw error
+    } finally {
+      signal?.removeEventListener('abort', cancel)
+      this.#flags.release(flag)
+    }
   }
 
   async settled(): Promise<void> {

@@ -13,6 +13,7 @@ import { createUsearchIndexes } from '../env-node/nearest-index/usearch-index.ts
 import { createNodeLogger } from '../env-node/node-logger.ts'
 import { SegmentIndexes } from '../server/collections/view/segment-indexes.ts'
 import { ViewHost } from '../server/collections/view/view-host.ts'
+import { cancellationCheck } from './cancellation-flags.ts'
 import type {
   CollectionsThreadData,
   FromCollectionsThread,
@@ -26,7 +27,7 @@ const ANSWER_MS_MAX = 1
 
 type Question = Extract<ToCollectionsThread, { readonly call: 'ask' }>
 
-const { directory } = workerData as CollectionsThreadData
+const { directory, cancellations } = workerData as CollectionsThreadData
 mkdirSync(directory, { recursive: true })
 // Of indexes that were being built when the last thread or process ended.
 for (const name of readdirSync(directory)) if (name.endsWith('.tmp')) rmSync(join(directory, name))
@@ -61,9 +62,9 @@ parentPort?.on('message', (messages: readonly ToCollectionsThread[]) => {
   }
 })
 
-function ask({ shard, request, sinceSeconds }: Question): Omit<FromCollectionsThread, 'number'> {
+function ask({ shard, request, sinceSeconds, flag }: Question): Omit<FromCollectionsThread, 'number'> {
   try {
-    return { value: host.ask(shard, request, sinceSeconds) }
+    return { value: host.ask(shard, request, sinceSeconds, cancellationCheck(cancellations, flag)) }
   } catch (error) {
     return { value: null, error }
   }

@@ -32,7 +32,9 @@ export async function listenMilvus(
           {
             file: fileURLToPath(PROTOCOL),
             name: 'milvus.proto.milvus.MilvusService',
-            call: async (method, request, metadata) => ready().call(method, request, metadata),
+            call: async (method, request, metadata, context) =>
+              ready().call(method, request, metadata, context),
+            interrupt: (method) => service()?.interrupt(method) ?? null,
             refuse: (metadata) => ready().refuse(metadata),
           },
         ],

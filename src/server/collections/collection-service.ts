@@ -20,6 +20,9 @@ import { ShardFeeds } from './shard-feeds.ts'
 import { ShardReader } from './shard-reader.ts'
 import { ShardRouter } from './shard-router.ts'
 
+/** The cluster version that introduced guarded writes and the cancellation of remote reads. */
+const GUARDS_VERSION = 2
+
 export type CollectionServiceSources = {
   readonly clock: Clock
   readonly random: Random
@@ -40,6 +43,7 @@ export type CollectionServiceSources = {
 export class CollectionService {
   readonly clock: Clock
   readonly random: Random
+  readonly logger: Logger
   readonly views: CollectionViews
   readonly catalog: CollectionCatalog
   readonly router: ShardRouter
@@ -53,6 +57,7 @@ export class CollectionService {
   constructor(sources: CollectionServiceSources) {
     const { clock, random, logger, views, transport, routers, groupHere } = sources
     this.clock = clock
+    this.logger = logger
     this.views = views
     this.random = random
     this.catalog = new CollectionCatalog({
@@ -65,7 +70,8 @@ export class CollectionService {
       router: () => routers()?.keys ?? null,
       catalog: sources.clusterCatalog,
     })
-    this.writer = new CollectionWriter(this.router)
+    const supportsGuards = (): boolean => (routers()?.keys.clusterVersion ?? 1) >= GUARDS_VERSION
+    this.writer = new CollectionWriter({ clock, random, router: this.router, supportsGuards })
     this.feeds = new ShardFeeds({
       clock,
       logger,
@@ -82,6 +88,7 @@ export class CollectionService {
       views,
       feeds: this.feeds,
       router: this.router,
+      supportsCancellation: supportsGuards,
       isLoaded: (shard) => {
         const collection = collectionWithId(this.catalog.known, parseShardId(shard).collection)
         return collection !== null && collection.loaded !== null

@@ -12,9 +12,9 @@ export interface CollectionViews {
   close(shard: ByteString): void
   /**
    * Sees all that was applied before the call, but not rows that were written before `sinceSeconds`: they have expired. Rejects when
-   * the rows are lost, with whoever kept them.
+   * the search thread dies, and with the reason of `signal` once that aborts, which also stops the work.
    */
-  ask(shard: ByteString, request: ViewRequest, sinceSeconds: number): Promise<ViewReply>
+  ask(shard: ByteString, request: ViewRequest, sinceSeconds: number, signal?: AbortSignal): Promise<ViewReply>
   /** Resolves when all that was applied before the call is taken in, also when it is lost since. */
   settled(): Promise<void>
   status(): Promise<readonly ShardStatus[]>
@@ -32,7 +32,8 @@ export function createLocalViews(indexes: SegmentIndexes | null = null): Collect
     change: (shard, definition) => host.change(shard, definition),
     apply: (shard, pieces) => host.apply(shard, pieces),
     close: (shard) => host.close(shard),
-    ask: async (shard, request, sinceSeconds) => host.ask(shard, request, sinceSeconds),
+    ask: async (shard, request, sinceSeconds, signal) =>
+      host.ask(shard, request, sinceSeconds, () => signal?.throwIfAborted()),
     settled: async () => {},
     status: async () => host.status(),
     removeIndexes: async (isAbandoned) => indexes?.removeAbandoned(isAbandoned),

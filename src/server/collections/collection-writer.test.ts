@@ -2,6 +2,9 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import fc from 'fast-check'
+import { createSimClock } from '../../../sim/world/clock.ts'
+import { createSimRandom } from '../../../sim/world/random.ts'
+import { createScheduler } from '../../../sim/world/scheduler.ts'
 import {
   arbitraryRows,
   makeColumn,
@@ -89,7 +92,7 @@ test('a write to several shards is answered when all have ended, and is refused 
       return new MemoryShard().run(args)
     }
     const ids = Array.from({ length: count }, (_, at) => `row ${at}`)
-    const writer = new CollectionWriter({ ask } as unknown as ShardRouter)
+    const writer = writerOn({ ask })
     await assert.rejects(writer.delete(collection([KEY]), makeColumn(KEY, ids)), { name: told })
     assert.deepEqual(left, [])
   }
@@ -116,6 +119,56 @@ test('emptied partitions are told to every shard', async () => {
       [12, 14].map((partition) => ({ kind: 'droppedPartition', partition })),
     )
 })
+
+test('the retry of a partly applied autoID insert writes only the missing shards, with the original keys', async () => {
+  for (let failing = 0; failing < SHARDS; failing++) {
+    const { writer, ask, pieces } = createShards()
+    const target = collection([KEY])
+    const keysFrom = (first: number): string[] => Array.from({ length: 30 }, (_, at) => String(first + at))
+    const withKeys = (first: number): Rows => ({
+      count: 30,
+      columns: new Map([[KEY.id, makeColumn(KEY, keysFrom(first))]]),
+    })
+    const down = shardId({ collection: target.id, number: failing })
+    const broken = writerOn({
+      ask: async (shard, args) =>
+        shard === down ? Promise.reject(storageError('noLeader')) : ask(shard, args),
+    })
+    // This id makes shard 0 settle the keys.
+    const tag = { id: 'ff0000', delivery: null }
+    await assert.rejects(broken.insertOnce(target, { firstKey: 100, withKeys }, 11, tag), {
+      name: failing === 0 ? 'noLeader' : 'partlyWritten',
+    })
+    const { firstKey } = await writer.insertOnce(target, { firstKey: 200, withKeys }, 11, tag)
+    assert.equal(firstKey, failing === 0 ? 200 : 100)
+    const stored = pieces()
+      .flat()
+      .flatMap(({ piece }) => (piece.kind === 'rows' ? valuesOf(columnOf(piece.rows, KEY)) : []))
+    assert.deepEqual(stored.map(String).toSorted(byText), keysFrom(firstKey))
+  }
+})
+
+test('at cluster version 1 every write uses the unguarded step', async () => {
+  const steps: unknown[] = []
+  const ask = async (_shard: ByteString, args: readonly ByteString[]): Promise<ByteString> => {
+    steps.push(args[0])
+    return new MemoryShard().run(args)
+  }
+  const writer = writerOn({ ask }, false)
+  const rows: Rows = { count: 1, columns: new Map([[KEY.id, makeColumn(KEY, ['a'])]]) }
+  await writer.insert(collection([KEY]), rows, 11)
+  const { count } = await writer.modify(collection([KEY]), [0], async () => ({
+    kind: 'delete',
+    rows,
+    readSequence: 1,
+  }))
+  assert.deepEqual([count, steps], [1, [ShardStep.write, ShardStep.write]])
+})
+
+function writerOn(router: Pick<ShardRouter, 'ask'>, hasGuards = true): CollectionWriter {
+  const clock = createSimClock(createScheduler())
+  return new CollectionWriter({ clock, random: createSimRandom(1), router, supportsGuards: () => hasGuards })
+}
 
 function byText(left: string, right: string): number {
   return left < right ? -1 : Number(left > right)
@@ -159,5 +212,5 @@ function createShards() {
   const router = {
     ask: (shard: ByteString, args: readonly ByteString[]) => Promise.resolve(ask(shard, args)),
   }
-  return { writer: new CollectionWriter(router as unknown as ShardRouter), ask, pieces }
+  return { writer: writerOn(router), ask, pieces }
 }

@@ -8,7 +8,8 @@ import { ByteReader } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { StorageError } from '../../base/errors.ts'
-import { makeReplicaId, type ReplicaId } from '../../base/ids.ts'
+import { makeReplicaId } from '../../base/ids.ts'
+import { sleep } from '../../env/clock.ts'
 import type { RequestHandler, Transport } from '../../replica/transport/transport.ts'
 import { formatHead, shardId } from '../../vector/shard/shard-records.ts'
 import type { CollectionViews } from './collection-views.ts'
@@ -96,45 +97,73 @@ test('rows that nobody has in memory are waited for, but not for ever', async ()
   assert(scheduler.nowMs >= 10_000 && scheduler.nowMs < 11_000)
 })
 
+test('a remote read stops when its client cancels it or its gateway disconnects', async () => {
+  const { scheduler, nodes } = createWorld([null, { reaches: NEXT, laterMs: 0, searchMs: 60_000 }])
+  const [gateway, holder] = nodes
+  assert(gateway !== undefined && holder !== undefined)
+  const aborted = (): readonly boolean[] => holder.signals.map((signal) => signal.aborted)
+  const controller = new AbortController()
+  gateway.clock.setTimer(100, () => controller.abort())
+  const cancelled = gateway.reader.ask(SHARD, COUNT, true, controller.signal)
+  const other = gateway.reader.ask(SHARD, COUNT, true)
+  await assert.rejects(
+    driveUntilSettled(scheduler, () => cancelled),
+    { name: 'AbortError' },
+  )
+  assert.deepEqual([scheduler.nowMs, aborted()], [100, [true, false]])
+  holder.disconnect()
+  await driveUntilSettled(scheduler, () => other)
+  assert.deepEqual(aborted(), [true, true])
+})
+
 /** `reaches`: up to where its rows are in memory; all are, `laterMs` from the beginning. */
 type Here = {
   readonly reaches: number
   readonly laterMs: number
   readonly fails?: string
+  readonly searchMs?: number
   readonly isLoading?: boolean
 }
 
 /** Each node answers with its number. Null: it has no rows of the shard. */
 function createWorld(here: readonly (Here | null)[]) {
   const scheduler = createScheduler()
-  const handlers = new Map<ReplicaId, RequestHandler>()
+  const handlers = new Map<string, RequestHandler>()
   const nodes = here.map((one, number) => createNode(scheduler, handlers, one, number, here.length))
   return { scheduler, nodes }
 }
 
 function createNode(
   scheduler: Scheduler,
-  handlers: Map<ReplicaId, RequestHandler>,
+  handlers: Map<string, RequestHandler>,
   here: Here | null,
   number: number,
   nodes: number,
 ) {
   const clock = createSimClock(scheduler)
   let isLoaded = true
+  let isConnected = true
+  const signals: AbortSignal[] = []
   let feed = here === null ? null : (feedOf(clock, here) as ShardFeed)
-  const transport: Pick<Transport, 'handle' | 'request'> = {
-    handle: (_kind, handler) => handlers.set(makeReplicaId(number + 1), handler),
-    request: (_kind, to, write, onResponse) => {
+  const transport: Pick<Transport, 'handle' | 'request' | 'isConnected'> = {
+    isConnected: () => isConnected,
+    handle: (kind, handler) => handlers.set(`${number + 1} ${kind}`, handler),
+    request: (kind, to, write, onResponse) => {
       const body = written(write)
-      handlers.get(to)?.(null, body, (answer) => onResponse(answer === null ? null : written(answer)))
+      handlers.get(`${to} ${kind}`)?.(makeReplicaId(number + 1), body, (answer) =>
+        onResponse(answer === null ? null : written(answer)),
+      )
     },
   }
   const reader = new ShardReader({
     clock,
     logger: createSimLog(scheduler).logger('node'),
-    transport: transport as Transport,
+    transport,
+    supportsCancellation: () => true,
     views: {
-      ask: async () => {
+      ask: async (_shard: unknown, _request: unknown, _since: unknown, signal: AbortSignal) => {
+        signals.push(signal)
+        if (here?.searchMs !== undefined) await sleep(clock, here.searchMs)
         if (here?.fails !== undefined) throw new Error(here.fails)
         return { kind: 'count', count: number }
       },
@@ -149,6 +178,11 @@ function createNode(
   })
   return {
     reader,
+    clock,
+    signals,
+    disconnect: () => {
+      isConnected = false
+    },
     letGo: () => {
       feed = null
     },

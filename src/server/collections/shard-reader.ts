@@ -4,32 +4,25 @@
  * A fresh read first learns from the group how many pieces there are, and then waits until they are in memory: so it sees every
  * write that was acknowledged before it began, whichever node answers.
  */
-import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteString } from '../../base/bytes.ts'
-import { StorageError, storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors.ts'
 import type { ReplicaId } from '../../base/ids.ts'
-import { type Clock, sleep } from '../../env/clock.ts'
-import type { Logger } from '../../env/logger.ts'
-import { RequestKind } from '../../replica/request-kinds.ts'
-import type { Respond, Transport } from '../../replica/transport/transport.ts'
+import { sleep } from '../../env/clock.ts'
 import { expiredBefore } from '../../vector/catalog/row-life.ts'
 import { parseHeadReply, ShardStep } from '../../vector/shard/execute-shard.ts'
 import type { CollectionViews } from './collection-views.ts'
+import { type RemoteReadSources, RemoteReads, type ShardRead } from './remote-reads.ts'
 import type { ShardFeeds } from './shard-feeds.ts'
 import type { ShardRouter } from './shard-router.ts'
-import { readReply, readRequest, writeReply, writeRequest } from './view-codec.ts'
 import type { ViewReply, ViewRequest } from './view-messages.ts'
 
 /** Rows that are being loaded are waited for; clients have their own deadlines. */
-const PATIENCE_MS = 10_000
+const LOAD_TIMEOUT_MS = 10_000
 const PAUSE_MS = 20
 /** For a replica that is behind, or still loads; then the others are asked. */
 const WAIT_MS = 500
 
-export type ShardReaderSources = {
-  readonly clock: Clock
-  readonly logger: Logger
-  readonly transport: Transport
+export type ShardReaderSources = RemoteReadSources & {
   readonly views: CollectionViews
   readonly feeds: ShardFeeds
   readonly router: ShardRouter
@@ -41,11 +34,15 @@ export type ShardReaderSources = {
 
 export class ShardReader {
   readonly #sources: ShardReaderSources
+  readonly #remote: RemoteReads
   #isStopped = false
 
   constructor(sources: ShardReaderSources) {
     this.#sources = sources
-    sources.transport.handle(RequestKind.askShard, (_from, body, respond) => this.#serve(body, respond))
+    // A node that lags declines at once: the gateway has other replicas to ask.
+    this.#remote = new RemoteReads(sources, async (read) =>
+      sources.feeds.feedOf(read.shard)?.isCloseTo(read.next) === true ? this.#askHere(read) : null,
+    )
   }
 
   /** Whoever waits for rows is refused soon. */
@@ -53,14 +50,33 @@ export class ShardReader {
     this.#isStopped = true
   }
 
-  /** `isFresh`: sees all that was acknowledged before; otherwise what is there. */
-  async ask(shard: ByteString, request: ViewRequest, isFresh: boolean): Promise<ViewReply> {
-    const { clock, router, feeds } = this.#sources
-    const untilMs = clock.monotonicMs() + PATIENCE_MS
-    const head = isFresh ? parseHeadReply(await router.ask(shard, [ShardStep.head], false)) : null
-    const next = head?.next ?? 1
+  /** A fresh read sees every write acknowledged before it. Rejects with the reason of `signal` once that aborts. */
+  async ask(
+    shard: ByteString,
+    request: ViewRequest,
+    isFresh: boolean,
+    signal?: AbortSignal,
+  ): Promise<ViewReply> {
+    return this.askAt(shard, request, isFresh ? await this.nextSequence(shard) : 1, signal)
+  }
+
+  /** The sequence of the shard's next piece, by a linearizable read. */
+  async nextSequence(shard: ByteString): Promise<number> {
+    return parseHeadReply(await this.#sources.router.ask(shard, [ShardStep.head], false))?.next ?? 1
+  }
+
+  /** Reads a view that has applied at least every piece below `next`. */
+  async askAt(
+    shard: ByteString,
+    request: ViewRequest,
+    next: number,
+    signal?: AbortSignal,
+  ): Promise<ViewReply> {
+    const { clock, feeds } = this.#sources
+    const untilMs = clock.monotonicMs() + LOAD_TIMEOUT_MS
     while (clock.monotonicMs() < untilMs && !this.#isStopped) {
-      const reply = await this.#askAnybody(shard, request, next)
+      const reply = await this.#askAnyReplica({ shard, request, next, signal })
+      signal?.throwIfAborted()
       if (reply !== null) return reply
       const shortage = feeds.feedOf(shard)?.shortage ?? null
       if (shortage !== null) throw shortage
@@ -79,74 +95,28 @@ export class ShardReader {
   }
 
   /** While the rows are loaded here, or the replica is far behind, others may have them. */
-  async #askAnybody(shard: ByteString, request: ViewRequest, next: number): Promise<ViewReply | null> {
-    const here = (): Promise<ViewReply | null> => this.#askHere(shard, request, next)
-    const others = (): Promise<ViewReply | null> => this.#askOthers(shard, request, next)
-    const isHere = this.#sources.feeds.feedOf(shard)?.isCloseTo(next) === true
+  async #askAnyReplica(read: ShardRead): Promise<ViewReply | null> {
+    const here = (): Promise<ViewReply | null> => this.#askHere(read)
+    const others = (): Promise<ViewReply | null> => this.#askOthers(read)
+    const isHere = this.#sources.feeds.feedOf(read.shard)?.isCloseTo(read.next) === true
     return isHere ? ((await here()) ?? (await others())) : ((await others()) ?? (await here()))
   }
 
   /** Null: they are not here, or not all of them yet. */
-  async #askHere(shard: ByteString, request: ViewRequest, next: number): Promise<ViewReply | null> {
+  async #askHere({ shard, request, next, signal }: ShardRead): Promise<ViewReply | null> {
     const { clock, feeds, views } = this.#sources
     const feed = feeds.feedOf(shard)
     if (feed === null || !(await feed.reached(next, WAIT_MS))) return null
     // It may have been closed, or begun anew, since it said so.
     if (feeds.feedOf(shard) !== feed || !feed.isLoaded) return null
-    return views.ask(shard, request, expiredBefore(feed.definition.lifeSeconds, clock.wallMs()))
+    return views.ask(shard, request, expiredBefore(feed.definition.lifeSeconds, clock.wallMs()), signal)
   }
 
-  async #askOthers(shard: ByteString, request: ViewRequest, next: number): Promise<ViewReply | null> {
-    for (const holder of this.#sources.holdersOf(shard)) {
-      const answer = await this.#askOther(holder, shard, request, next)
+  async #askOthers(read: ShardRead): Promise<ViewReply | null> {
+    for (const holder of this.#sources.holdersOf(read.shard)) {
+      const answer = await this.#remote.ask(holder, read)
       if (answer !== null) return answer
     }
     return null
-  }
-
-  async #askOther(
-    holder: ReplicaId,
-    shard: ByteString,
-    request: ViewRequest,
-    next: number,
-  ): Promise<ViewReply | null> {
-    const reply = await new Promise<ViewReply | null>((resolve) => {
-      this.#sources.transport.request(
-        RequestKind.askShard,
-        holder,
-        (writer) => {
-          writer.byteString(shard)
-          writer.varint(next)
-          writeRequest(request, writer)
-        },
-        (body) => resolve(body === null ? null : readReply(body)),
-      )
-    })
-    if (reply?.kind === 'failed') throw new Error(`another node could not answer: ${reply.message}`)
-    return reply
-  }
-
-  #serve(body: ByteReader, respond: Respond): void {
-    const shard = body.byteString()
-    const next = body.varint()
-    const request = readRequest(body)
-    // Whoever asks has others to ask, or waits for its own.
-    if (this.#sources.feeds.feedOf(shard)?.isCloseTo(next) !== true) {
-      respond(null)
-      return
-    }
-    this.#askHere(shard, request, next).then(
-      (reply) => respond(reply === null ? null : (writer) => writeReply(reply, writer)),
-      // What failed here would fail again, there and elsewhere; rows that are loaded anew are worth waiting for.
-      (error: unknown) => {
-        if (error instanceof StorageError && error.type === 'temporary') {
-          respond(null)
-          return
-        }
-        this.#sources.logger.error('rows could not be read for another node', { error })
-        const message = error instanceof Error ? error.message : String(error)
-        respond((writer) => writeReply({ kind: 'failed', message }, writer))
-      },
-    )
   }
 }

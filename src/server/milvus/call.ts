@@ -1,5 +1,6 @@
 /** What the methods of Milvus' service work with: one call, and the node's part for collections. */
 import type { Clock } from '../../env/clock.ts'
+import type { Logger } from '../../env/logger.ts'
 import type { Random } from '../../env/random.ts'
 import { MilvusError, statusOf } from '../../milvus/status.ts'
 import type { CollectionsChange } from '../../vector/catalog/change.ts'
@@ -19,11 +20,11 @@ import type { CollectionWriter } from '../collections/collection-writer.ts'
 import type { ShardFeeds } from '../collections/shard-feeds.ts'
 import type { ShardReader } from '../collections/shard-reader.ts'
 import type { ShardRouter } from '../collections/shard-router.ts'
-import type { FailedInserts } from './failed-inserts.ts'
 
 export type CollectionParts = {
   readonly clock: Clock
   readonly random: Random
+  readonly logger: Logger
   readonly catalog: CollectionCatalog
   readonly writer: CollectionWriter
   readonly reader: ShardReader
@@ -32,13 +33,27 @@ export type CollectionParts = {
   readonly views: CollectionViews
 }
 
-export type Call = CollectionParts & {
-  /** The database that a request without a name is about. */
-  readonly database: string
-  /** The same for a request and its repeats, and for few others; null: the client says nothing of that kind. */
-  readonly origin: string | null
-  readonly failedInserts: FailedInserts
+/** Returns a header of the call. */
+export type Metadata = (name: string) => string | undefined
+
+export type CallContext = {
+  /** Aborts when the caller stops waiting. Reads are cancelled; a write that was already proposed may still be applied. */
+  readonly signal?: AbortSignal
+  /** The gRPC stream of the call. Absent for calls from within the process. */
+  readonly stream?: {
+    /** Unique among the connections of all nodes. */
+    readonly connection: string
+    /** Whether the client closed its side of the stream soon after its request. */
+    readonly isHalfClosed: () => Promise<boolean>
+  }
 }
+
+export type Call = CollectionParts &
+  CallContext & {
+    /** The database that a request without a name is about. */
+    readonly database: string
+    readonly metadata: Metadata
+  }
 
 /** Names are those of the protocol; a method reads those of its own request. */
 export type Method<Request> = (call: Call, request: Request) => Promise<object>

@@ -310,7 +310,9 @@ export function pairsOf(properties: Properties): readonly KeyValue[] {
 }
 
 /** So that a repeat, by the client or on the way to the control group, is known for what it is. */
-function requestId({ random, origin }: Call, request: object): string {
-  if (origin !== null) return sha256Hex(Buffer.from(`${origin} ${JSON.stringify(request)}`))
+function requestId({ random, metadata }: Call, request: object): string {
+  const [client, time] = [metadata('identifier'), metadata('client-request-unixmsec')]
+  if (client !== undefined && time !== undefined)
+    return sha256Hex(Buffer.from(`${client} ${time} ${JSON.stringify(request)}`))
   return randomHex(random, REQUEST_ID_BYTES)
 }

@@ -1,8 +1,6 @@
 /**
- * Partial upserts: what the request leaves out of a row is taken from the row that is there. What rows have beyond the schema is put
- * together key by key. A row that is not there yet takes defaults, like any other.
- *
- * Failure model: of two partial upserts of one row at the same moment the later one may undo what the earlier one has changed.
+ * Partial upserts: fields that the request omits are taken from the stored row, and dynamic fields are merged key by key. A new row
+ * takes defaults.
  */
 import assert from 'node:assert/strict'
 import { checkJson } from '../../milvus/json-values.ts'
@@ -12,39 +10,53 @@ import { joinBytes, splitBytes } from '../../milvus/texts.ts'
 import type { Collection } from '../../vector/catalog/collections.ts'
 import type { Column, Rows } from '../../vector/column.ts'
 import { ColumnBuffer } from '../../vector/column-buffer.ts'
-import { gatherColumn } from '../../vector/gather-rows.ts'
+import { gatherColumn, gatherRows } from '../../vector/gather-rows.ts'
 import { joinObject, splitObject } from '../../vector/json-object.ts'
 import { type Field, primaryKeyOf } from '../../vector/schema.ts'
 import { NO_ROW } from '../../vector/view/key-index.ts'
 import type { Call } from './call.ts'
-import { askForRows, placesOfKeys, requireLoaded } from './read-rows.ts'
+import { placesOfKeys, readForUpdate } from './read-rows.ts'
 
-export async function completeRows(call: Call, collection: Collection, rows: Rows): Promise<Rows> {
+/** The fields for which a partial upsert needs the stored rows. */
+export function storedFields({ schema }: Collection, rows: Rows): readonly Field[] {
+  return schema.fields.filter(({ id, isDynamic }) => isDynamic || !rows.columns.has(id))
+}
+
+/** Completes the rows of one shard. `positions` are their indexes in `all`. */
+export async function completeRows(
+  call: Call,
+  collection: Collection,
+  all: Rows,
+  { number, positions }: { readonly number: number; readonly positions: Uint32Array },
+): Promise<{ readonly rows: Rows; readonly readSequence: number }> {
   const { schema } = collection
-  const open = schema.fields.filter(({ id, isDynamic }) => isDynamic || !rows.columns.has(id))
-  if (open.length === 0) return rows
-  requireLoaded(collection)
+  const open = storedFields(collection, all)
+  const rows = positions.length === all.count ? all : gatherRows(all, positions)
   const keys = rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('rows have their keys')
   const fields = open.map(({ id }) => id)
-  const present = await askForRows(call, collection, { kind: 'keys', keys, fields }, true)
+  const { rows: present, readSequence } = await readForUpdate(call, collection, number, {
+    kind: 'keys',
+    keys,
+    fields,
+  })
   const places = placesOfKeys(collection, present, keys)
-  refuseIncomplete(open, places)
+  refuseIncomplete(open, places, positions)
   const columns = new Map(rows.columns)
   for (const field of open) {
     const before = valuesAt(field, present.columns.get(field.id) as Column, places)
     const given = rows.columns.get(field.id)
-    columns.set(field.id, given === undefined ? before : mergeObjects(field, before, given))
+    columns.set(field.id, given === undefined ? before : mergeObjects(field, before, given, positions))
   }
-  return { count: rows.count, columns }
+  return { rows: { count: rows.count, columns }, readSequence }
 }
 
-function refuseIncomplete(open: readonly Field[], places: Uint32Array): void {
+function refuseIncomplete(open: readonly Field[], places: Uint32Array, positions: Uint32Array): void {
   const required = open.filter((field) => !isOptional(field))
   const absent = places.indexOf(NO_ROW)
   if (absent < 0 || required.length === 0) return
   throw new MilvusError(
     'parameterInvalid',
-    `row ${absent} is not in the collection yet, and lacks ${required.map(({ name }) => name).join(', ')}: send all fields`,
+    `row ${positions[absent]} is not in the collection yet, and lacks ${required.map(({ name }) => name).join(', ')}: send all fields`,
   )
 }
 
@@ -60,7 +72,7 @@ function valuesAt(field: Field, column: Column, places: Uint32Array): Column {
   )
 }
 
-function mergeObjects(field: Field, before: Column, given: Column): Column {
+function mergeObjects(field: Field, before: Column, given: Column, positions: Uint32Array): Column {
   assert(before.kind === 'texts' && given.kind === 'texts')
   const old = splitBytes(before)
   const merged = splitBytes(given).map((bytes, row) => {
@@ -68,7 +80,7 @@ function mergeObjects(field: Field, before: Column, given: Column): Column {
     if (members.size === 0) return old[row] as Uint8Array
     const object = joinObject(new Map([...splitObject(old[row] as Uint8Array), ...members]))
     checkJson(field, object, (what) => {
-      throw new MilvusError('parameterInvalid', `row ${row}, with what it had before: ${what}`)
+      throw new MilvusError('parameterInvalid', `row ${positions[row]}, with what it had before: ${what}`)
     })
     return object
   })

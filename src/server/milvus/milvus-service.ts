@@ -1,8 +1,9 @@
 /**
  * Milvus' service: every method by its name, and what a client is told when one fails.
  *
- * Failure model: what is wrong with a request is in the reply, as Milvus' clients expect. Where the cluster can't answer at the
- * moment, the call itself fails as unavailable, which makes clients try again by themselves.
+ * Failure model: an invalid request is reported in the reply, as Milvus' clients expect. If the cluster is unavailable and nothing
+ * was written, the call itself fails, which makes clients retry. Clients retry nearly every failed call, so a write that may have
+ * been applied always reports its error in the reply.
  */
 import { timingSafeEqual } from 'node:crypto'
 import type { ByteString } from '../../base/bytes.ts'
@@ -12,18 +13,17 @@ import { type FailureKind, failedReply, MilvusError } from '../../milvus/status.
 import type { RefusalKind } from '../../vector/catalog/change.ts'
 import { DEFAULT_DATABASE } from '../../vector/catalog/collections.ts'
 import { ChangeRefused } from '../collections/collection-catalog.ts'
-import type { Call, CollectionParts, Method } from './call.ts'
-import { FailedInserts } from './failed-inserts.ts'
+import type { Call, CallContext, CollectionParts, Metadata, Method } from './call.ts'
 import { METHODS } from './method-table.ts'
 import { ROOT } from './node-methods.ts'
 
-/** Of the metadata that a client sends with each call. */
-export type Metadata = (name: string) => string | undefined
-
 export interface MilvusService {
-  call(method: string, request: unknown, metadata: Metadata): Promise<unknown>
+  /** A cancelled call rejects with the reason of its signal. */
+  call(method: string, request: unknown, metadata: Metadata, context?: CallContext): Promise<unknown>
   /** As `call`, for callers in the process: rejects with the error itself instead of encoding it in the reply. */
-  execute(method: string, request: unknown, metadata?: Metadata): Promise<unknown>
+  execute(method: string, request: unknown, metadata?: Metadata, context?: CallContext): Promise<unknown>
+  /** The reply to a call that shutdown interrupts; null: the call may fail in a way that clients retry. */
+  interrupt(method: string): object | null
   /** The reply to whoever may not call anything; null: he may. */
   refuse(metadata: Metadata): object | null
 }
@@ -32,6 +32,8 @@ const NOT_AUTHENTICATED = new MilvusError(
   'notAuthenticated',
   'auth check failure: give the user root and the password of the node',
 )
+
+const ROW_WRITES: ReadonlySet<string> = new Set(['Insert', 'Upsert', 'Delete', 'TruncateCollection'])
 
 const REFUSALS: Readonly<Record<RefusalKind, FailureKind>> = {
   databaseNotFound: 'databaseNotFound',
@@ -55,33 +57,37 @@ export function createMilvusService(
   parts: () => CollectionParts | null,
   configuration: { readonly password: ByteString },
 ): MilvusService {
-  const failedInserts = new FailedInserts()
-  const execute: MilvusService['execute'] = async (name, request, metadata = () => undefined) => {
+  const execute: MilvusService['execute'] = async (
+    name,
+    request,
+    metadata = () => undefined,
+    context = {},
+  ) => {
     const method = METHODS.get(name)
     if (method === undefined)
       throw new MilvusError(
         'unimplemented',
         `${name} is not supported by this server; docs/reference/milvus.md lists what is`,
       )
+    context.signal?.throwIfAborted()
     const ready = parts()
     if (ready === null) throw storageError('groupUnavailable', { message: 'the node is starting' })
-    const call: Call = {
-      ...ready,
-      database: metadata('dbname') || DEFAULT_DATABASE,
-      origin: originOf(metadata),
-      failedInserts,
-    }
+    const call: Call = { ...ready, database: metadata('dbname') || DEFAULT_DATABASE, metadata, ...context }
     return callTwiceIfBehind(method as Method<unknown>, call, request)
   }
   return {
     execute,
     refuse: (metadata) =>
       isRoot(configuration.password, metadata('authorization')) ? null : failedReply(NOT_AUTHENTICATED),
-    call: async (name, request, metadata) => {
+    interrupt: (name) => (ROW_WRITES.has(name) ? unknownOutcome('the node is shutting down') : null),
+    call: async (name, request, metadata, context = {}) => {
       try {
-        return await execute(name, request, metadata)
+        return await execute(name, request, metadata, context)
       } catch (error) {
-        return answerTo(error)
+        if (context.signal?.aborted === true && error === context.signal.reason) throw error
+        if (!ROW_WRITES.has(name) || isExpected(error)) return answerTo(error)
+        parts()?.logger.error('a write failed unexpectedly', { method: name, error })
+        return unknownOutcome('an internal error occurred, which the node has logged')
       }
     },
   }
@@ -107,18 +113,25 @@ async function callTwiceIfBehind(method: Method<unknown>, call: Call, request: u
   }
 }
 
-/** Clients send their number, and when they made the request; both stay as they are in its repeats. */
-function originOf(metadata: Metadata): string | null {
-  const [client, time] = [metadata('identifier'), metadata('client-request-unixmsec')]
-  return client === undefined || time === undefined ? null : `${client} ${time}`
+function isExpected(error: unknown): boolean {
+  return error instanceof MilvusError || error instanceof ChangeRefused || error instanceof StorageError
+}
+
+function unknownOutcome(reason: string): object {
+  return answerTo(
+    storageError('outcomeUnknown', { message: `the write may or may not have been applied: ${reason}.` }),
+  )
 }
 
 function answerTo(error: unknown): object {
   if (error instanceof MilvusError) return failedReply(error)
   if (error instanceof ChangeRefused) return failedReply(new MilvusError(REFUSALS[error.kind], error.message))
-  // The caller logs what is not a `StorageError`, and knows which of those mean: later.
-  if (!(error instanceof StorageError) || error.type === 'temporary') throw error
-  return failedReply(new MilvusError('internal', `${error.message} ${error.hint}`))
+  // The transport logs unexpected errors, and reports temporary ones as UNAVAILABLE.
+  if (!(error instanceof StorageError)) throw error
+  if (error.type === 'temporary' && error.name !== 'partlyWritten') throw error
+  return failedReply(
+    new MilvusError('internal', `${error.code} ${error.name}: ${error.message} ${error.hint}`),
+  )
 }
 
 /** `authorization`: base64 of user:password. Digests have one length, and comparing them takes the same time for all. */

@@ -40,6 +40,21 @@ export async function askForRows(
   )
 }
 
+/** A strong read of one shard for a read-modify-write. It sees at least every piece below `readSequence`. */
+export async function readForUpdate(
+  { reader, signal }: Call,
+  { id }: Collection,
+  number: number,
+  request: RowsRequest,
+): Promise<{ readonly rows: Rows; readonly readSequence: number }> {
+  const shard = shardId({ collection: id, number })
+  const readSequence = await reader.nextSequence(shard)
+  const reply = await reader.askAt(shard, request, readSequence, signal)
+  if (reply.kind === 'refused') throw new MilvusError('parameterInvalid', reply.message)
+  assert(reply.kind === 'rows')
+  return { rows: reply.rows, readSequence }
+}
+
 /** Of each of `keys` the row among `rows`; `NO_ROW`: there is none. */
 export function placesOfKeys({ schema }: Collection, rows: Rows, keys: Column): Uint32Array {
   const index = createKeyIndex(keys.kind)
@@ -68,14 +83,14 @@ export async function askForHits(
 }
 
 async function askAll(
-  { reader }: Call,
+  { reader, signal }: Call,
   { id, shardCount }: Collection,
   request: ViewRequest,
   isFresh: boolean,
 ): Promise<readonly ViewReply[]> {
   const replies = await Promise.all(
     Array.from({ length: shardCount }, (_, number) =>
-      reader.ask(shardId({ collection: id, number }), request, isFresh),
+      reader.ask(shardId({ collection: id, number }), request, isFresh, signal),
     ),
   )
   for (const reply of replies)

@@ -10,7 +10,7 @@ import type { Call } from './call.ts'
 const ALL_ROWS: RowChoice = { expression: '', values: new Map(), partitions: null }
 
 export async function countRows(
-  { reader, router }: Call,
+  { reader, router, signal }: Call,
   { id, shardCount, loaded }: Collection,
   choice: RowChoice = ALL_ROWS,
   isFresh = true,
@@ -20,7 +20,7 @@ export async function countRows(
     Array.from({ length: shardCount }, async (_, number) => {
       const shard = shardId({ collection: id, number })
       if (loaded === null) return parseHeadReply(await router.ask(shard, [ShardStep.head], false))?.rows ?? 0
-      const reply = await reader.ask(shard, request, isFresh)
+      const reply = await reader.ask(shard, request, isFresh, signal)
       if (reply.kind === 'refused') throw new MilvusError('parameterInvalid', reply.message)
       return reply.kind === 'count' ? reply.count : 0
     }),

@@ -35,6 +35,7 @@ import {
   requireLoaded,
 } from './read-rows.ts'
 import { countRows } from './row-counts.ts'
+import { type SearchSize, searchInBatches } from './search-batches.ts'
 import { nextPage } from './search-pages.ts'
 
 const ALL = Number.MAX_SAFE_INTEGER
@@ -77,22 +78,62 @@ export const search: Method<OfCollection & SearchRequestMessage> = async (call, 
     )
     return results(call, collection, plan, page.hits, { groupBy: null, iterator: page.iterator })
   }
-  const hits = await hitsOf(call, collection, plan, wanted)
   const groupBy = wanted.groupBy?.field ?? null
-  return results(call, collection, plan, withoutFirst(hits, wanted.offset, groupBy), {
-    groupBy,
-    iterator: null,
+  const resolved = await withVectors(call, collection, plan, wanted)
+  const hits = await searchInBatches(sizeOf(collection, [wanted]), async (from, count) => {
+    const found = await hitsOf(call, collection, plan, sliceQueries(resolved, from, count))
+    return { hits: withoutFirst(found, wanted.offset, groupBy), examined: found.rows.count }
   })
+  return results(call, collection, plan, hits, { groupBy, iterator: null })
 }
 
 export const hybridSearch: Method<OfCollection & HybridSearchRequestMessage> = async (call, request) => {
   const collection = await collectionToRead(call, request)
   const plan = decodeHybridSearch(collection.schema, request)
   requireLoaded(collection)
-  const lists = await Promise.all(plan.searches.map((one) => hitsOf(call, collection, plan, one)))
   const metrics = plan.searches.map((one) => metricFor(collection, one))
-  const fused = fuse(collection.schema, lists, metrics, plan.ranker, plan.offset + plan.limit)
-  return results(call, collection, plan, withoutFirst(fused, plan.offset), { groupBy: null, iterator: null })
+  const searches = await Promise.all(plan.searches.map((one) => withVectors(call, collection, plan, one)))
+  const hits = await searchInBatches(sizeOf(collection, searches), async (from, count) => {
+    const lists = await Promise.all(
+      searches.map((one) => hitsOf(call, collection, plan, sliceQueries(one, from, count))),
+    )
+    const fused = fuse(collection.schema, lists, metrics, plan.ranker, plan.offset + plan.limit)
+    return {
+      hits: withoutFirst(fused, plan.offset),
+      examined: lists.reduce((sum, { rows }) => sum + rows.count, 0),
+    }
+  })
+  return results(call, collection, plan, hits, { groupBy: null, iterator: null })
+}
+
+function sizeOf({ shardCount }: Collection, searches: readonly VectorSearch[]): SearchSize {
+  return {
+    queryCount: searches[0]?.queries.column.length ?? 0,
+    shardCount,
+    hitsPerQuery: searches.reduce(
+      (sum, { limit, offset, groupBy }) => sum + (limit + offset) * (groupBy?.size ?? 1),
+      0,
+    ),
+    isUniform: searches.every(({ radius }) => radius === null),
+  }
+}
+
+/** Resolves a search by ids once, so that a missing id is reported before any batch runs. */
+async function withVectors(
+  call: Call,
+  collection: Collection,
+  { consistency }: SearchPlan,
+  wanted: VectorSearch,
+): Promise<VectorSearch> {
+  const column = await vectorsOf(call, collection, wanted, mustBeFresh(collection, consistency))
+  return { ...wanted, queries: { kind: 'vectors', column } }
+}
+
+function sliceQueries(wanted: VectorSearch, from: number, length: number): VectorSearch {
+  const { kind, column } = wanted.queries
+  if (length === column.length) return wanted
+  const positions = Uint32Array.from({ length }, (_, at) => from + at)
+  return { ...wanted, queries: { kind, column: gatherColumn(column, positions) } }
 }
 
 /** Those of all shards, the first `offset` included. */

@@ -1,7 +1,6 @@
 /**
- * Insert, Upsert and Delete. Rows replace rows with the same key, so repeating a request does no harm.
- *
- * Failure model: a deletion by a filter finds rows, then deletes their keys. One that is replaced in between is deleted too.
+ * Insert, Upsert and Delete. A delete by filter and a partial upsert read rows first; the shard applies their write only if those
+ * rows have not changed since, and otherwise they read again.
  */
 import assert from 'node:assert/strict'
 import { decodeFilter } from '../../milvus/filter.ts'
@@ -17,6 +16,9 @@ import { keysNamedBy } from '../../vector/filter/named-keys.ts'
 import type { FilterTemplates } from '../../vector/filter/parse-filter.ts'
 import type { HybridTime } from '../../vector/hybrid-time.ts'
 import { DataType, type Field, primaryKeyOf, type ScalarValue } from '../../vector/schema.ts'
+import type { RequestTag } from '../../vector/shard/request-receipts.ts'
+import { spreadRows } from '../../vector/spread.ts'
+import type { ShardPlan } from '../collections/collection-writer.ts'
 import {
   type Call,
   describedCollection,
@@ -26,8 +28,9 @@ import {
   partitionOf,
   schemaTimestamp,
 } from './call.ts'
-import { completeRows } from './complete-rows.ts'
-import { askForRows, partitionIdsOf, requireLoaded } from './read-rows.ts'
+import { completeRows, storedFields } from './complete-rows.ts'
+import { partitionIdsOf, readForUpdate, requireLoaded } from './read-rows.ts'
+import { explicitTag, inferredTag } from './request-tags.ts'
 
 type WriteRequest = OfCollection & {
   readonly partition_name: string
@@ -43,18 +46,26 @@ export const insert: Method<WriteRequest> = async (call, request) => {
   const collection = await writtenCollection(call, request)
   const autoId = collection.properties['allow_insert_auto_id'] === 'true' ? 'allowed' : 'refused'
   const rows = decodeRows(collection.schema, request, { autoId, isPartial: false })
-  const insertWhole = async (whole: Rows): Promise<object> => {
-    const time = await write(call, collection, whole, request.partition_name)
-    return { ...mutation(time, keysOf(collection, whole)), insert_cnt: String(rows.count) }
-  }
+  const partition = writtenPartition(collection, request.partition_name)
+  const content = { parameters: ['Insert', partition], rows }
+  const explicit = await explicitTag(call, content)
+  const reply = (time: HybridTime | null, keys: Column): object => ({
+    ...mutation(time, keys),
+    insert_cnt: String(rows.count),
+  })
   const key = primaryKeyOf(collection.schema)
-  if (rows.columns.has(key.id)) return insertWhole(rows)
-  return call.failedInserts.insert(
-    call.origin,
-    rows,
-    () => call.catalog.allocateIds(rows.count),
-    (first) => insertWhole(withKeys(key, rows, first)),
-  )
+  if (rows.columns.has(key.id))
+    return reply(await call.writer.insert(collection, rows, partition, explicit), keysOf(collection, rows))
+  const tag = explicit ?? (await inferredTag(call, content))
+  const firstKey = await call.catalog.allocateIds(rows.count)
+  const keyed = withGeneratedKeys(key, rows, firstKey)
+  // A client that has disconnected is about to retry elsewhere.
+  call.signal?.throwIfAborted()
+  if (tag === null)
+    return reply(await call.writer.insert(collection, keyed, partition), keysOf(collection, keyed))
+  const withKeys = (first: number): Rows => (first === firstKey ? keyed : withGeneratedKeys(key, rows, first))
+  const written = await call.writer.insertOnce(collection, { firstKey, withKeys }, partition, tag)
+  return reply(written.time, keysOf(collection, withKeys(written.firstKey)))
 }
 
 export const upsert: Method<
@@ -72,15 +83,40 @@ export const upsert: Method<
   const collection = await writtenCollection(call, request)
   const isPartial = request.partial_update
   const rows = decodeRows(collection.schema, request, { autoId: 'required', isPartial })
-  const whole = isPartial ? await completeRows(call, collection, rows) : rows
-  const time = await write(call, collection, whole, request.partition_name)
+  const partition = writtenPartition(collection, request.partition_name)
+  const tag = await explicitTag(call, { parameters: ['Upsert', partition, isPartial], rows })
+  const time =
+    isPartial && storedFields(collection, rows).length > 0
+      ? await upsertPartial(call, collection, rows, partition, tag)
+      : await call.writer.insert(collection, rows, partition, tag)
   const count = String(rows.count)
   return {
-    ...mutation(time, keysOf(collection, whole)),
+    ...mutation(time, keysOf(collection, rows)),
     upsert_cnt: count,
     insert_cnt: count,
     delete_cnt: count,
   }
+}
+
+async function upsertPartial(
+  call: Call,
+  collection: Collection,
+  rows: Rows,
+  partition: number,
+  tag: RequestTag | null,
+): Promise<HybridTime | null> {
+  requireLoaded(collection)
+  const byShard = spreadRows(keysOf(collection, rows), collection.shardCount)
+  const numbers = byShard.flatMap(({ length }, number) => (length === 0 ? [] : [number]))
+  const plan: ShardPlan = async (number) => {
+    const positions = byShard[number] as Uint32Array
+    return {
+      kind: 'upsert',
+      partition,
+      ...(await completeRows(call, collection, rows, { number, positions })),
+    }
+  }
+  return (await call.writer.modify(collection, numbers, plan, tag)).time
 }
 
 export const deleteRows: Method<
@@ -95,27 +131,26 @@ export const deleteRows: Method<
     throw new MilvusError('parameterMissing', 'a deletion needs an expression that says which rows')
   const { expression, values } = decodeFilter(request.expr, request.expr_template_values)
   const named = request.partition_name === '' ? namedKeys(collection, expression, values as never) : null
-  if (named !== null) return deleteKeys(call, collection, named)
+  const parameters = ['Delete', request.partition_name, expression, [...values]]
+  const tag = await explicitTag(call, { parameters, rows: null })
+  // Named keys count even if they have no row.
+  if (named !== null) return deletion(await call.writer.delete(collection, named, tag), named.length)
   requireLoaded(collection)
   const names = request.partition_name === '' ? [] : [request.partition_name]
-  const rows = await askForRows(
-    call,
-    collection,
-    {
-      kind: 'query',
-      choice: { expression, values: values as never, partitions: partitionIdsOf(collection, names) },
-      fields: [],
-      limit: Number.MAX_SAFE_INTEGER,
-    },
-    true,
-  )
-  return deleteKeys(call, collection, keysOf(collection, rows))
+  const choice = { expression, values: values as never, partitions: partitionIdsOf(collection, names) }
+  const matching = { kind: 'query', choice, fields: [], limit: Number.MAX_SAFE_INTEGER } as const
+  const plan: ShardPlan = async (number) => ({
+    kind: 'delete',
+    ...(await readForUpdate(call, collection, number, matching)),
+  })
+  const numbers = Array.from({ length: collection.shardCount }, (_, number) => number)
+  const { time, count } = await call.writer.modify(collection, numbers, plan, tag)
+  return deletion(time, count)
 }
 
-/** Counts keys that were named, also where no row had them. Clients take a reply with keys for one of an old server. */
-async function deleteKeys(call: Call, collection: Collection, keys: Column): Promise<object> {
-  const time = await call.writer.delete(collection, keys)
-  return { ...mutation(time, null), delete_cnt: String(keys.length) }
+/** Lists no keys, because clients take a reply with keys for that of an old server. */
+function deletion(time: HybridTime | null, count: number): object {
+  return { ...mutation(time, null), delete_cnt: String(count) }
 }
 
 /** Null: only the rows tell which are meant. */
@@ -150,25 +185,19 @@ async function writtenCollection(call: Call, request: WriteRequest): Promise<Col
   )
 }
 
-async function write(
-  call: Call,
-  collection: Collection,
-  rows: Rows,
-  partitionName: string,
-): Promise<HybridTime | null> {
+function writtenPartition(collection: Collection, partitionName: string): number {
   if (collection.hasPartitionKey && partitionName !== '')
     throw new MilvusError(
       'parameterInvalid',
       'the collection has a partition key, which chooses the partition; name none',
     )
-  const partition = collection.hasPartitionKey
+  return collection.hasPartitionKey
     ? 0
     : partitionOf(collection, partitionName === '' ? DEFAULT_PARTITION : partitionName).id
-  return call.writer.insert(collection, rows, partition)
 }
 
 /** Keys that the collection makes count up, and are never used again. */
-function withKeys(key: Field, rows: Rows, first: number): Rows {
+function withGeneratedKeys(key: Field, rows: Rows, first: number): Rows {
   const numbers = Array.from({ length: rows.count }, (_, row) => first + row)
   const columns = new Map(rows.columns)
   columns.set(key.id, keyColumn(key, numbers))

@@ -24,12 +24,13 @@ import {
 } from './truth.ts'
 
 /** A bitmap as `Validity` is: a set bit is a row that passes. Bits beyond the last row are clear. */
-export function evaluateFilter(filter: Filter, rows: Rows): Uint8Array {
+export function evaluateFilter(filter: Filter, rows: Rows, checkCancelled?: () => void): Uint8Array {
   const bitmap = new Uint8Array(Math.ceil(rows.count / 8))
   for (const field of filter.fields) {
     assert.equal(columnOf(rows, field).length, rows.count, `column ${field} has another length than the rows`)
   }
   for (let start = 0; start < rows.count; start += BLOCK_ROWS) {
+    checkCancelled?.()
     const count = Math.min(BLOCK_ROWS, rows.count - start)
     const truths = evaluate(filter.condition, { rows, start, count, isSettled: null })
     packTruths(truths, count, bitmap, start / 8)

@@ -24,7 +24,7 @@ export function checkRoom(rowCount: number, rowBytes: number): void {
 export function refusalOf(rowCount: number, bytes: number): string | null {
   if (bytes <= ANSWER_BYTES_MAX) return null
   const [size, room] = [bytes, ANSWER_BYTES_MAX].map((one) => Math.ceil(one / MIB))
-  return `${rowCount} rows with these fields take about ${size} MiB, and an answer has room for ${room}: ask for fewer rows or fields, or use an iterator`
+  return `${rowCount} rows with these fields take about ${size} MiB, which exceeds the result size limit of ${room} MiB: ask for fewer rows or fields, or use an iterator`
 }
 
 /** Of a row with these fields. Texts count as long as they are on average. */

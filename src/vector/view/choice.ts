@@ -11,6 +11,8 @@ export type Choice = {
   readonly partitions: ReadonlySet<number> | null
   /** Rows that were written before this second since 1970 have expired. Absent: none have. */
   readonly sinceSeconds?: number
+  /** Called between units of work; throws if the read was cancelled. */
+  readonly checkCancelled?: () => void
 }
 
 /** A bitmap of them; null: all rows of the segment. */
@@ -18,7 +20,7 @@ export function chosenBits(segment: Segment, choice: Choice): Uint8Array | null 
   const { filter, partitions, sinceSeconds = 0 } = choice
   const visible = segment.visible(partitions, sinceSeconds)
   if (filter === null) return visible
-  const passing = evaluateFilter(filter, segment.rowsWith(fieldsOf(filter)))
+  const passing = evaluateFilter(filter, segment.rowsWith(fieldsOf(filter)), choice.checkCancelled)
   return visible === null ? passing : intersect(passing, visible, segment.count)
 }
 

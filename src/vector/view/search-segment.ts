@@ -61,6 +61,7 @@ export function searchSegment(
   request: SearchRequest,
   proposer: Proposer | null,
 ): Hits {
+  request.checkCancelled?.()
   const { segment, number, allowed, compareRows } = searched
   const { field, metric, limit, bounds } = request
   const table = segment.vectorsOf(field.id)?.table

@@ -36,6 +36,7 @@ import {
   parseIndexFile,
   shardOfIndexFile,
 } from './index-file-name.ts'
+import { RecallCheck } from './recall-check.ts'
 import { RowPace } from './row-pace.ts'
 
 /** When indexes are worth what they cost, in numbers of vectors. */
@@ -74,6 +75,8 @@ type Ready = {
   readonly index: NearestIndex
   /** Whose rows it numbers. */
   readonly segment: Segment
+  /** Null: the builder measured good recall. */
+  readonly check: RecallCheck | null
 }
 type Tracked = {
   readonly view: ShardView
@@ -133,7 +136,7 @@ export class SegmentIndexes {
       if (view.time < file.time) return true
       const count = view.segments[file.segment]?.count ?? 0
       if (view.time === file.time && count < file.rows && !isCalm) return true
-      if (view.fingerprintOf(file.segment, file.rows) === file.fingerprint) this.#adopt(tracked, file)
+      if (view.fingerprintOf(file.segment, file.rows) === file.fingerprint) this.#adopt(tracked, file, null)
       else this.#folder.remove(formatIndexFile(file))
       return false
     })
@@ -156,8 +159,10 @@ export class SegmentIndexes {
       propose: (segment, field, metric, vector, count) => {
         const ready = this.#readyOf(tracked, segment, field.id)
         if (ready === null || ready.file.metric !== metric) return null
+        const factor = ready.check === null ? 1 : ready.check.expansionFactor
+        if (factor === null) return null
         const floats = toNumbers(field.type, vector)
-        const { rows } = ready.index.search(floats, count, Math.max(count, expansion))
+        const { rows } = ready.index.search(floats, count, factor * Math.max(count, expansion))
         return { rows, covered: ready.file.rows }
       },
     }
@@ -179,6 +184,7 @@ export class SegmentIndexes {
   /** To be called from time to time: begins to build what is worth it. */
   look(): void {
     this.#pauseLooks = Math.max(0, this.#pauseLooks - 1)
+    this.#checkRecall()
     for (const [shard, tracked] of this.#shards) {
       const { segments } = tracked.view
       tracked.pace.look(segments.reduce((sum, { count }) => sum + count, 0))
@@ -191,6 +197,24 @@ export class SegmentIndexes {
           if (!this.#isBuilding && this.#isWorthIt(shard, number, segment, graph, expected))
             this.#build(shard, tracked, number, segment, graph)
     }
+  }
+
+  /** Advances one unfinished check by a step. */
+  #checkRecall(): void {
+    for (const tracked of this.#shards.values())
+      for (const { file, name } of tracked.ready.values()) {
+        const check = this.#readyOf(tracked, file.segment, file.field)?.check
+        if (check?.isDone !== false) continue
+        check.step()
+        this.#reportRecall(name, check)
+        return
+      }
+  }
+
+  #reportRecall(index: string, { isDone, expansionFactor }: RecallCheck): void {
+    if (!isDone || expansionFactor === 1) return
+    const remedy = expansionFactor === null ? 'scan its segment instead' : 'examine more candidates'
+    this.#logger.warning(`a vector index has poor recall; searches ${remedy}`, { index, expansionFactor })
   }
 
   /** Of indexes whose segment is gone, or that the collection does not have any more. */
@@ -271,12 +295,7 @@ export class SegmentIndexes {
           this.#folder.remove(name)
           return
         }
-        if (selfRecall < SELF_RECALL_MIN)
-          this.#logger.warning('an index misses some vectors; searches look at more candidates', {
-            selfRecall,
-            rows,
-          })
-        this.#adopt(tracked, file)
+        this.#adopt(tracked, file, selfRecall)
       })
       .catch((error: unknown) => {
         if (!isThere()) return
@@ -294,7 +313,8 @@ export class SegmentIndexes {
       })
   }
 
-  #adopt(tracked: Tracked, file: IndexFile): void {
+  /** `selfRecall` is null for a file from an earlier start, whose recall was not stored. */
+  #adopt(tracked: Tracked, file: IndexFile, selfRecall: number | null): void {
     const name = formatIndexFile(file)
     const graph = graphOf(tracked, file)
     const segment = tracked.view.segments[file.segment]
@@ -306,7 +326,9 @@ export class SegmentIndexes {
     const before = tracked.ready.get(place)
     try {
       const index = this.#folder.nearest.open(this.#folder.pathOf(name), shapeOf(file, graph.field))
-      tracked.ready.set(place, { file, name, index, segment })
+      const isGood = selfRecall !== null && selfRecall >= SELF_RECALL_MIN
+      const check = isGood ? null : new RecallCheck(index, segment, graph, file.rows, selfRecall !== null)
+      tracked.ready.set(place, { file, name, index, segment, check })
     } catch (error) {
       this.#logger.warning('an index could not be read; it is built again', { error })
       this.#folder.remove(name)

@@ -88,9 +88,15 @@ export class ViewHost {
     this.#shards.delete(shard)
   }
 
-  /** Without rows that were written before `sinceSeconds`. */
-  ask(shard: ByteString, request: ViewRequest, sinceSeconds: number): ViewReply {
-    const hosted = { ...this.#hosted(shard), sinceSeconds }
+  /** Omits rows written before `sinceSeconds`. Long reads call `checkCancelled` regularly; it throws to stop them. */
+  ask(
+    shard: ByteString,
+    request: ViewRequest,
+    sinceSeconds: number,
+    checkCancelled: () => void = () => {},
+  ): ViewReply {
+    checkCancelled()
+    const hosted = { ...this.#hosted(shard), sinceSeconds, checkCancelled }
     try {
       return answer(hosted, request, this.#indexes)
     } catch (error) {
@@ -122,7 +128,7 @@ export class ViewHost {
   }
 }
 
-type Asked = Hosted & { readonly sinceSeconds: number }
+type Asked = Hosted & { readonly sinceSeconds: number; readonly checkCancelled: () => void }
 
 function answer(hosted: Asked, request: ViewRequest, indexes: SegmentIndexes | null): ViewReply {
   const { view } = hosted
@@ -180,6 +186,7 @@ function choiceOf(hosted: Asked, { expression, values, partitions }: RowChoice):
     filter: expression === '' ? null : hosted.filters.compile(expression, hosted.schema, values),
     partitions: partitions === null ? null : new Set(partitions),
     sinceSeconds: hosted.sinceSeconds,
+    checkCancelled: hosted.checkCancelled,
   }
 }
 

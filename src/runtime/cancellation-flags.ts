@@ -1,0 +1,36 @@
+/** Flags in shared memory that cancel work in a worker thread, which receives no messages while it computes. */
+
+export class CancellationFlags {
+  readonly buffer: SharedArrayBuffer
+  readonly #flags: Uint8Array
+  readonly #free: number[]
+
+  constructor(count: number) {
+    this.buffer = new SharedArrayBuffer(count)
+    this.#flags = new Uint8Array(this.buffer)
+    this.#free = Array.from({ length: count }, (_, flag) => flag)
+  }
+
+  /** Null: all flags are in use. */
+  acquire(): number | null {
+    return this.#free.pop() ?? null
+  }
+
+  cancel(flag: number): void {
+    Atomics.store(this.#flags, flag, 1)
+  }
+
+  /** The worker must have finished the work that used the flag. */
+  release(flag: number): void {
+    Atomics.store(this.#flags, flag, 0)
+    this.#free.push(flag)
+  }
+}
+
+/** For the worker: returns a function that throws once the flag is set. */
+export function cancellationCheck(buffer: SharedArrayBuffer, flag: number): () => void {
+  const flags = new Uint8Array(buffer)
+  return () => {
+    if (Atomics.load(flags, flag) !== 0) throw new Error('the request was cancelled')
+  }
+}

@@ -1,0 +1,46 @@
+import assert from 'node:assert/strict'
+import { EventEmitter, once } from 'node:events'
+import { test } from 'node:test'
+import { fileURLToPath } from 'node:url'
+import { createSimLog } from '../../sim/world/logger.ts'
+import { createScheduler } from '../../sim/world/scheduler.ts'
+import { startTcpBalancer } from '../../test/integration/tcp-balancer.ts'
+import { connectGrpc } from '../env-node/grpc-client.ts'
+import type { Status } from '../milvus/status.ts'
+import { createMilvusService, type MilvusService } from '../server/milvus/milvus-service.ts'
+import { listenMilvus } from './listen-milvus.ts'
+
+const host = '127.0.0.1'
+const PROTOCOL = {
+  file: fileURLToPath(new URL('../../protocols/milvus.proto', import.meta.url)),
+  name: 'milvus.proto.milvus.MilvusService',
+  metadata: {},
+}
+
+test('a disconnect cancels a running call, and shutdown answers a running write as unknown', async (t) => {
+  const calls = new EventEmitter()
+  const service: MilvusService = {
+    ...createMilvusService(() => null, { password: '' }),
+    call: (_method, _request, _metadata, context) => new Promise(() => calls.emit('call', context?.signal)),
+  }
+  const listener = await listenMilvus(
+    { host, port: 0 },
+    () => service,
+    createSimLog(createScheduler()).logger('node'),
+  )
+  const balancer = await startTcpBalancer(() => `${host}:${listener.address.port}`)
+  const reader = connectGrpc({ ...PROTOCOL, address: { host, port: Number(balancer.address.split(':')[1]) } })
+  const writer = connectGrpc({ ...PROTOCOL, address: listener.address })
+  t.after(() => reader.close())
+  t.after(() => writer.close())
+
+  const search = reader.call('Search', {})
+  const [signal] = (await once(calls, 'call')) as [AbortSignal]
+  balancer.close()
+  await Promise.all([once(signal, 'abort'), assert.rejects(search)])
+
+  const insert = writer.call('Insert', {})
+  await once(calls, 'call')
+  const [reply] = await Promise.all([insert, listener.close()])
+  assert.match((reply as { readonly status: Status }).status.reason, /8004 .*shutting down/)
+})
