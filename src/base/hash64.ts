@@ -23,12 +23,13 @@ import { type ByteReader, MalformedBytes } from './byte-reader.ts'
 import { ByteWriter } from './byte-writer.ts'
 import { type ByteString, bufferToBytes } from './bytes.ts'
 import { crc32, sha256Hex } from './checksum.ts'
+import { FORMAT_VERSIONS } from './format-versions.ts'
 import { META_PARTITION, PARTITION_COUNT } from './machine.ts'
 
 /** Where a call into zlib becomes cheaper than the loop (measured). */
 const LONG_VALUE_CHARS = 256
 const CHUNK_BYTES = 65_536
-const FORMAT_VERSION = 1
+const FORMAT_VERSION = FORMAT_VERSIONS.stateHash
 
 // Odd, without long runs of equal bits: multiplying by them permutes the 32-bit integers.
 const MULTIPLIER_A = 0x2c1b3c6d

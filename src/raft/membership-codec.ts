@@ -7,12 +7,13 @@
  */
 import { ByteReader, MalformedBytes } from '../base/byte-reader.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
+import { FORMAT_VERSIONS } from '../base/format-versions.ts'
 import type { ReplicaId } from '../base/ids.ts'
 import type { Membership } from './membership.ts'
 import { MEMBERS_MAX } from './membership.ts'
 import { assertMembership, membershipProblem } from './membership-change.ts'
 
-const VERSION = 1
+const VERSION = FORMAT_VERSIONS.membership
 
 export function encodeMembership(membership: Membership): Uint8Array {
   assertMembership(membership)

@@ -15,7 +15,12 @@ const LIMITS: ProposerLimits = {
   pendingCommandsMax: 10,
   pendingBytesMax: 1_000,
 }
-const machine = createTinyMachine()
+const machine = {
+  ...createTinyMachine(),
+  version: 2,
+  minimumVersion: (command: TinyCommand): number =>
+    command.kind === 'set' && command.key === 'newer' ? 2 : 1,
+}
 
 const NOBODY: Responder<string> = { reply: () => {}, fail: () => {} }
 
@@ -252,6 +257,20 @@ test('everybody is told when the replica stops: what was not logged, and what wa
   world.proposer.failInflight({ kind: 'unknown' })
   assert.deepEqual(world.outcomes.sort(), ['a: unknown', 'b: unknown', 'c: unknown', 'd: unhealthy'])
   assert.equal(world.proposer.inflightEntries, 0)
+})
+
+test('a version entry precedes the first command that requires it, again in each term until it is applied', () => {
+  const world = makeWorld()
+  const logged = (key: string): readonly string[] => {
+    world.add(key)
+    world.proposer.proposePending()
+    return world.payloads.splice(0).map((payload) => decodePayload(machine, payload).kind)
+  }
+  assert.deepEqual(logged('older'), ['commands'])
+  assert.deepEqual(logged('newer'), ['version', 'commands'])
+  assert.deepEqual(logged('newer'), ['commands'])
+  world.term += 2
+  assert.deepEqual(logged('newer'), ['version', 'commands'])
 })
 
 test('stamps never run backwards: not with the clock, not behind what is applied', () => {

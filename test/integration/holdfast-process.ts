@@ -34,6 +34,8 @@ export type SpawnOptions = {
   readonly environment?: Readonly<Record<string, string>>
   readonly cwd?: string
   readonly userId?: number
+  /** The entry point of another release. */
+  readonly main?: string
 }
 
 export function startHoldfast(
@@ -42,7 +44,7 @@ export function startHoldfast(
   options: SpawnOptions = {},
 ): HoldfastProcess {
   const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('HOLDFAST_'))
-  const child = spawn(process.execPath, [MAIN, ...words], {
+  const child = spawn(process.execPath, [options.main ?? MAIN, ...words], {
     stdio: ['pipe', 'pipe', 'pipe'],
     env: { ...Object.fromEntries(inherited), ...options.environment },
     ...(options.cwd === undefined ? {} : { cwd: options.cwd }),

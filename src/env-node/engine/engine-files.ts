@@ -15,12 +15,13 @@ import { Buffer } from 'node:buffer'
 import { open, readdir, readFile, rename, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { crc32 } from 'node:zlib'
+import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 import { EngineFault } from '../../env/engine.ts'
 import { syncFolder } from '../sync-folder.ts'
 import { checkLogBytes } from './log-check.ts'
 
 const WITNESS = 'WITNESS'
-const WITNESS_VERSION = 1
+const WITNESS_VERSION = FORMAT_VERSIONS.engineWitness
 const REPLACEMENT_SUFFIX = '.new'
 const MANIFEST_BYTES_MAX = 1024 * 1024 * 1024
 

@@ -19,10 +19,11 @@ import { createHash, type Hash } from 'node:crypto'
 import { closeSync, fstatSync, fsyncSync, openSync, readSync, writeSync } from 'node:fs'
 import path from 'node:path'
 import { type StorageError, storageError } from '../../base/errors.ts'
+import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 import { INDEX_METRICS, type IndexShape } from '../../env/nearest-index.ts'
 
 const MAGIC = 'HFNEARBY'
-const VERSION = 1
+const VERSION = FORMAT_VERSIONS.vectorIndex
 const CHECKSUM_AT = 32
 const FOOTER_BYTES = 64
 const PIECE_BYTES = 1024 * 1024

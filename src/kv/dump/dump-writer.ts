@@ -8,12 +8,13 @@
  *   length   := 00xxxxxx | 01xxxxxx xxxxxxxx | 10000000 u32-big-endian
  */
 import type { ByteString } from '../../base/bytes.ts'
+import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 import { u32Bytes } from '../record-keys.ts'
 import { Crc64 } from './crc64.ts'
 
 export const RdbType = { string: 0, hash: 4, hashListpack: 16 } as const
 /** What redis-server 7.0 writes, and the newest it reads. */
-export const RDB_VERSION = 10
+export const RDB_VERSION = FORMAT_VERSIONS.redisDump
 
 const PART_BYTES = 64 * 1024
 /** What one call takes into the checksum: about a megabyte. */

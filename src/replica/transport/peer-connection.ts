@@ -7,6 +7,7 @@ import type { ByteReader } from '../../base/byte-reader.ts'
 import { MalformedBytes } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import { bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
+import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 import { isNodeId, makeReplicaId, type NodeId, type ReplicaId } from '../../base/ids.ts'
 import type { Address, Connection } from '../../env/network.ts'
 import type { ClockReading, ClusterClock } from './cluster-clock.ts'
@@ -15,7 +16,7 @@ import { FRAME_BYTES_MAX, FrameError, FrameSplitter, FrameType, HELLO_BYTES_MAX,
 /** `body: null`: refused, or the connection closed before an answer came. */
 export type OnResponse = (body: ByteReader | null) => void
 
-export const PROTOCOL_VERSION = 7
+export const PROTOCOL_VERSION = FORMAT_VERSIONS.peerProtocol
 /** Shorter parts are complete before anybody misses what waits behind them. */
 const LARGE_PART_BYTES = 256 * 1024
 const STATUS_ANSWERED = 0

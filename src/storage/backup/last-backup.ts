@@ -4,6 +4,7 @@
  */
 import { Buffer } from 'node:buffer'
 import { crc32 } from '../../base/checksum.ts'
+import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { Run } from '../objects/run-records.ts'
 import type { KeyFile } from './key-file.ts'
@@ -12,7 +13,7 @@ import { MANIFEST_BYTES_MAX, type Manifest } from './manifest.ts'
 export const BACKUP_DIRECTORY = 'backup'
 const LAST = `${BACKUP_DIRECTORY}/last`
 const TEMPORARY = `${BACKUP_DIRECTORY}/last.tmp`
-const FORMAT = 1
+const FORMAT = FORMAT_VERSIONS.lastBackup
 
 export type LastGroup = { readonly group: number; readonly runs: readonly Run[]; readonly keys: KeyFile }
 

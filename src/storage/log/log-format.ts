@@ -8,12 +8,13 @@
 import assert from 'node:assert/strict'
 import type { Buffer } from 'node:buffer'
 import { crc32OfRange } from '../../base/checksum.ts'
+import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 
 /** A disk that gives other bytes than were expected is asked again, that often in all. */
 export const READS_MAX = 3
 export const SECTOR_BYTES = 512
 export const FRAME_HEADER_BYTES = 40
-export const LOG_VERSION = 1
+export const LOG_VERSION = FORMAT_VERSIONS.wal
 /** A frame's group list is left out beyond this many. */
 export const LISTED_GROUPS_MAX = 1024
 export const GROUPS_UNLISTED = 0xffff

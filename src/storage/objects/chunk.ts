@@ -6,12 +6,13 @@ import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { sha256Hex } from '../../base/checksum.ts'
 import { StorageError } from '../../base/errors.ts'
+import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 import type { Compression } from '../../env/compression.ts'
 import type { ObjectStore } from '../../env/object-store.ts'
 import { backupError } from './backup-error.ts'
 import { type BackupKey, NONCE_BYTES, TAG_BYTES } from './backup-key.ts'
 
-const MAGIC = 'HFB1'
+const MAGIC = `HFB${FORMAT_VERSIONS.backupChunk}`
 const HEADER_BYTES = 9
 /** Whoever can write to the store can't make a reader run out of memory. */
 const PLAIN_BYTES_MAX = 64 * 1024 * 1024

@@ -1,6 +1,7 @@
 /** Names and records of shards: docs/internals/formats/collections.md in code. */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
+import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 import { SHARD_ID_BYTES } from '../../base/shard.ts'
 import type { HybridTime } from '../hybrid-time.ts'
 
@@ -31,7 +32,7 @@ export const MERGES_KEY: ByteString = 'm'
 export const NO_MERGES: ShardMerges = { count: 0, wanted: 0, swept: 0 }
 export const EMPTY_HEAD: ShardHead = { isDropped: false, next: 1, time: 0n, rows: 0 }
 const PIECE_PREFIX = 'p'
-const FORMAT = '\x01'
+const FORMAT = String.fromCharCode(FORMAT_VERSIONS.shardRecord)
 const HEAD_BYTES = 26
 const TWO_TO_32 = 0x1_0000_0000
 
