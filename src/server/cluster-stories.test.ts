@@ -6,6 +6,7 @@ import { PEER_PORT, REDIS_PORT, type SimNode } from '../../sim/cluster/sim-node.
 import { beginStory, type Story } from '../../sim/cluster/story.ts'
 import { createSimClock } from '../../sim/world/clock.ts'
 import { StorageError } from '../base/errors.ts'
+import { CLUSTER_VERSION_MAX } from '../base/format-versions.ts'
 import { CONTROL_GROUP, makeNodeId } from '../base/ids.ts'
 import type { NodeFacts } from '../cluster/catalog.ts'
 import { isVoter } from '../raft/membership.ts'
@@ -392,6 +393,7 @@ async function joinLate(story: Story, nodeId: string, joinToken: string): Promis
   const node: NodeFacts = {
     nodeId: makeNodeId(nodeId),
     joinToken,
+    versions: { min: 1, max: CLUSTER_VERSION_MAX },
     peer: { host: nodeId, port: PEER_PORT },
     redis: { host: nodeId, port: REDIS_PORT },
     http: null,

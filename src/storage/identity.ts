@@ -11,13 +11,14 @@ import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { crc32 } from 'node:zlib'
 import { StorageError } from '../base/errors.ts'
+import { FORMAT_VERSIONS } from '../base/format-versions.ts'
 import { isNodeId, makeNodeId, type NodeId, type ReplicaId } from '../base/ids.ts'
 import { type Disk, DiskFault } from '../env/disk.ts'
 import { type Random, randomHex } from '../env/random.ts'
 import { identityError } from './identity-error.ts'
 
 export const IDENTITY_FILE = 'identity'
-export const IDENTITY_FORMAT = 1
+export const IDENTITY_FORMAT = FORMAT_VERSIONS.identity
 const TEMPORARY_FILE = 'identity.tmp'
 /** The identity of a node that is being restored from a backup: `restored-identity.ts`. */
 export const RESTORING_FILE = 'identity.restoring'

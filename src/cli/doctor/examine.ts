@@ -7,6 +7,7 @@
 import { SLOT_COUNT } from '../../base/ids.ts'
 import type { GroupStatus, NodeStatus, NodeSummary } from '../../server/monitoring/node-status.ts'
 import { newestOfGroups } from '../status/all-groups.ts'
+import { upgradeWarnings } from './examine-upgrade.ts'
 
 export type Finding = {
   readonly severity: 'critical' | 'warning'
@@ -165,6 +166,8 @@ function disagreements(nodes: readonly Examined[]): readonly Finding[] {
       what: `nodes run different versions: ${versions.join(', ')}`,
       action: 'Complete the rolling upgrade, one node at a time.',
     })
+  for (const warning of upgradeWarnings(answers.map(({ status }) => status)))
+    found.push({ severity: 'warning', about: 'cluster', ...warning })
   const offsets = answers
     .map(({ id, clockMs, ownClockMs }) => ({ id, ms: clockMs - ownClockMs }))
     .sort((left, right) => left.ms - right.ms)

@@ -7,6 +7,7 @@ import { createHash } from 'node:crypto'
 import { readdir, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { storageError } from '../../base/errors.ts'
+import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 import { syncFolder } from '../../env-node/sync-folder.ts'
 import { typeName } from '../../milvus/data-types.ts'
 import { makeDirectory } from '../../runtime/make-directory.ts'
@@ -24,7 +25,7 @@ import { type Key, type Page, RemoteCollection } from './remote-collection.ts'
 
 export type ExportFlags = NodeFlags & { readonly to: string; readonly database: string }
 
-const FORMAT = 1
+const FORMAT = FORMAT_VERSIONS.export
 const FILE_BYTES = 64 * 1024 * 1024
 
 export type ExportedFile = {

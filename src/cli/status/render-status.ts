@@ -9,6 +9,7 @@ import type {
   ReplicaStatus,
 } from '../../server/monitoring/node-status.ts'
 import { type Cell, renderColumns } from '../columns.ts'
+import { renderVersionLine } from '../upgrade/version-line.ts'
 
 export function renderStatus(status: NodeStatus): string {
   const { clusterId, nodeId, version, uptimeMs, nodes, groups, groupsElsewhere } = status
@@ -16,7 +17,7 @@ export function renderStatus(status: NodeStatus): string {
     groupsElsewhere.length === 0 ? '' : `groups ${groupsElsewhere.join(', ')}: no replica is responding\n`
   return (
     `cluster ${clusterId ?? '(not joined yet)'}, reported by ${nodeId} (version ${version}, up ${showUptime(uptimeMs)})\n` +
-    `${renderData(status)}${renderStorage(status)}${renderScrub(status)}${renderBackup(status)}${renderChanges(status)}\n` +
+    `${renderData(status)}${renderUpgrade(status)}${renderStorage(status)}${renderScrub(status)}${renderBackup(status)}${renderChanges(status)}\n` +
     renderAlerts(status) +
     `${renderColumns(['NODE', 'STATE', 'PEERS', 'REDIS', 'MILVUS', 'HTTP', 'PID', 'ROLES'], nodes.map(nodeRow))}\n` +
     renderColumns(
@@ -38,6 +39,11 @@ function renderData({ groups, groupsElsewhere, collections }: NodeStatus): strin
 
 export function counted(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`
+}
+
+function renderUpgrade({ upgrade }: NodeStatus): string {
+  if (upgrade === undefined) return ''
+  return renderVersionLine(upgrade.clusterVersion, upgrade.supported.max, upgrade.blockers)
 }
 
 function renderStorage({ storage }: NodeStatus): string {

@@ -16,7 +16,7 @@ import { FRAME_BYTES_MAX, FrameError, FrameSplitter, FrameType, HELLO_BYTES_MAX,
 /** `body: null`: refused, or the connection closed before an answer came. */
 export type OnResponse = (body: ByteReader | null) => void
 
-export const PROTOCOL_VERSION = FORMAT_VERSIONS.peerProtocol
+export const PROTOCOL_VERSION: number = FORMAT_VERSIONS.peerProtocol
 /** Shorter parts are complete before anybody misses what waits behind them. */
 const LARGE_PART_BYTES = 256 * 1024
 const STATUS_ANSWERED = 0
