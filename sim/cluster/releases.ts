@@ -5,6 +5,7 @@
  * Every later version does what the product's newest does. What is checked is that no program ever looks at a state whose version it
  * does not know: a real one would misread it.
  */
+import assert from 'node:assert/strict'
 import type { Context, Machine } from '../../src/base/machine.ts'
 import type { KvCommand } from '../../src/kv/command.ts'
 import { makeMachines } from '../../src/server/machines.ts'
@@ -26,6 +27,11 @@ export function machinesOfRelease(
       ...machine,
       version: release,
       execute: (view, command, context) => {
+        const required = machine.minimumVersion?.(command) ?? 1
+        assert(
+          required <= context.machineVersion,
+          `a command of version ${required} was applied at ${context.machineVersion}`,
+        )
         const outcome = machine.execute(view, command, own(context))
         const repliesVersion = (command as KvCommand).kind === 'requireVersion' && outcome.kind === 'done'
         return repliesVersion ? { ...outcome, reply: context.machineVersion as Reply } : outcome

@@ -50,8 +50,13 @@ const FAULT_KINDS = [
   'loseEngine',
   'wipe',
 ] as const
-/** The last three are drawn by themselves, or asked for: see seed-plan.ts. */
-export type FaultKind = (typeof FAULT_KINDS)[number] | 'oldProgram' | 'clockLeap' | 'secondLoss'
+/** The last four are drawn by themselves, or asked for: see seed-plan.ts. */
+export type FaultKind =
+  | (typeof FAULT_KINDS)[number]
+  | 'oldProgram'
+  | 'rollingUpgrade'
+  | 'clockLeap'
+  | 'secondLoss'
 
 export type FaultPlan = {
   /** Weights of the kinds that happen; the others don't. None: a seed without faults. */

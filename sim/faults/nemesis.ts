@@ -24,6 +24,7 @@ import { NETWORK_FAULTS } from './network-faults.ts'
 import { PROCESS_FAULTS } from './process-faults.ts'
 import { RELEASE_FAULTS } from './release-faults.ts'
 import { REPLICATION_FAULTS } from './replication-faults.ts'
+import { isTooOld, ROLLING_UPGRADE, startOnFirstRelease } from './rolling-upgrade.ts'
 import { SECOND_LOSS } from './second-loss.ts'
 
 const NEMESIS = eventTag('nemesis')
@@ -40,6 +41,7 @@ const LATE_JOIN_MS = 20_000
 const PERFORMERS: Performers = {
   ...PROCESS_FAULTS,
   ...RELEASE_FAULTS,
+  ...ROLLING_UPGRADE,
   ...DISK_FAULTS,
   ...NETWORK_FAULTS,
   ...REPLICATION_FAULTS,
@@ -73,6 +75,7 @@ export class Nemesis implements Harm {
     this.atlas = new Atlas(cluster)
     for (const node of cluster.nodes) this.#facts.set(node, freshFacts())
     if (plan.weights.has('oldProgram')) for (const node of cluster.nodes) node.release = NEWEST_RELEASE
+    if (plan.weights.has('rollingUpgrade')) startOnFirstRelease(this)
     this.#watch()
   }
 
@@ -297,7 +300,7 @@ export class Nemesis implements Harm {
       this.#endRemoved(node, facts)
       return
     }
-    if (node.isOutdated && toStorageError(failure).name === 'newerFormat') {
+    if (isTooOld(this, node, failure)) {
       this.note(node, 'has a program that is too old', { error: String(failure) })
       this.crash(node, false, this.downMs())
       return
@@ -373,7 +376,9 @@ export class Nemesis implements Harm {
     node.engineDelayMsMax = 0
     node.failEngine(null)
     if (node.release !== null) node.release = NEWEST_RELEASE
-    if (node.isUp && (node.isOutdated || hasGivenUp(node))) this.crash(node, false, 0)
+    const isHeld = node.changes.holdClusterVersion === 1
+    node.changes = { ...node.changes, holdClusterVersion: null }
+    if (node.isUp && (node.isOutdated || isHeld || hasGivenUp(node))) this.crash(node, false, 0)
     if (!node.isUp) facts.restartAtMs = this.#nowMs
   }
 }

@@ -25,6 +25,7 @@ import { createSimCluster, type SimCluster } from '../cluster/sim-cluster.ts'
 import { REDIS_PORT, type SimNode } from '../cluster/sim-node.ts'
 import type { FaultKind } from '../faults/fault-plan.ts'
 import { Nemesis, type NemesisCounts } from '../faults/nemesis.ts'
+import { isUpgraded } from '../faults/rolling-upgrade.ts'
 import { CollectionUsers } from '../workloads/collection-users.ts'
 import {
   KEYS_PER_GROUP,
@@ -36,6 +37,7 @@ import {
 import { KeyHistory } from '../workloads/key-history.ts'
 import { SerialClient, serialKey } from '../workloads/serial-client.ts'
 import { SlotOperator } from '../workloads/slot-operator.ts'
+import { ValueLimitClient } from '../workloads/value-limit-client.ts'
 import { createSimClock } from '../world/clock.ts'
 import { createSimRandom, type SimRandom } from '../world/random.ts'
 import { eventTag } from '../world/scheduler.ts'
@@ -168,6 +170,7 @@ class SeedRun {
   readonly #histories: readonly KeyHistory[]
   readonly #clients: KeyClient[] = []
   readonly #serials: SerialClient[] = []
+  readonly #limitClients: ValueLimitClient[] = []
   #operator: SlotOperator | null = null
   #collections: CollectionUsers | null = null
   /** Slots that the operator moves most often. */
@@ -330,6 +333,8 @@ class SeedRun {
     for (let number = 1; number <= workload.clients; number++) {
       this.#clients.push(new KeyClient(number, world, workload, random.fork(`client-${number}`)))
     }
+    if (this.#plan.faults.weights.has('rollingUpgrade'))
+      this.#limitClients.push(new ValueLimitClient(this.#cluster))
     this.#operator = this.#makeOperator(world)
     this.#collections = this.#makeCollectionUsers()
     for (let number = 1; number <= this.#plan.serialClients; number++) {
@@ -377,7 +382,7 @@ class SeedRun {
   async #endClients(): Promise<void> {
     const operator = this.#operator === null ? [] : [this.#operator]
     const collections = this.#collections === null ? [] : [this.#collections]
-    const clients = [...this.#clients, ...this.#serials, ...operator, ...collections]
+    const clients = [...this.#clients, ...this.#serials, ...this.#limitClients, ...operator, ...collections]
     for (const client of clients) client.stop()
     await this.#until('every client ends', CLIENTS_END_MS, Promise.all(clients.map((client) => client.done)))
   }
@@ -404,6 +409,11 @@ class SeedRun {
     const losesFrames = this.#plan.faults.weights.has('looseFrames')
     const limitMs = losesFrames ? SETTLE_MS_OF_LOST_FRAMES : SETTLE_MS
     await this.#runUntil('every change of nodes, groups and slots ends', () => !this.#isChanging, MOVES_MS)
+    await this.#runUntil(
+      'the cluster version rises',
+      () => isUpgraded(this.#cluster),
+      limitMs + this.#backlogMs(),
+    )
     await this.#runUntil('the replicas settle', () => this.#isSettled(), limitMs + this.#backlogMs())
     await this.#runUntil('all engines are well', () => this.#hasGoodEngines(), SETTLE_MS)
   }

@@ -42,7 +42,7 @@ export type PlanLimits = {
   readonly durationMs?: number
   /** Whether there are clients of collections, whatever the seed says. */
   readonly collections?: boolean
-  /** The same: whether groups go on to new versions of their machines, which the programs of some nodes do not know. */
+  /** The same: whether nodes run mixed releases (faults/rolling-upgrade.ts or faults/release-faults.ts). */
   readonly upgrades?: boolean
   /** The same: whether a clock is wrong by days or years now and then. */
   readonly leaps?: boolean
@@ -113,7 +113,8 @@ export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPl
 function drawFaults(random: SimRandom, { upgrades, leaps, losses }: PlanLimits): FaultPlan {
   let faults = drawFaultPlan(random.fork('faults'))
   const share = faults.weights.size === 0 ? 0 : RARE_FAULT_SHARE
-  if (upgrades ?? random.fork('upgrades').chance(share)) faults = withFault(faults, 'oldProgram')
+  if (upgrades ?? random.fork('upgrades').chance(2 * share))
+    faults = withFault(faults, random.fork('upgrade kind').chance(0.5) ? 'oldProgram' : 'rollingUpgrade')
   if (leaps ?? random.fork('leaps').chance(share)) faults = withFault(faults, 'clockLeap')
   if (losses ?? random.fork('losses').chance(share)) faults = withFault(faults, 'secondLoss')
   return faults

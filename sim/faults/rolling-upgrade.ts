@@ -1,0 +1,65 @@
+/**
+ * A correct operator's rolling upgrade, amid the other faults: all nodes start on the first release, and are upgraded, held,
+ * released and rolled back one at a time. Every restart also draws another `max-value-size`.
+ *
+ * Unlike in release-faults.ts, the product decides when the version rises, so no member may ever meet a version it lacks.
+ */
+import { toStorageError } from '../../src/base/errors.ts'
+import { CLUSTER_VERSION_MAX } from '../../src/base/format-versions.ts'
+import { NEWEST_RELEASE } from '../cluster/releases.ts'
+import type { SimCluster } from '../cluster/sim-cluster.ts'
+import type { SimNode } from '../cluster/sim-node.ts'
+import { VALUE_LIMITS } from '../workloads/value-limit-client.ts'
+import type { Harm, Performers } from './harm.ts'
+
+const FIRST_RELEASE = 1
+const HOLD_SHARE = 0.2
+const ROLLBACK_SHARE = 0.2
+
+export function startOnFirstRelease({ cluster, random }: Harm): void {
+  for (const node of cluster.nodes) {
+    node.release = FIRST_RELEASE
+    node.changes = { maxValueBytes: random.pick(VALUE_LIMITS) }
+  }
+}
+
+export const ROLLING_UPGRADE: Performers = {
+  rollingUpgrade: (harm) => {
+    const { random, cluster } = harm
+    const pending = cluster.nodes.filter(blocksUpgrade)
+    const wantsRollback = random.chance(ROLLBACK_SHARE)
+    const node = random.pick(wantsRollback || pending.length === 0 ? cluster.nodes : pending)
+    if (!node.isUp) return false
+    const isHeld = node.release === FIRST_RELEASE && random.chance(HOLD_SHARE)
+    const canRollBack = pending.some((other) => other !== node && isFirmMember(harm, other))
+    node.release = wantsRollback && canRollBack ? FIRST_RELEASE : NEWEST_RELEASE
+    node.changes = { maxValueBytes: random.pick(VALUE_LIMITS), holdClusterVersion: isHeld ? 1 : null }
+    harm.note(node, 'restarts for a rolling upgrade', { release: node.release, ...node.changes })
+    harm.crash(node, false, harm.downMs())
+    return true
+  },
+}
+
+/** Whether an older release explains the failure. In a rolling upgrade, only a node outside the cluster can be too old. */
+export function isTooOld(harm: Harm, node: SimNode, failure: Error): boolean {
+  if (!node.isOutdated) return false
+  const { name, message } = toStorageError(failure)
+  if (name === 'joinRefused') return message.includes('supports only cluster versions')
+  const { mayBeRemoved, mayBeDisplacedUntilMs } = harm.factsOf(node)
+  const mayBeOutside = mayBeRemoved || mayBeDisplacedUntilMs > 0
+  return name === 'newerFormat' && (mayBeOutside || !harm.plan.weights.has('rollingUpgrade'))
+}
+
+export function isUpgraded({ nodes }: SimCluster): boolean {
+  return nodes.every(({ running }) => (running?.status().upgrade?.clusterVersion ?? 0) >= CLUSTER_VERSION_MAX)
+}
+
+function blocksUpgrade({ release, changes }: SimNode): boolean {
+  return release === FIRST_RELEASE || changes.holdClusterVersion === 1
+}
+
+/** It serves at version 1 and is certainly a member, so the cluster is at version 1 too. */
+function isFirmMember(harm: Harm, node: SimNode): boolean {
+  const { mayBeRemoved, mayBeDisplacedUntilMs } = harm.factsOf(node)
+  return node.running?.status().upgrade?.clusterVersion === 1 && !mayBeRemoved && mayBeDisplacedUntilMs === 0
+}
