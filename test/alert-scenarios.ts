@@ -69,6 +69,21 @@ export const ALERT_SCENARIOS: readonly AlertScenario[] = [
   },
   { alert: 'HoldfastBackupFailed', metric: 'holdfast_backup_failed', labels: {}, good: 0, bad: 1 },
   {
+    alert: 'HoldfastSnapshotStoreFailing',
+    metric: 'holdfast_snapshot_store_failures',
+    labels: {},
+    good: 0,
+    bad: 1,
+  },
+  { alert: 'HoldfastRestoreFailed', metric: 'holdfast_restore_recent_failures', labels: {}, good: 0, bad: 1 },
+  {
+    alert: 'HoldfastRestoreStuck',
+    metric: 'holdfast_restore_stalled_seconds',
+    labels: {},
+    good: 0,
+    bad: 180,
+  },
+  {
     alert: 'HoldfastNoLeader',
     metric: 'holdfast_group_has_leader',
     labels: group,

@@ -5,6 +5,7 @@ import { createSimRandom } from '../sim/world/random.ts'
 import { createScheduler } from '../sim/world/scheduler.ts'
 import { makeGroupId, makeNodeId, makeReplicaId } from '../src/base/ids.ts'
 import { makeLogIndex, makeTerm } from '../src/base/log-entry.ts'
+import { snapshotMetrics } from '../src/server/collections/snapshots/snapshot-metrics.ts'
 import { createMeasurements, type Measurements } from '../src/server/monitoring/measurements.ts'
 import { NodeMonitor } from '../src/server/monitoring/node-monitor.ts'
 import type {
@@ -13,6 +14,7 @@ import type {
   NodeStatus,
   NodeStatusSource,
 } from '../src/server/monitoring/node-status.ts'
+import { NO_SNAPSHOTS } from '../src/vector/snapshot/snapshot-state.ts'
 
 export const N1 = makeNodeId('n1')
 
@@ -101,6 +103,13 @@ export function nodeWith(
   const world = { clock, random: createSimRandom(1), logger: createSimLog(scheduler).logger(status.nodeId) }
   const measurements = createMeasurements(clock)
   change(measurements)
-  const monitor = new NodeMonitor(world, {}, measurements, status.nodeId, () => status)
+  const monitor = new NodeMonitor(
+    world,
+    {},
+    measurements,
+    status.nodeId,
+    () => status,
+    () => snapshotMetrics(NO_SNAPSHOTS, { stalledMs: 0, isGcFailing: false }, 0),
+  )
   return { status: () => status, metrics: () => monitor.metrics(), health: () => monitor.health() }
 }

@@ -55,6 +55,35 @@ groups:
           description: The backups there are were left as they are, and grow older. One that is scheduled is
             tried again after five minutes.
           action: "`holdfast backup status` has the cause and what to do about it."
+      - alert: HoldfastSnapshotStoreFailing
+        expr: holdfast_snapshot_store_failures > 0
+        for: 60s
+        labels:
+          severity: warning
+        annotations:
+          summary: Exporting or deleting collection snapshots keeps failing
+          description: No snapshot is lost, but one that is not exported cannot be restored and delays the
+            compaction of its collection. The control leader keeps retrying.
+          action: "`holdfast snapshot list` shows why an export fails, and `holdfast snapshot gc` why deletion
+            does."
+      - alert: HoldfastRestoreFailed
+        expr: holdfast_restore_recent_failures > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: A collection restore has failed
+          description: Its target was removed. The alert clears after 15 minutes, or when a restore to the
+            same target completes.
+          action: "`holdfast snapshot jobs` shows the reason. Fix it and start the restore again."
+      - alert: HoldfastRestoreStuck
+        expr: holdfast_restore_stalled_seconds > 120
+        labels:
+          severity: warning
+        annotations:
+          summary: A collection restore has made no progress for two minutes
+          description: The job fails when `restore-timeout` has passed.
+          action: Check `holdfast snapshot jobs`, the object store, and that `holdfast status` shows a leader
+            for every group.
       - alert: HoldfastNoLeader
         expr: holdfast_group_has_leader < 1
         for: 15s

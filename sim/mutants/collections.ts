@@ -103,8 +103,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/collections/dropped-collections.ts',
-        '      if (removed < STEP_PIECES) return\n',
-        '      if (removed <= STEP_PIECES) return\n',
+        '      if (removed < STEP_PIECES) return true\n',
+        '      if (removed <= STEP_PIECES) return true\n',
       ),
     ],
   },

@@ -42,6 +42,10 @@ export const FORMAT_VERSIONS = {
   shardRecord: 1,
   /** Vector index files. Derived data: a node rebuilds a file that it cannot read. */
   vectorIndex: 1,
+  /** The control group's record of collection snapshots and restore jobs. Replicated, from cluster version 2. */
+  snapshotCatalog: 1,
+  /** A collection snapshot's root manifest. It also records `shardRecord`; its chunks are those of backups. */
+  snapshotManifest: 1,
   /** A backup's manifest. */
   backupManifest: 1,
   /** Backup chunks: the last character of their magic string. */

@@ -18,6 +18,7 @@ export const TIMED_OPERATIONS = [
   'engine-read',
   'snapshot-send',
   'object-store',
+  'restore-task',
 ] as const
 export type TimedOperation = (typeof TIMED_OPERATIONS)[number]
 

@@ -14,8 +14,8 @@ export interface ShardRecords {
   readonly timeMs: number
   /** Null when absent, undefined when it isn't in memory (and is now noted as needed). */
   get(key: ByteString): ByteString | null | undefined
-  /** The first `limit` records in [from, to). */
-  range(from: ByteString, to: ByteString, limit: number): readonly KeyValue[] | undefined
+  /** The first `limit` records in [from, to), ending early with the one that exceeds `bytesMax`. */
+  range(from: ByteString, to: ByteString, limit: number, bytesMax?: number): readonly KeyValue[] | undefined
   /** `before`: as in `Write` (machine.ts). */
   write(key: ByteString, value: ByteString | null, before?: ByteString | null): void
 }

@@ -14,9 +14,13 @@ export const TARGET_HINT = 'Start the node, or name a running one with --address
 export type NodeTarget = { readonly address: Address; readonly password: string | null }
 
 /** The text of the answer, whatever its type. An error of the node is thrown as it says it. */
-export async function askNode(target: NodeTarget, words: readonly string[]): Promise<string> {
+export async function askNode(
+  target: NodeTarget,
+  words: readonly string[],
+  timeoutMs?: number,
+): Promise<string> {
   const requests = target.password === null ? [words] : [['AUTH', target.password], words]
-  const answers = await exchange(target.address, requests)
+  const answers = await exchange(target.address, requests, timeoutMs)
   // A password from the environment may be meant for another cluster; a node without one serves the command anyway.
   const failed = answers.find(
     ({ isError, text }) => isError && !text.includes('without any password configured'),
@@ -38,7 +42,11 @@ export async function isPasswordRequired(address: Address): Promise<boolean> {
 
 type Answer = { readonly isError: boolean; readonly text: string; readonly isHttp?: true }
 
-function exchange(address: Address, requests: readonly (readonly string[])[]): Promise<readonly Answer[]> {
+function exchange(
+  address: Address,
+  requests: readonly (readonly string[])[],
+  timeoutMs = ANSWER_TIMEOUT_MS,
+): Promise<readonly Answer[]> {
   return new Promise((resolve, reject) => {
     const socket: Socket = connect(address.port, address.host)
     let received = Buffer.alloc(0)
@@ -47,7 +55,7 @@ function exchange(address: Address, requests: readonly (readonly string[])[]): P
       settle()
     }
     const fail = (cause: Error): void => finish(() => reject(noAnswer(address, cause)))
-    socket.setTimeout(ANSWER_TIMEOUT_MS, () => fail(new Error('timed out')))
+    socket.setTimeout(timeoutMs, () => fail(new Error('timed out')))
     socket.on('error', fail)
     socket.on('close', () => fail(new Error('the connection was closed')))
     socket.on('connect', () => socket.write(requests.map(encode).join('')))

@@ -7,6 +7,8 @@ export type CommandContext = {
   write(text: string): void
   /** Standard error. */
   writeError(text: string): void
+  /** Standard error is a terminal. */
+  readonly isTerminal?: boolean
   /** Ends the process without waiting for anything. */
   exit(code: number): never
 }

@@ -15,6 +15,7 @@ const context = {
   processId: process.pid,
   write: (text: string): void => void process.stdout.write(text),
   writeError: (text: string): void => void process.stderr.write(text),
+  isTerminal: process.stderr.isTTY === true,
   exit: (code: number): never => process.exit(code),
 }
 

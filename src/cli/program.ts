@@ -16,6 +16,7 @@ import { addExportCommand } from './commands/export.ts'
 import { addLogDumpCommand } from './commands/log-dump.ts'
 import { addQuarantineCommand } from './commands/quarantine.ts'
 import { addResumeCommand } from './commands/resume.ts'
+import { addSnapshotCommand } from './commands/snapshot.ts'
 import { addStartCommand } from './commands/start.ts'
 import { addStatusCommand } from './commands/status.ts'
 import { addStoreCommand } from './commands/store-check.ts'
@@ -63,6 +64,7 @@ export function makeProgram(context: CommandContext, finish: (code: number) => v
   addResumeCommand(program, context, finish)
   addClusterCommand(program, context, finish)
   addBackupCommand(program, context, finish)
+  addSnapshotCommand(program, context, finish)
   addExportCommand(program, context, finish)
   addBenchCommand(program, context, finish)
   addExplainCommand(program, context, finish)

@@ -49,8 +49,9 @@ class RecordsOfShard implements ShardRecords {
     return this.#transaction.get(this.#prefix + key)
   }
 
-  range(from: ByteString, to: ByteString, limit: number): readonly KeyValue[] | undefined {
-    const found = this.#transaction.whole({ from: this.#prefix + from, to: this.#prefix + to, limit })
+  range(from: ByteString, to: ByteString, limit: number, bytesMax?: number): readonly KeyValue[] | undefined {
+    const range = { from: this.#prefix + from, to: this.#prefix + to, limit }
+    const found = this.#transaction.whole(bytesMax === undefined ? range : { ...range, bytesMax })
     return found?.map(({ key, value }) => ({ key: key.slice(this.#prefix.length), value }))
   }
 

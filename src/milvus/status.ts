@@ -43,6 +43,8 @@ const FAILURES = {
   aliasExists: { code: 1602, legacy: 1, detail: 'alias already exist', isInputError: true },
   fieldNotFound: { code: 1700, legacy: 1, detail: 'field not found', isInputError: true },
   fieldNameInvalid: { code: 1701, legacy: 1, detail: 'field name invalid', isInputError: true },
+  snapshotNotFound: { code: 2600, legacy: 1, detail: 'snapshot not found', isInputError: true },
+  snapshotPinned: { code: 2601, legacy: 1, detail: 'snapshot is pinned', isInputError: true },
   unexpected: { code: 65535, legacy: 1, detail: 'unexpected error' },
 } as const satisfies Record<string, Failure>
 

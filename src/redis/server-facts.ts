@@ -57,7 +57,24 @@ export interface ServerFacts {
   cluster(): ClusterView | null
   readonly backups: BackupControl
   readonly placement: PlacementControl
+  /** Runs a subcommand of HOLDFAST.SNAPSHOT, whose arity has been checked. Replies with JSON or an error. */
+  readonly snapshots: (subcommand: SnapshotSubcommand, args: readonly string[]) => Promise<Reply>
 }
+
+export type SnapshotSubcommand =
+  | 'cancel'
+  | 'create'
+  | 'describe'
+  | 'drop'
+  | 'gc'
+  | 'job'
+  | 'jobs'
+  | 'list'
+  | 'pin'
+  | 'restore'
+  | 'restorebackup'
+  | 'restoreurl'
+  | 'unpin'
 
 export type PlacementChange =
   | { readonly kind: 'move'; readonly first: number; readonly last: number; readonly to: number }

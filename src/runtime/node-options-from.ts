@@ -1,6 +1,7 @@
 /** From options as an operator writes them to those a node takes. */
 import { arch, hostname, release, type } from 'node:os'
 import { resolve } from 'node:path'
+import { pathToFileURL } from 'node:url'
 import type { Address } from '../env/network.ts'
 import { availableMemoryBytes, minFreeMemoryBytes } from '../env-node/available-memory.ts'
 import { parseObjectUrl } from '../env-node/object-store/object-url.ts'
@@ -58,6 +59,12 @@ export function nodeOptionsFrom(values: OptionValues, bound: Bound): NodeOptions
     scrubBytesPerSecond: values['scrub-rate'],
     maxConnections: values['max-connections'],
     drainTimeoutMs: values['drain-timeout'],
+    snapshots: {
+      store: values['snapshot-store'],
+      localStore: pathToFileURL(values['data-dir']).href,
+      keepDroppedMs: values['snapshot-keep-dropped'],
+      restoreTimeoutMs: values['restore-timeout'],
+    },
     backup: {
       to: values['backup-to'],
       intervalMs: values['backup-interval'],
@@ -70,9 +77,11 @@ export function nodeOptionsFrom(values: OptionValues, bound: Bound): NodeOptions
 
 /** The servers of object stores that the operator has named. */
 export function storeEndpointsFrom(values: OptionValues): readonly string[] {
-  const place = values['backup-to'] === null ? null : parseObjectUrl(values['backup-to'])
-  const scheduled = place === null || place.kind === 'directory' ? null : place.endpoint
-  return [scheduled, values['backup-endpoint']].filter((endpoint) => endpoint !== null)
+  const configured = [values['backup-to'], values['snapshot-store']].map((url) => {
+    const place = url === null ? null : parseObjectUrl(url)
+    return place === null || place.kind === 'directory' ? null : place.endpoint
+  })
+  return [...configured, values['backup-endpoint']].filter((endpoint) => endpoint !== null)
 }
 
 /** The host at which a process of this machine reaches a listener that is bound to `host`. */

@@ -19,6 +19,8 @@ import type { MakeRaft } from '../replica/group-factory.ts'
 import type { GroupOptions } from '../replica/group-options.ts'
 import type { BackupOptions, BackupWorld } from './backup/backup-options.ts'
 import type { CollectionViews } from './collections/collection-views.ts'
+import type { SnapshotApi } from './collections/snapshots/snapshot-api.ts'
+import type { SnapshotOptions } from './collections/snapshots/snapshot-options.ts'
 import type { EraftServices } from './eraft/eraft-services.ts'
 import type { Machines } from './machines.ts'
 import type { MilvusService } from './milvus/milvus-service.ts'
@@ -119,6 +121,7 @@ export type NodeOptions = {
   readonly logSegmentBytes?: number
   /** Absent: none are made unasked, and none are encrypted. */
   readonly backup?: BackupOptions
+  readonly snapshots?: Partial<SnapshotOptions>
   /** Instead of what follows from the options above: small limits, to reach them often. */
   readonly groupOptions?: Partial<GroupOptions>
   /** How long `stop` hands over leadership and drains before it closes what is left. */
@@ -136,6 +139,7 @@ export interface RunningNode extends NodeStatusSource {
   readonly endpoints: NodeEndpoints
   readonly eraft: EraftServices
   readonly milvus: MilvusService
+  readonly snapshots: SnapshotApi
   openKeySession(): KeySession
   /**
    * Hands over leadership, answers what is in flight, flushes, closes. Never takes much longer

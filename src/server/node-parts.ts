@@ -18,6 +18,7 @@ import type { SharedLog } from '../storage/log/shared-log.ts'
 import type { BackupService } from './backup/backup-service.ts'
 import type { FrozenStates } from './backup/frozen-states.ts'
 import type { CollectionService } from './collections/collection-service.ts'
+import type { SnapshotApi } from './collections/snapshots/snapshot-api.ts'
 import { foreseeFrom } from './control/foresee-catalog.ts'
 import { requireSoleMember } from './control/sole-member.ts'
 import type { EraftServices } from './eraft/eraft-services.ts'
@@ -42,6 +43,7 @@ import { startBootstrap, wireControl, wireMoves } from './wiring/wire-control.ts
 import { wireEraft } from './wiring/wire-eraft.ts'
 import { type RedisGateway, wireRedis } from './wiring/wire-redis.ts'
 import { wireGroupHost, wireRouters } from './wiring/wire-replication.ts'
+import { wireSnapshots } from './wiring/wire-snapshots.ts'
 
 /** Leadership is handed over within this, or lost to an election. */
 const HANDOVER_MS = 1_000
@@ -62,6 +64,7 @@ export class NodeParts implements RunningNode {
   #maintenance: Maintenance | null = null
   readonly eraft: EraftServices
   readonly milvus: MilvusService
+  readonly snapshots: SnapshotApi
   readonly #collections: CollectionService
   readonly #backups: BackupService | null
   readonly #frozen: FrozenStates
@@ -78,19 +81,29 @@ export class NodeParts implements RunningNode {
     this.#space = new SpaceService(node)
     const scrubOptions = { intervalMs: options.scrubIntervalMs, bytesPerSecond: options.scrubBytesPerSecond }
     this.#scrubber = new Scrubber(world, scrubOptions, () => this.#scrubParts())
-    this.#monitor = new NodeMonitor(world, options, world.measurements, this.nodeId, () => this.status())
+    this.#monitor = new NodeMonitor(
+      world,
+      options,
+      world.measurements,
+      this.nodeId,
+      () => this.status(),
+      () => node.snapshots?.metrics() ?? [],
+    )
     this.#frozen = wireFrozenStates(node)
     this.#backups = wireBackups(node, this.#frozen)
     this.eraft = wireEraft(node)
     this.#collections = wireCollections(node)
+    node.snapshots = wireSnapshots(node, this.#collections, this.#space.monitor)
+    this.snapshots = node.snapshots.api
     this.#redis = wireRedis(node, {
       backups: this.#backups,
+      snapshots: this.snapshots,
       scrubber: this.#scrubber,
       status: () => this.status(),
       resumeStorage: () => this.#resumeStorage(),
     })
-    const collections = (): CollectionService | null => (this.isServing ? this.#collections : null)
-    this.milvus = createMilvusService(collections, this.#redis.facts.configuration)
+    const parts = Object.assign({ snapshots: this.snapshots }, this.#collections)
+    this.milvus = createMilvusService(() => (this.isServing ? parts : null), this.#redis.facts.configuration)
   }
 
   get isStopping(): boolean {
@@ -178,6 +191,7 @@ export class NodeParts implements RunningNode {
     this.#maintenance.start()
     this.#node.moves = wireMoves(this.#node)
     this.#collections.start()
+    this.#node.snapshots?.start()
     this.#backups?.start()
     this.#scrubber.start()
   }
@@ -245,6 +259,7 @@ export class NodeParts implements RunningNode {
     this.#maintenance?.stop()
     this.#node.moves?.stop()
     this.#collections.stop()
+    await this.#node.snapshots?.stop()
     await this.#backups?.stop()
     await this.#frozen.stop()
     const controlStopped = this.#node.control?.stop()

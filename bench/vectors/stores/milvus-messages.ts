@@ -36,12 +36,16 @@ export function connectPlainly(address: string): Client {
   })
 }
 
-export function encode(method: 'Insert' | 'Search', request: object): Buffer {
+export function encode(method: 'Insert' | 'Query' | 'Search', request: object): Buffer {
   return (service[method] as unknown as Method).requestSerialize(request)
 }
 
 /** The decoded reply to bytes that `encode` made. */
-export function send<Reply>(client: Client, method: 'Insert' | 'Search', request: Buffer): Promise<Reply> {
+export function send<Reply>(
+  client: Client,
+  method: 'Insert' | 'Query' | 'Search',
+  request: Buffer,
+): Promise<Reply> {
   const { path, responseDeserialize } = service[method] as unknown as Method
   return new Promise((resolve, reject) => {
     client.makeUnaryRequest(

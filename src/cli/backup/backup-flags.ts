@@ -18,4 +18,9 @@ export type RestoreFlags = StoreFlags &
     readonly at?: string
     readonly nodeId?: string
     readonly prefix?: string
+    readonly collection?: string
+    readonly database?: string
+    readonly to?: string
+    readonly toDatabase?: string
+    readonly wait?: boolean
   }

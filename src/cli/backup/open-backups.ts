@@ -18,7 +18,7 @@ import type { StoreFlags } from './backup-flags.ts'
 export async function withBackups<Result>(
   flags: StoreFlags,
   context: CommandContext,
-  work: (source: RunSource) => Promise<Result>,
+  work: (source: RunSource, url: string) => Promise<Result>,
 ): Promise<Result> {
   const { config, from, keyFile } = flags
   const location = from === undefined ? { 'backup-to': undefined } : {}
@@ -36,7 +36,7 @@ export async function withBackups<Result>(
   const key = await loadBackupKey(settings)
   const store = await createObjectStores({ clock: createNodeClock(), random: createNodeRandom() }).open(url)
   try {
-    return await work({ store, codec: { compression: createNodeCompression(), key } })
+    return await work({ store, codec: { compression: createNodeCompression(), key } }, url)
   } finally {
     await store.close()
   }

@@ -1,12 +1,16 @@
-/** `holdfast backup restore`: restores into an empty data directory, or under a key prefix into a running cluster. */
+/** `holdfast backup restore`: restores into an empty data directory, or its keys or one collection into a running cluster. */
 import { storageError } from '../../base/errors.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
+import { readBackupCollections } from '../../server/backup/backup-collections.ts'
 import { restoreNode } from '../../server/backup/restore-node.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
+import { DEFAULT_DATABASE } from '../../vector/catalog/collections.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import { findNode } from '../find-node.ts'
 import { reportError } from '../report-error.ts'
+import { qualified } from '../snapshot/render-snapshots.ts'
+import { SnapshotSession } from '../snapshot/snapshot-session.ts'
 import { inDataDirectory } from '../start/in-data-directory.ts'
 import { counted } from '../status/render-status.ts'
 import { isSet, loadSettings, startAdvice } from '../target/settings.ts'
@@ -20,6 +24,10 @@ export async function restoreBackup(flags: RestoreFlags, context: CommandContext
   try {
     validateOptions(flags)
     const atMs = readTime(flags.at)
+    if (flags.collection !== undefined) {
+      await restoreCollection(flags.collection, atMs, flags, context)
+      return EXIT_OK
+    }
     const text = await withBackups(flags, context, async (source) => {
       const manifest = await openBackup(source, flags.name ?? (await newestBackup(source, atMs)))
       return flags.prefix !== undefined
@@ -38,11 +46,37 @@ function refuse(message: string): never {
   throw storageError('invalidConfiguration', { message, hint: 'See holdfast backup restore --help.' })
 }
 
-function validateOptions({ name, at, address, http, redis, prefix }: RestoreFlags): void {
+function validateOptions(flags: RestoreFlags): void {
+  const { name, at, address, http, redis, prefix, collection } = flags
+  if (collection !== undefined && prefix !== undefined)
+    refuse('--collection and --prefix are mutually exclusive')
+  if (
+    collection === undefined &&
+    ((flags.database ?? flags.to ?? flags.toDatabase) !== undefined || flags.wait === false)
+  )
+    refuse('--database, --to, --to-database and --no-wait require --collection')
   if (name !== undefined && at !== undefined) refuse('--name and --at are mutually exclusive')
-  if ((address ?? http ?? redis) !== undefined && prefix === undefined)
-    refuse('restoring into a running cluster requires --prefix')
+  if ((address ?? http ?? redis) !== undefined && (prefix ?? collection) === undefined)
+    refuse('restoring into a running cluster requires --prefix or --collection')
   if (prefix === '') refuse('--prefix is empty: the restore would overwrite live keys')
+}
+
+/** The cluster reads the backup itself, with its own credentials and key. */
+async function restoreCollection(
+  collection: string,
+  atMs: number,
+  flags: RestoreFlags,
+  context: CommandContext,
+): Promise<void> {
+  const { database = DEFAULT_DATABASE, to = collection, toDatabase = database } = flags
+  const backup = await withBackups(flags, context, async (source, url) => [
+    url,
+    flags.name ?? (await newestBackup(source, atMs)),
+  ])
+  const session = new SnapshotSession(flags, context)
+  await session.followRestore(
+    await session.ask<number>('restorebackup', ...backup, database, collection, toDatabase, to),
+  )
 }
 
 async function writeKeys(
@@ -54,6 +88,13 @@ async function writeKeys(
   const { replayBackup } = await import('./replay-backup.ts')
   const target = await findNode(flags, context)
   const keys = await replayBackup(source, manifest, target, flags.prefix ?? '')
+  const { collections } = await readBackupCollections(source, manifest)
+  if (collections.length > 0) {
+    const names = collections.map(({ database, name }) => qualified({ database, collection: name }))
+    context.writeError(
+      `warning: --prefix restores keys only; ${counted(names.length, 'collection')} not restored: ${names.join(', ')}\n  Restore each with --collection NAME instead of --prefix.\n`,
+    )
+  }
   return `restored ${counted(keys, 'key')} from ${manifest.name} to ${showAddress(target.address)} with prefix ${flags.prefix}\n`
 }
 

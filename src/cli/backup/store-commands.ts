@@ -1,10 +1,11 @@
 /** `holdfast backup list`, `describe`, `verify` and `delete`: on the object store, without a node. */
 import { randomBytes } from 'node:crypto'
 import type { ByteString } from '../../base/bytes.ts'
-import { storageError } from '../../base/errors.ts'
+import { storageError, toStorageError } from '../../base/errors.ts'
 import { makeGroupId } from '../../base/ids.ts'
 import { createNodeClock } from '../../env-node/node-clock.ts'
 import { createNodeRandom } from '../../env-node/node-random.ts'
+import { readBackupCollections } from '../../server/backup/backup-collections.ts'
 import { refuseNewerBackup } from '../../server/backup/saved-state.ts'
 import { makeMachines } from '../../server/machines.ts'
 import { isBackupName } from '../../storage/backup/backup-name.ts'
@@ -22,6 +23,7 @@ import type { RunSource } from '../../storage/objects/run-reader.ts'
 import { renderColumns } from '../columns.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import { reportError } from '../report-error.ts'
+import { showTime } from '../snapshot/render-snapshots.ts'
 import { counted, showBytes } from '../status/render-status.ts'
 import type { DeleteFlags, StoreFlags } from './backup-flags.ts'
 import { newestBackups, openBackup, withBackups } from './open-backups.ts'
@@ -50,12 +52,50 @@ export async function describeBackup(
   context: CommandContext,
 ): Promise<number> {
   return attempt('cannot describe the backup', context, () =>
-    withBackups(flags, context, async ({ store }) => {
-      const { manifest } = await readManifest(store, checkName(name))
-      context.write(flags.json === true ? `${JSON.stringify(manifest, null, 2)}\n` : renderManifest(manifest))
+    withBackups(flags, context, async (source) => {
+      const { manifest } = await readManifest(source.store, checkName(name))
+      // The manifest is still worth showing without the key, or with a corrupt chunk.
+      const collections = await listCollections(source, name).catch((error: unknown) => {
+        context.writeError(`warning: cannot list the collections: ${toStorageError(error).message}\n`)
+        return null
+      })
+      if (flags.json === true) context.write(`${JSON.stringify({ ...manifest, collections }, null, 2)}\n`)
+      else
+        context.write(
+          renderManifest(manifest) + (collections === null ? '' : `\n${renderCollections(collections)}`),
+        )
       return true
     }),
   )
+}
+
+type SavedCollection = {
+  readonly database: string
+  readonly name: string
+  readonly shards: number
+  readonly partitions: number
+}
+
+async function listCollections(source: RunSource, backup: string): Promise<readonly SavedCollection[]> {
+  const { collections } = await readBackupCollections(source, await openBackup(source, backup))
+  return collections.map(({ database, name, shardCount, partitions }) => ({
+    database,
+    name,
+    shards: shardCount,
+    partitions: partitions.length,
+  }))
+}
+
+function renderCollections(collections: readonly SavedCollection[]): string {
+  const rows = collections.map(({ database, name, shards, partitions }) => [
+    database,
+    name,
+    shards,
+    partitions,
+  ])
+  return rows.length === 0
+    ? 'no collections\n'
+    : renderColumns(['DATABASE', 'COLLECTION', 'SHARDS', 'PARTITIONS'], rows)
 }
 
 /** Reads every object that the backups need, puts the state together and compares its hash. */
@@ -196,8 +236,4 @@ function renderManifest(manifest: Manifest): string {
     `${keyCheck === null ? 'not encrypted' : `encrypted (key ${keyCheck})`}\n\n` +
     renderColumns(['GROUP', 'RUN', 'RECORDS', 'CHUNKS', 'SIZE', 'TOTAL RECORDS'], rows)
   )
-}
-
-function showTime(atMs: number): string {
-  return new Date(atMs).toISOString().replace(/[.]\d+/, '')
 }

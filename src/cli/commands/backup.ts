@@ -7,6 +7,7 @@ import type { Command } from 'commander'
 import type { CreateFlags, DeleteFlags, RestoreFlags, StoreFlags } from '../backup/backup-flags.ts'
 import type { CommandContext } from '../command-context.ts'
 import { type NodeFlags, withConfigFlag, withNodeFlags } from './node-flags.ts'
+import { withRestoreTarget } from './snapshot.ts'
 
 const STORE =
   'a directory, file:///path, s3://bucket/prefix, azure://container/prefix?account=name or gs://bucket/prefix'
@@ -27,7 +28,7 @@ export function addBackupCommand(
     .description(
       'Restores into an empty data directory, or one left by an interrupted restore. holdfast start then bootstraps a ' +
         'new cluster from it, which other nodes join with empty directories.\n' +
-        'With --prefix, writes the keys into a running cluster instead.',
+        'With --prefix, writes the keys into a running cluster instead. With --collection, restores one collection into a running cluster.',
     )
 
     .option('--name <NAME>', 'backup to restore (default: the newest)')
@@ -35,6 +36,9 @@ export function addBackupCommand(
     .option('--node-id <ID>', 'ID of the new node (default: the node-id option, here or at the first start)')
 
     .option('--prefix <TEXT>', 'restore into a running cluster, adding this prefix to every key')
+    .option('--collection <NAME>', 'restore this collection into a running cluster')
+    .option('--database <NAME>', 'database of that collection in the backup')
+  withRestoreTarget(restore)
 }
 
 function addNodeCommands(backup: Command, context: CommandContext, finish: (code: number) => void): void {

@@ -3,7 +3,7 @@
  * remembered in each node's directory, since the other nodes know it by its peer address.
  */
 import { readdir, readFile, rename, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { storageError } from '../../base/errors.ts'
 import type { Endpoints } from '../../runtime/endpoints-file.ts'
 import { makeDirectory } from '../../runtime/make-directory.ts'
@@ -41,7 +41,11 @@ export async function findLeftOut(directory: string, count: number): Promise<rea
 }
 
 /** The flags of `holdfast start`. `join` is the first node's peer port, for all others. */
-export async function startFlags(node: DemoNode, joinPort: number | null): Promise<readonly string[]> {
+export async function startFlags(
+  node: DemoNode,
+  joinPort: number | null,
+  environment: NodeJS.ProcessEnv = process.env,
+): Promise<readonly string[]> {
   const { redis, http, peer } = node.ports ?? (await drawPorts())
   const named = {
     'node-id': node.id,
@@ -52,6 +56,7 @@ export async function startFlags(node: DemoNode, joinPort: number | null): Promi
     'peer-port': peer,
     'milvus-port': 0,
     'log-format': 'text',
+    'snapshot-store': environment['HOLDFAST_SNAPSHOT_STORE'] || dirname(node.directory),
     ...(joinPort === null ? {} : { join: `${HOST}:${joinPort}` }),
   }
   return [

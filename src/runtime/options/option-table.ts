@@ -5,6 +5,7 @@
  * the key `redis-port`.
  */
 import { DATA_GROUPS_MAX } from '../../cluster/groups.ts'
+import { SNAPSHOT_DEFAULTS } from '../../server/collections/snapshots/snapshot-options.ts'
 import { ROLES } from '../../server/roles.ts'
 import { VERIFICATIONS } from '../../storage/backup/manifest.ts'
 import {
@@ -317,6 +318,26 @@ export const OPTIONS = {
     kind: pathKind,
     default: null,
     summary: 'File whose first line is the backup encryption key',
+    section: 'Backups',
+  }),
+  'snapshot-store': option({
+    kind: storeKind,
+    default: null,
+    summary: 'Object store for collection snapshots; without it, a single node uses its data directory',
+    detail:
+      'A cluster of several nodes needs one store that all of them reach. It may be the same as `backup-to`. `backup-key` also encrypts snapshots.',
+    section: 'Backups',
+  }),
+  'snapshot-keep-dropped': option({
+    kind: durationKind(0, 3_650 * 24 * HOUR_MS),
+    default: SNAPSHOT_DEFAULTS.keepDroppedMs,
+    summary: 'How long the snapshots of a dropped collection stay restorable; pinned ones stay longer',
+    section: 'Backups',
+  }),
+  'restore-timeout': option({
+    kind: durationKind(1_000, 30 * 24 * HOUR_MS),
+    default: SNAPSHOT_DEFAULTS.restoreTimeoutMs,
+    summary: 'A collection restore fails after this long without progress',
     section: 'Backups',
   }),
   'log-level': option({

@@ -80,6 +80,46 @@ export const ALERT_RULES: readonly AlertRule[] = [
     action: '`holdfast backup status` has the cause and what to do about it.',
   },
   {
+    name: 'HoldfastSnapshotStoreFailing',
+    severity: 'warning',
+    value: { kind: 'metric', metric: 'holdfast_snapshot_store_failures' },
+    fires: 'above',
+    threshold: 0,
+    clearsAt: 0,
+    forMs: 60 * SECOND_MS,
+    summary: 'Exporting or deleting collection snapshots keeps failing',
+    meaning:
+      'No snapshot is lost, but one that is not exported cannot be restored and delays the compaction of its collection. The control leader keeps retrying.',
+    action:
+      '`holdfast snapshot list` shows why an export fails, and `holdfast snapshot gc` why deletion does.',
+  },
+  {
+    name: 'HoldfastRestoreFailed',
+    severity: 'warning',
+    value: { kind: 'metric', metric: 'holdfast_restore_recent_failures' },
+    fires: 'above',
+    threshold: 0,
+    clearsAt: 0,
+    forMs: 0,
+    summary: 'A collection restore has failed',
+    meaning:
+      'Its target was removed. The alert clears after 15 minutes, or when a restore to the same target completes.',
+    action: '`holdfast snapshot jobs` shows the reason. Fix it and start the restore again.',
+  },
+  {
+    name: 'HoldfastRestoreStuck',
+    severity: 'warning',
+    value: { kind: 'metric', metric: 'holdfast_restore_stalled_seconds' },
+    fires: 'above',
+    threshold: 120,
+    clearsAt: 120,
+    forMs: 0,
+    summary: 'A collection restore has made no progress for two minutes',
+    meaning: 'The job fails when `restore-timeout` has passed.',
+    action:
+      'Check `holdfast snapshot jobs`, the object store, and that `holdfast status` shows a leader for every group.',
+  },
+  {
     name: 'HoldfastNoLeader',
     severity: 'critical',
     value: { kind: 'metric', metric: 'holdfast_group_has_leader' },

@@ -47,6 +47,7 @@ export type BackupServiceOptions = {
   readonly isLeader: () => boolean
   readonly freeze: (group: GroupId) => Promise<FrozenState>
   readonly catalog: () => Catalog | null
+  readonly publishedRestores: () => number
 }
 
 export class BackupService {

@@ -9,6 +9,8 @@ import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
 import { endMove, moveSlots } from '../../cluster/placement.ts'
 import { emptyApplied } from '../../replica/open-group.ts'
 import { encodeApplied } from '../../replica/state/engine-records.ts'
+import { encodeSnapshotState, NO_SNAPSHOTS } from '../../vector/snapshot/snapshot-state.ts'
+import { SNAPSHOTS_KEY } from '../control/snapshot-machine.ts'
 import { makeMachines } from '../machines.ts'
 import { freezeGroups } from './frozen-groups.ts'
 import type { FrozenState } from './frozen-state.ts'
@@ -49,6 +51,7 @@ test('slots that went to a group after it was frozen, and before the others were
   const frozen: number[] = []
   const request = {
     catalog: () => present,
+    publishedRestores: () => 0,
     isStopped: () => false,
     clock: createSimClock(scheduler),
     machines: makeMachines(1),
@@ -67,10 +70,34 @@ test('slots that went to a group after it was frozen, and before the others were
   assert.deepEqual(frozen, [2, 1, 0, 2, 1, 0])
 })
 
+test('a restore that is published between the freezes makes the backup freeze again', async () => {
+  const scheduler = createScheduler()
+  const frozen: number[] = []
+  const control = stateWith(FOUNDED)
+  async function* pages(): ReturnType<typeof control.pages> {
+    yield* control.pages()
+    yield [{ key: SNAPSHOTS_KEY, value: encodeSnapshotState({ ...NO_SNAPSHOTS, published: 1 }) }]
+  }
+  const request = {
+    catalog: () => FOUNDED,
+    publishedRestores: () => (frozen.length === 0 ? 0 : 1),
+    isStopped: () => false,
+    clock: createSimClock(scheduler),
+    machines: makeMachines(1),
+    freeze: async (group: GroupId) => {
+      frozen.push(group)
+      return group === CONTROL_GROUP ? { ...control, pages } : stateWith(null)
+    },
+  }
+  await driveUntilSettled(scheduler, () => freezeGroups(request))
+  assert.deepEqual(frozen, [2, 1, 0, 2, 1, 0])
+})
+
 test('a state of a newer version, from another node, goes into no backup', async () => {
   const encoded = encodeApplied({ ...emptyApplied(new Uint8Array(0)), machineVersion: 3 })
   const request = {
     catalog: () => FOUNDED,
+    publishedRestores: () => 0,
     isStopped: () => false,
     clock: createSimClock(createScheduler()),
     machines: makeMachines(1),

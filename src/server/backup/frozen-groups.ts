@@ -7,6 +7,8 @@ import { type Clock, sleep } from '../../env/clock.ts'
 import { formatSlots, scopeOf, servedSlots } from '../../kv/slots/scope.ts'
 import { decodeApplied } from '../../replica/state/engine-records.ts'
 import type { StateSource } from '../../storage/backup/write-group.ts'
+import { decodeSnapshotState } from '../../vector/snapshot/snapshot-state.ts'
+import { SNAPSHOTS_KEY } from '../control/snapshot-machine.ts'
 import type { Machines } from '../machines.ts'
 import type { FrozenState } from './frozen-state.ts'
 
@@ -23,6 +25,8 @@ export type FrozenGroups = {
 export type FreezeRequest = {
   /** As this node knows it. */
   readonly catalog: () => Catalog
+  /** The number of completed restore jobs, as this node knows it. */
+  readonly publishedRestores: () => number
   readonly isStopped: () => boolean
   readonly freeze: (group: GroupId) => Promise<FrozenState>
   readonly machines: Machines
@@ -46,8 +50,14 @@ export async function freezeGroups(request: FreezeRequest): Promise<FrozenGroups
 }
 
 /** Null: the groups do not have what the catalog says. */
-async function freezeOnce({ catalog, freeze, machines }: FreezeRequest): Promise<FrozenGroups | null> {
+async function freezeOnce({
+  catalog,
+  publishedRestores,
+  freeze,
+  machines,
+}: FreezeRequest): Promise<FrozenGroups | null> {
   const before = catalog()
+  const published = publishedRestores()
   // What is being made has no slots.
   const founded = before.groups.filter(({ founding }) => founding === null)
   const wanted = [CONTROL_GROUP, ...founded.map(({ group }) => group)]
@@ -62,7 +72,12 @@ async function freezeOnce({ catalog, freeze, machines }: FreezeRequest): Promise
     // The control group last: it knows of every move that the others may have a trace of.
     for (const id of wanted.toSorted((left, right) => right - left)) states.set(id, await freeze(id))
     const sources = [...states].map(([group, state]) => sourceOf(group, state, machines)).toReversed()
-    if (await isSteady(states, before)) return { sources, assertSound, close }
+    // A restore that completed meanwhile would be in the control group's state, but only partly in the earlier ones.
+    const snapshots = decodeSnapshotState(
+      await readRecord(states.get(CONTROL_GROUP) as FrozenState, SNAPSHOTS_KEY),
+    )
+    if (snapshots.published === published && (await isSteady(states, before)))
+      return { sources, assertSound, close }
     await close()
     return null
   } catch (error) {
@@ -92,7 +107,7 @@ function sourceOf(group: GroupId, state: FrozenState, machines: Machines): State
  * may have left nothing: a group that was frozen early does not know yet of slots that it got.
  */
 async function isSteady(states: ReadonlyMap<GroupId, FrozenState>, before: Catalog): Promise<boolean> {
-  const encoded = await readCatalog(states.get(CONTROL_GROUP) as FrozenState)
+  const encoded = await readRecord(states.get(CONTROL_GROUP) as FrozenState, CATALOG_KEY)
   if (encoded === null) return false
   const catalog = decodeCatalog(encoded)
   return (
@@ -112,10 +127,10 @@ async function isSteady(states: ReadonlyMap<GroupId, FrozenState>, before: Catal
   )
 }
 
-/** It is among the first records. */
-async function readCatalog(state: FrozenState): Promise<string | null> {
+/** Scans the state, which is small for the control group. */
+async function readRecord(state: FrozenState, wanted: string): Promise<string | null> {
   for await (const page of state.pages()) {
-    const found = page.find(({ key }) => key === CATALOG_KEY)
+    const found = page.find(({ key }) => key === wanted)
     if (found !== undefined) return found.value
   }
   return null

@@ -9,13 +9,13 @@ import { CONTROL_GROUP } from '../../base/ids.ts'
 import { toWideJson } from '../../base/wide-json.ts'
 import type { StateStore } from '../../replica/state/state-store.ts'
 import type { CollectionsChange, RefusalKind } from '../../vector/catalog/change.ts'
-import { type Collections, decodeCollections, NO_COLLECTIONS } from '../../vector/catalog/collections.ts'
 import {
   COLLECTIONS_KEY,
-  type ControlCommand,
-  type ControlReply,
-  type ControlRouter,
-} from '../control/control-machine.ts'
+  type Collections,
+  decodeCollections,
+  NO_COLLECTIONS,
+} from '../../vector/catalog/collections.ts'
+import { type ControlCommand, type ControlReply, type ControlRouter } from '../control/control-machine.ts'
 import { RecordWatcher } from '../control/record-watcher.ts'
 import { failureError } from '../routing/failure-error.ts'
 
@@ -85,9 +85,9 @@ export class CollectionCatalog {
     return this.#ask({ kind: 'changeCollections', change, setsScope: true }, true)
   }
 
-  /** The first of `count` numbers that no row ever had, or will get. */
-  async allocateIds(count: number): Promise<number> {
-    while (this.#ids.end - this.#ids.next < count) {
+  /** The first of `count` consecutive unused row ids. A cached block that starts below `minRowId` is discarded. */
+  async allocateIds(count: number, minRowId = 0): Promise<number> {
+    while (this.#ids.end - this.#ids.next < count || this.#ids.next < minRowId) {
       this.#allocating ??= this.#allocate(count).finally(() => {
         this.#allocating = null
       })

@@ -52,18 +52,22 @@ export class DroppedCollections {
     const { catalog, isLeader } = this.#sources
     for (const { id, shardCount } of catalog.known.dropped) {
       if (!isLeader() || this.#isStopped) return
-      for (let number = 0; number < shardCount; number++)
-        await this.#clearShard(shardId({ collection: id, number }))
-      if (!this.#isStopped) await catalog.change({ kind: 'forgetDropped', id })
+      let isEmpty = true
+      for (let number = 0; isEmpty && number < shardCount; number++)
+        isEmpty = await this.#clearShard(shardId({ collection: id, number }))
+      if (isEmpty && !this.#isStopped) await catalog.change({ kind: 'forgetDropped', id })
     }
   }
 
-  async #clearShard(shard: string): Promise<void> {
+  /** False if records remain, because a snapshot has yet to export them or the node is stopping. */
+  async #clearShard(shard: string): Promise<boolean> {
     const { clock, router } = this.#sources
     while (!this.#isStopped) {
       const removed = parseDropped(await router.ask(shard, [ShardStep.drop, String(STEP_PIECES)], true))
-      if (removed < STEP_PIECES) return
+      if (removed === null) return false
+      if (removed < STEP_PIECES) return true
       await sleep(clock, PAUSE_MS)
     }
+    return false
   }
 }

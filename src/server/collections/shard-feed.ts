@@ -30,6 +30,7 @@ import {
   sequenceOfPiece,
   u64Bytes,
 } from '../../vector/shard/shard-records.ts'
+import { PINS_KEY, pinnedBelow } from '../../vector/shard/snapshot-steps.ts'
 import type { CollectionViews } from './collection-views.ts'
 import { SmallRecordCounter } from './compaction/small-record-counter.ts'
 import { LoadingRoom } from './loading-room.ts'
@@ -65,6 +66,8 @@ export class ShardFeed {
   readonly #unwatch: () => void
   #definition: ShardDefinition
   #merges: ShardMerges = NO_MERGES
+  /** Null until it has been read or written. */
+  #pinnedBelow: number | null = null
   /** The sequence that comes next. */
   #next = 1
   /** What was last waited for in vain: until it is there, the replica is far behind. */
@@ -118,6 +121,11 @@ export class ShardFeed {
     return this.#merges
   }
 
+  /** Snapshots keep the records below this sequence from being merged. 0 if there are none. */
+  get pinnedBelow(): number {
+    return this.#pinnedBelow ?? 0
+  }
+
   change(definition: ShardDefinition): void {
     if (definition === this.#definition) return
     // Each version of the catalog has new objects for all that it holds.
@@ -166,6 +174,7 @@ export class ShardFeed {
     this.#next = 1
     this.#late = new Map()
     this.#merges = NO_MERGES
+    this.#pinnedBelow = null
     this.loose.take()
     this.#timer?.cancel()
     this.#world.views.open(this.shard, this.#definition)
@@ -203,10 +212,13 @@ export class ShardFeed {
       this.#isHere ||= run === this.#run
       // It may have left while the state was frozen.
       if (run === this.#run && hasLeft(this.group.store.scope, this.shard)) this.begin()
-      const [stored, merges] = await state.values([HEAD_KEY, MERGES_KEY].map((key) => this.#prefix + key))
+      const [stored, merges, pins] = await state.values(
+        [HEAD_KEY, MERGES_KEY, PINS_KEY].map((key) => this.#prefix + key),
+      )
       if (run !== this.#run) return
       if (typeof stored?.value === 'string') head = parseHead(stored.value)
       // Those that came meanwhile have been seen already.
+      this.#pinnedBelow ??= pinnedBelow(pins?.value ?? null)
       const found = parseMerges(merges?.value ?? null)
       if (found.count >= this.#merges.count && found.wanted >= this.#merges.wanted) this.#merges = found
       // One page is read while the one before it is taken in. Who loses them says so by `onLost`.
@@ -270,6 +282,7 @@ export class ShardFeed {
     for (const { key, value } of writes) {
       if (!key.startsWith(this.#prefix) || value === null) continue
       if (key === this.#prefix + MERGES_KEY) this.#merges = parseMerges(value)
+      if (key === this.#prefix + PINS_KEY) this.#pinnedBelow = pinnedBelow(value)
       const sequence = this.#sequenceOf(key)
       if (sequence === null) continue
       if (sequence < this.#next) this.loose.add(sequence, value.length)

@@ -3,14 +3,7 @@
  * records and knows nothing of the other's. Its scope is the version of the collections, which every write of rows asks for: their
  * record may be larger than the cache.
  */
-import {
-  type Done,
-  type Machine,
-  type MachineView,
-  META_PARTITION,
-  META_PREFIX,
-  type Need,
-} from '../../base/machine.ts'
+import { type Done, type Machine, type MachineView, META_PARTITION, type Need } from '../../base/machine.ts'
 import {
   type ClusterCommand,
   type ClusterReply,
@@ -18,10 +11,22 @@ import {
 } from '../../cluster/cluster-machine.ts'
 import type { CollectionsChange, Refusal } from '../../vector/catalog/change.ts'
 import { changeCollections } from '../../vector/catalog/change-collections.ts'
-import { type Collections, decodeCollections, encodeCollections } from '../../vector/catalog/collections.ts'
+import {
+  COLLECTIONS_BYTES_MAX,
+  COLLECTIONS_KEY,
+  type Collections,
+  collectionNamed,
+  decodeCollections,
+  encodeCollections,
+} from '../../vector/catalog/collections.ts'
 import type { GroupRouter } from '../routing/group-router.ts'
-
-export const COLLECTIONS_KEY = `${META_PREFIX}collections`
+import {
+  executeSnapshotCommand,
+  isSnapshotCommand,
+  type SnapshotCommand,
+  type SnapshotReply,
+  writesForDrop,
+} from './snapshot-machine.ts'
 
 type CollectionsCommand =
   /** `setsScope`: absent in entries of earlier builds, which must do what they did then. */
@@ -33,8 +38,8 @@ type CollectionsReply =
   | { readonly kind: 'knownCollections' }
   | ({ readonly kind: 'refusedChange' } & Refusal)
 
-export type ControlCommand = ClusterCommand | CollectionsCommand
-export type ControlReply = ClusterReply | CollectionsReply
+export type ControlCommand = ClusterCommand | CollectionsCommand | SnapshotCommand
+export type ControlReply = ClusterReply | CollectionsReply | SnapshotReply
 
 const NEED_COLLECTIONS: Need = { kind: 'need', keys: [COLLECTIONS_KEY], ranges: [] }
 const KNOWN: Done<ControlReply> = {
@@ -51,12 +56,16 @@ export function createControlMachine(): Machine<ControlCommand, ControlReply> {
     // Both are JSON, and what it reads it does not look at.
     encode: (command, writer) => cluster.encode(command as ClusterCommand, writer),
     execute: (view, command, context) => {
+      if (isSnapshotCommand(command)) return executeSnapshotCommand(view, command, context.timeMs)
       if (!isOfCollections(command)) return cluster.execute(view, command, context)
       const before = stateIn(view)
       if (before === undefined) return NEED_COLLECTIONS
-      return command.kind === 'readCollections' ? reply(before) : change(before, command, context.timeMs)
+      return command.kind === 'readCollections'
+        ? reply(before)
+        : change(view, before, command, context.timeMs)
     },
     query: (view, command, context) => {
+      if (isSnapshotCommand(command)) return executeSnapshotCommand(view, command, context.timeMs)
       if (!isOfCollections(command)) return cluster.query(view, command, context)
       if (command.kind === 'readCollections' && String(command.known) === context.scope) return KNOWN
       const collections = stateIn(view)
@@ -78,14 +87,12 @@ function reply(collections: Collections): Done<ControlReply> {
   return { kind: 'done', writes: [], clearsData: false, reply: { kind: 'collections', collections } }
 }
 
-/** Written, sent and read as a whole at each change. */
-const COLLECTIONS_BYTES_MAX = 16 * 1024 * 1024
-
 function change(
+  view: MachineView,
   before: Collections,
   { change: wanted, setsScope }: Extract<CollectionsCommand, { readonly kind: 'changeCollections' }>,
   timeMs: number,
-): Done<ControlReply> {
+): Done<ControlReply> | Need {
   const outcome = changeCollections(before, wanted, timeMs)
   if ('refusal' in outcome)
     return { kind: 'done', writes: [], clearsData: false, reply: { kind: 'refusedChange', ...outcome } }
@@ -97,10 +104,14 @@ function change(
     const refusal = { refusal: 'limitExceeded', message } as const
     return { kind: 'done', writes: [], clearsData: false, reply: { kind: 'refusedChange', ...refusal } }
   }
+  const dropped =
+    wanted.kind === 'dropCollection' ? collectionNamed(before, wanted.database, wanted.collection) : null
+  const snapshots = dropped === null ? [] : writesForDrop(view, dropped, timeMs)
+  if ('kind' in snapshots) return snapshots
   const write = { partition: META_PARTITION, key: COLLECTIONS_KEY, value }
   return {
     ...reply(collections),
-    writes: [write],
+    writes: [write, ...snapshots],
     scope: setsScope === true ? String(collections.version) : '',
   }
 }

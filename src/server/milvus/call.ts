@@ -20,6 +20,7 @@ import type { CollectionWriter } from '../collections/collection-writer.ts'
 import type { ShardFeeds } from '../collections/shard-feeds.ts'
 import type { ShardReader } from '../collections/shard-reader.ts'
 import type { ShardRouter } from '../collections/shard-router.ts'
+import type { SnapshotApi } from '../collections/snapshots/snapshot-api.ts'
 
 export type CollectionParts = {
   readonly clock: Clock
@@ -31,6 +32,7 @@ export type CollectionParts = {
   readonly router: ShardRouter
   readonly feeds: ShardFeeds
   readonly views: CollectionViews
+  readonly snapshots: SnapshotApi
 }
 
 /** Returns a header of the call. */

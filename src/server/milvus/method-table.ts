@@ -60,6 +60,17 @@ import {
 } from './node-methods.ts'
 import { hybridSearch, query, search } from './search-methods.ts'
 import {
+  createSnapshot,
+  describeSnapshot,
+  dropSnapshot,
+  getRestoreSnapshotState,
+  listRestoreSnapshotJobs,
+  listSnapshots,
+  pinSnapshotData,
+  restoreSnapshot,
+  unpinSnapshotData,
+} from './snapshot-methods.ts'
+import {
   getComponentStates,
   getMetrics,
   getPersistentSegmentInfo,
@@ -128,6 +139,15 @@ export const METHODS: ReadonlyMap<string, Method<never>> = new Map(
     ManualCompaction: manualCompaction,
     GetCompactionState: getCompactionState,
     GetCompactionStateWithPlans: getCompactionStateWithPlans,
+    CreateSnapshot: createSnapshot,
+    DropSnapshot: dropSnapshot,
+    ListSnapshots: listSnapshots,
+    DescribeSnapshot: describeSnapshot,
+    RestoreSnapshot: restoreSnapshot,
+    GetRestoreSnapshotState: getRestoreSnapshotState,
+    ListRestoreSnapshotJobs: listRestoreSnapshotJobs,
+    PinSnapshotData: pinSnapshotData,
+    UnpinSnapshotData: unpinSnapshotData,
     GetMetrics: getMetrics,
     GetComponentStates: getComponentStates,
     GetPersistentSegmentInfo: getPersistentSegmentInfo,

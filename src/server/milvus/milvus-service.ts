@@ -48,6 +48,8 @@ const REFUSALS: Readonly<Record<RefusalKind, FailureKind>> = {
   indexNotFound: 'indexNotFound',
   indexExists: 'indexDuplicate',
   collectionLoaded: 'parameterInvalid',
+  snapshotNotFound: 'snapshotNotFound',
+  snapshotPinned: 'snapshotPinned',
   limitExceeded: 'tooManyCollections',
   invalid: 'parameterInvalid',
 }

@@ -57,7 +57,7 @@ export const insert: Method<WriteRequest> = async (call, request) => {
   if (rows.columns.has(key.id))
     return reply(await call.writer.insert(collection, rows, partition, explicit), keysOf(collection, rows))
   const tag = explicit ?? (await inferredTag(call, content))
-  const firstKey = await call.catalog.allocateIds(rows.count)
+  const firstKey = await call.catalog.allocateIds(rows.count, collection.minRowId)
   const keyed = withGeneratedKeys(key, rows, firstKey)
   // A client that has disconnected is about to retry elsewhere.
   call.signal?.throwIfAborted()

@@ -23,6 +23,7 @@ export class NodeMonitor {
   readonly #clock: Clock
   readonly #measurements: Measurements
   readonly #processMetrics: () => readonly Metric[]
+  readonly #snapshotMetrics: () => readonly Metric[]
   readonly #status: () => NodeStatus
   readonly #health: HealthHistory
   readonly #alerts: AlertMonitor
@@ -34,11 +35,13 @@ export class NodeMonitor {
     measurements: Measurements,
     nodeId: string,
     status: () => NodeStatus,
+    snapshotMetrics: () => readonly Metric[],
   ) {
     this.#clock = world.clock
     this.#measurements = measurements
     this.#processMetrics = options.processMetrics ?? (() => [])
     this.#status = status
+    this.#snapshotMetrics = snapshotMetrics
     this.#health = new HealthHistory(world.clock)
     this.#alerts = new AlertMonitor(world.clock, world.logger, makeWebhook(world, options, nodeId))
   }
@@ -69,7 +72,12 @@ export class NodeMonitor {
   }
 
   #readings(status: NodeStatus): readonly Metric[] {
-    return [...nodeMetrics(status), ...measuredMetrics(this.#measurements), ...this.#processMetrics()]
+    return [
+      ...nodeMetrics(status),
+      ...this.#snapshotMetrics(),
+      ...measuredMetrics(this.#measurements),
+      ...this.#processMetrics(),
+    ]
   }
 }
 

@@ -32,6 +32,7 @@ export type RedisFactsOptions = {
   readonly keyCount: () => number | null
   readonly cluster: ServerFacts['cluster']
   readonly backups: BackupControl
+  readonly snapshots: ServerFacts['snapshots']
   readonly placement: ServerFacts['placement']
 }
 
@@ -86,6 +87,7 @@ export function makeRedisFacts(options: RedisFactsOptions): ServerFacts {
     holdfastFacts: () => holdfastFacts(options.status()),
     cluster: options.cluster,
     backups: options.backups,
+    snapshots: options.snapshots,
     placement: options.placement,
   }
 }

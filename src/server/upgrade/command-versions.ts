@@ -29,6 +29,11 @@ const SHARD_STEPS: Readonly<Record<StepName, Row<readonly ByteString[]>>> = {
   merges: 1,
   drop: 1,
   guardedWrite: 2,
+  pin: 2,
+  unpin: 2,
+  cut: 2,
+  export: 2,
+  import: 2,
 }
 
 const DATA_COMMANDS: Table<KvCommand> = {
@@ -96,6 +101,9 @@ const CONTROL_COMMANDS: Table<ControlCommand> = {
   read: 1,
   readConfiguration: 1,
   readCollections: 1,
+  changeSnapshots: 2,
+  readSnapshots: 2,
+  readSnapshotDescriptor: 2,
   changeCollections: ({ change }) => lookUp(CATALOG_CHANGES, change),
 }
 

@@ -13,6 +13,7 @@ import type { TransportIdentity } from '../../replica/transport/transport.ts'
 import { Transport } from '../../replica/transport/transport.ts'
 import type { Identity } from '../../storage/identity.ts'
 import type { SharedLog } from '../../storage/log/shared-log.ts'
+import type { SnapshotService } from '../collections/snapshots/snapshot-service.ts'
 import type { ControlService } from '../control/control-service.ts'
 import { KnownCluster } from '../control/known-cluster.ts'
 import { type Machines, makeMachines } from '../machines.ts'
@@ -40,6 +41,7 @@ export class NodeContext {
   routers: Routers | null = null
   control: ControlService | null = null
   moves: MoveService | null = null
+  snapshots: SnapshotService | null = null
   /** Why the WAL accepts no writes; null while it does. */
   logFailure: Error | null = null
   /** The first fatal error; null while the node can continue. */

@@ -32,5 +32,6 @@ export function wireBackups(node: NodeContext, frozen: FrozenStates): BackupServ
     isLeader: () => node.groupHere(CONTROL_GROUP)?.isLeader === true,
     freeze: (group) => frozen.freeze(group),
     catalog: () => node.cluster.catalog,
+    publishedRestores: () => node.snapshots?.publishedRestores ?? 0,
   })
 }

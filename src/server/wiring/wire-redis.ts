@@ -10,6 +10,8 @@ import { createRedisConfiguration } from '../../redis/redis-configuration.ts'
 import type { ServerFacts } from '../../redis/server-facts.ts'
 import { backupControl } from '../backup/backup-control.ts'
 import type { BackupService } from '../backup/backup-service.ts'
+import type { SnapshotApi } from '../collections/snapshots/snapshot-api.ts'
+import { snapshotControl } from '../collections/snapshots/snapshot-control.ts'
 import { placementControl } from '../control/placement-control.ts'
 import type { NodeStatus } from '../monitoring/node-status.ts'
 import { buildClusterView } from '../redis/cluster-view.ts'
@@ -21,6 +23,7 @@ import type { NodeContext } from './node-context.ts'
 
 export type RedisAdmin = {
   readonly backups: BackupService | null
+  readonly snapshots: SnapshotApi
   readonly scrubber: Scrubber
   readonly status: () => NodeStatus
   readonly resumeStorage: () => Promise<StorageError | null>
@@ -77,6 +80,7 @@ function wireFacts(node: NodeContext, admin: RedisAdmin, service: () => RedisSer
     leadsData: () => [...node.dataGroups()].some((group) => group.isLeader),
     keyCount: () => countKeys(node.dataGroups()),
     cluster: () => clusterView(node),
+    snapshots: snapshotControl(admin.snapshots),
     backups: backupControl(admin.backups),
     placement: placementControl({
       clock: node.world.clock,

@@ -36,6 +36,7 @@ export function wireGroupHost(
         space.monitor.onApplied()
         node.upgrade.observe(node.groupHere(group)?.store.applied.machineVersion ?? 1)
         node.control?.onApplied(group)
+        if (group === CONTROL_GROUP) node.snapshots?.refresh()
         collections.onApplied(group, node.groupHere(group))
       },
       onOutdated: (error) => node.fail(error),

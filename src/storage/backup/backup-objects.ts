@@ -7,6 +7,7 @@ import type { Buffer } from 'node:buffer'
 import { StorageError } from '../../base/errors.ts'
 import type { ListPage, ObjectStore } from '../../env/object-store.ts'
 import { backupError } from '../objects/backup-error.ts'
+import { objectsUnder } from '../objects/store-prefix.ts'
 import { isBackupName, timeOfName } from './backup-name.ts'
 import { decodeManifest, type Manifest } from './manifest.ts'
 import type { StoredBackup } from './retention.ts'
@@ -25,7 +26,7 @@ export function manifestObject(name: string): string {
 /** The oldest first. Those whose manifests are damaged are there too, without one. */
 export async function listBackups(store: ObjectStore): Promise<readonly StoredBackup[]> {
   const names: string[] = []
-  for await (const object of objectsUnder(store, BACKUPS)) {
+  for await (const { name: object } of objectsUnder(store, BACKUPS)) {
     const name = object.slice(BACKUPS.length)
     if (isBackupName(name)) names.push(name)
   }
@@ -104,7 +105,7 @@ async function listRuns(store: ObjectStore): Promise<readonly string[]> {
 /** All objects of the run but `kept`. */
 export async function removeRun(store: ObjectStore, id: string, kept: ReadonlySet<string>): Promise<void> {
   let page: string[] = []
-  for await (const object of objectsUnder(store, `${RUNS}${id}/`)) {
+  for await (const { name: object } of objectsUnder(store, `${RUNS}${id}/`)) {
     if (kept.has(object)) continue
     page.push(object)
     if (page.length < PAGE_OBJECTS) continue
@@ -112,17 +113,6 @@ export async function removeRun(store: ObjectStore, id: string, kept: ReadonlySe
     page = []
   }
   if (page.length > 0) await store.delete(page)
-}
-
-async function* objectsUnder(store: ObjectStore, prefix: string): AsyncGenerator<string> {
-  let page: ListPage = { limit: PAGE_OBJECTS }
-  for (;;) {
-    const found = await store.list(prefix, page)
-    for (const { name } of found) yield name
-    const last = found.at(-1)
-    if (last === undefined) return
-    page = { after: last.name, limit: PAGE_OBJECTS }
-  }
 }
 
 async function getOrNull(store: ObjectStore, object: string): Promise<Buffer | null> {

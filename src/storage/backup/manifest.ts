@@ -4,11 +4,11 @@
  */
 
 import assert from 'node:assert/strict'
-import { Buffer } from 'node:buffer'
-import { sha256Hex } from '../../base/checksum.ts'
+import type { Buffer } from 'node:buffer'
 import { storageError } from '../../base/errors.ts'
 import { backupError } from '../objects/backup-error.ts'
 import type { BackupKey } from '../objects/backup-key.ts'
+import { frameManifest, isSignedWith, unframeManifest } from '../objects/manifest-frame.ts'
 import type { Run } from '../objects/run-records.ts'
 
 export const MANIFEST_FORMAT = 1
@@ -16,7 +16,6 @@ export const MANIFEST_FORMAT = 1
 export const MANIFEST_BYTES_MAX = 4 * 1024 * 1024
 const HEX_64 = /^[0-9a-f]{64}$/
 const RUN_ID = /^[0-9a-f]{24}$/
-const FRAME = /^(\{[^\n]*\}\n)sha256 ([0-9a-f]{64})\n(?:hmac ([0-9a-f]{64})\n)?$/
 
 export const VERIFICATIONS = ['new', 'all', 'none'] as const
 /** Which pieces were read back before the manifest was written. */
@@ -47,9 +46,7 @@ export type Manifest = {
 
 export function encodeManifest(manifest: Manifest, key: BackupKey | null): Buffer {
   assert(manifest.keyCheck === (key?.check ?? null))
-  const line = `${toAscii(JSON.stringify({ format: MANIFEST_FORMAT, ...manifest }))}\n`
-  const signature = key === null ? '' : `hmac ${key.sign(line)}\n`
-  const bytes = Buffer.from(`${line}sha256 ${sha256Hex(Buffer.from(line, 'latin1'))}\n${signature}`, 'latin1')
+  const bytes = frameManifest(JSON.stringify({ format: MANIFEST_FORMAT, ...manifest }), key)
   assert(bytes.length <= MANIFEST_BYTES_MAX, `a manifest of ${bytes.length} bytes`)
   return bytes
 }
@@ -57,12 +54,9 @@ export function encodeManifest(manifest: Manifest, key: BackupKey | null): Buffe
 /** `object` and `location` are for messages. */
 export function decodeManifest(bytes: Buffer, location: string, object: string): Manifest {
   const damaged = (detail: string): Error => backupError.damaged(location, object, detail)
-  const frame = FRAME.exec(bytes.latin1Slice())
-  const line = frame?.[1]
-  if (line === undefined) throw damaged('it is not a manifest')
-  const digest = sha256Hex(Buffer.from(line, 'latin1'))
-  if (digest !== frame?.[2]) throw damaged(`it has the SHA-256 ${digest}, and says ${frame?.[2]}`)
-  const { format, ...fields } = parse(line, damaged)
+  const { format, ...fields } = unframeManifest(bytes, JSON.parse, damaged) as Manifest & {
+    readonly format: unknown
+  }
   if (!Number.isSafeInteger(format) || (format as number) > MANIFEST_FORMAT) {
     throw storageError('newerFormat', {
       message: `backup ${object} in ${location} has format ${JSON.stringify(format)}; this version knows ${MANIFEST_FORMAT}`,
@@ -78,19 +72,10 @@ export function checkKey(manifest: Manifest, bytes: Buffer, key: BackupKey | nul
   if (manifest.keyCheck === null) return
   if (key === null) throw backupError.keyMissing(manifest.name)
   if (key.check !== manifest.keyCheck) throw backupError.keyWrong(manifest.name)
-  const frame = FRAME.exec(bytes.latin1Slice())
-  if (!key.hasSigned(frame?.[1] ?? '', frame?.[3] ?? '')) {
+  if (!isSignedWith(bytes, key)) {
     throw storageError('backupDamaged', {
       message: `the manifest of backup ${manifest.name} was not written by somebody who has its key`,
     })
-  }
-}
-
-function parse(line: string, damaged: (detail: string) => Error): Manifest & { readonly format: unknown } {
-  try {
-    return JSON.parse(line) as Manifest & { readonly format: unknown }
-  } catch (error) {
-    throw damaged(`its checksum fits, but it is not JSON (${String(error)})`)
   }
 }
 
@@ -117,11 +102,4 @@ export function isRun({ id, list, pieces, records, plainBytes, storedBytes }: Ru
 
 function isCount(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0
-}
-
-function toAscii(json: string): string {
-  return json.replaceAll(
-    /[\u007f-\uffff]/g,
-    (char) => `\\u${char.charCodeAt(0).toString(16).padStart(4, '0')}`,
-  )
 }

@@ -5,6 +5,7 @@
  */
 import { Buffer } from 'node:buffer'
 import { ByteReader } from '../../base/byte-reader.ts'
+import type { ByteString } from '../../base/bytes.ts'
 import type { KeyValue } from '../../base/machine.ts'
 import type { ObjectStore } from '../../env/object-store.ts'
 import { backupError } from './backup-error.ts'
@@ -35,13 +36,18 @@ export async function readList({ store, codec }: RunSource, run: Run): Promise<r
   return chunks
 }
 
-/** Batches of records, keys ascending. */
-export async function* readRun(source: RunSource, run: Run): AsyncGenerator<readonly RunRecord[]> {
+/** Batches of the records from key `from` on, keys ascending. */
+export async function* readRun(
+  source: RunSource,
+  run: Run,
+  from: ByteString = '',
+): AsyncGenerator<readonly RunRecord[]> {
   const chunks = await readList(source, run)
+  const first = from === '' ? 0 : await seek(source, run, chunks, from)
   const joiner = new RecordJoiner()
   const ahead: Promise<Buffer>[] = []
   let records = 0
-  for (let at = 0, next = 0; at < chunks.length; at++) {
+  for (let at = first, next = first; at < chunks.length; at++) {
     while (next < chunks.length && next <= at + PREFETCH_CHUNKS) {
       const fetching = readChunk(source.store, source.codec, run.id, chunks[next] as ChunkName)
       // Whoever stops reading leaves it behind; whoever reads on meets its failure below.
@@ -52,12 +58,29 @@ export async function* readRun(source: RunSource, run: Run): AsyncGenerator<read
     const plain = await (ahead.shift() as Promise<Buffer>)
     const batch = readRecords(source.store, run, chunks[at] as ChunkName, plain, joiner)
     records += batch.length
-    yield batch
+    yield from === '' ? batch : batch.filter(({ key }) => key >= from)
   }
   joiner.expectEnd()
-  if (records !== run.records) {
+  if (first === 0 && records !== run.records) {
     throw damagedRun(source.store, run, `it has ${records} records, not ${run.records}`)
   }
+}
+
+/** Binary search for the last chunk that starts below `key`. If it starts inside a split value, that value is below `key` too. */
+async function seek(
+  { store, codec }: RunSource,
+  run: Run,
+  chunks: readonly ChunkName[],
+  key: ByteString,
+): Promise<number> {
+  let low = 0
+  for (let high = chunks.length - 1; low < high; ) {
+    const middle = Math.ceil((low + high) / 2)
+    const plain = await readChunk(store, codec, run.id, chunks[middle] as ChunkName)
+    if (new ByteReader(plain).byteString() < key) low = middle
+    else high = middle - 1
+  }
+  return low
 }
 
 function readRecords(
@@ -117,9 +140,10 @@ class Cursor {
 export async function* readState(
   source: RunSource,
   runs: readonly Run[],
+  from: ByteString = '',
 ): AsyncGenerator<readonly KeyValue[]> {
   // The newest first: of equal keys the first that is met counts.
-  const cursors = runs.map((run) => new Cursor(readRun(source, run))).reverse()
+  const cursors = runs.map((run) => new Cursor(readRun(source, run, from))).reverse()
   try {
     for (const cursor of cursors) await cursor.load()
     let batch: KeyValue[] = []

@@ -18,7 +18,7 @@ import {
 import { refuseLife } from './row-life.ts'
 
 /** The catalog is one record, written anew by each change. */
-const COLLECTIONS_MAX = 4_096
+export const COLLECTIONS_MAX = 4_096
 const DATABASES_MAX = 64
 /** Without the dynamic one. */
 export const FIELDS_MAX = 64

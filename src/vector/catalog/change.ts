@@ -85,6 +85,8 @@ export type RefusalKind =
   | 'indexNotFound'
   | 'indexExists'
   | 'collectionLoaded'
+  | 'snapshotNotFound'
+  | 'snapshotPinned'
   | 'limitExceeded'
   | 'invalid'
 

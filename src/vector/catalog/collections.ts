@@ -3,6 +3,7 @@
  * what its rows are lies in shards.
  */
 import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
+import { META_PREFIX } from '../../base/machine.ts'
 import { rememberLast } from '../../base/remember-last.ts'
 import { fromWideJson, toWideJson } from '../../base/wide-json.ts'
 import type { Field, Schema } from '../schema.ts'
@@ -37,6 +38,8 @@ export type Collection = {
   /** Rows go to one of the partitions by the hash of a field; clients name none. */
   readonly hasPartitionKey: boolean
   readonly indexes: readonly Index[]
+  /** Set by a restore: generated keys below this may be in use, although this cluster did not assign them. */
+  readonly minRowId?: number
   /** Partitions whose rows are searched; null: none are, and none is in memory for that. */
   readonly loaded: readonly number[] | null
   readonly createdMs: number
@@ -71,6 +74,9 @@ export type Collections = {
   readonly dropped: readonly DroppedCollection[]
 }
 
+export const COLLECTIONS_KEY: ByteString = `${META_PREFIX}collections`
+/** The record is written, sent and read as a whole at each change. */
+export const COLLECTIONS_BYTES_MAX: number = 16 * 1024 * 1024
 export const DEFAULT_DATABASE = 'default'
 export const DEFAULT_PARTITION = '_default'
 const FORMAT_VERSION = 1

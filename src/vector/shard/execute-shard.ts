@@ -29,6 +29,7 @@ import {
   sequenceOfPiece,
   u64Bytes,
 } from './shard-records.ts'
+import { executeSnapshotStep, isSnapshotStep, PINS_KEY, pinnedBelow, SnapshotStep } from './snapshot-steps.ts'
 
 /**
  *   write  rows, pieces …   how many rows the pieces insert
@@ -49,6 +50,7 @@ export const ShardStep = {
   head: 'head',
   merges: 'merges',
   drop: 'drop',
+  ...SnapshotStep,
 } as const
 
 /** Records of one merge: decoding and encoding them takes about 3 ms, in which nobody else is served. */
@@ -59,6 +61,8 @@ const RECEIPTS_PER_PIECE = 32
 
 /** A write to a shard that was dropped. Nothing else that is answered has no bytes. */
 const DROPPED: ByteString = ''
+/** The reply to `drop` while a snapshot pins the shard. */
+const PINNED: ByteString = 'pinned'
 
 export type WrittenReply = { readonly time: HybridTime }
 export type HeadReply = Omit<ShardHead, 'isDropped'>
@@ -79,6 +83,7 @@ export const executeShardStep: ShardExecutor = (records, args, isQuery) => {
     const [rows = '0', ...guarded] = rest
     return guardedWrite(records, head, guarded, (pieces) => write(records, head, [rows, ...pieces]))
   }
+  if (isSnapshotStep(step)) return executeSnapshotStep(records, head, args, isQuery)
   const found = records.get(MERGES_KEY)
   if (found === undefined) return undefined
   const merges = parseMerges(found)
@@ -116,6 +121,10 @@ function merge(
 ): ByteString | undefined {
   const [, first, last, keyField, keepsDeletions, living] = args
   assert(living !== undefined, 'a merge says which rows live')
+  const pins = records.get(PINS_KEY)
+  if (pins === undefined) return undefined
+  // A merge keeps only the rows that are live now, so it could remove rows of a snapshot.
+  if (Number(first) < pinnedBelow(pins)) return formatMerges(NO_MERGES)
   const run = records.range(pieceKey(Number(first)), pieceKey(Number(last) + 1), RUN_RECORDS_MAX + 1)
   if (run === undefined) return undefined
   assert(run.length <= RUN_RECORDS_MAX, 'too many records for one merge')
@@ -141,12 +150,16 @@ function drop(
   hasMerges: boolean,
   limit: number,
 ): ByteString | undefined {
+  const pins = records.get(PINS_KEY)
+  if (pins === undefined) return undefined
+  if (pinnedBelow(pins) > 0) return PINNED
   const pieces = records.range(pieceKey(0), pieceKey(head.next), limit)
   const receipts = listReceipts(records, limit * RECEIPTS_PER_PIECE)
   const reservation = records.get(RESERVATION_KEY)
   if (pieces === undefined || receipts === undefined || reservation === undefined) return undefined
   for (const { key, value } of [...pieces, ...receipts]) records.write(key, null, value)
   if (reservation !== null) records.write(RESERVATION_KEY, null, reservation)
+  if (pins !== null) records.write(PINS_KEY, null, pins)
   if (hasMerges) records.write(MERGES_KEY, null)
   if (!head.isDropped) records.write(HEAD_KEY, formatHead({ ...head, isDropped: true }))
   return u64Bytes(BigInt(Math.max(pieces.length, Math.floor(receipts.length / RECEIPTS_PER_PIECE))))
@@ -191,12 +204,13 @@ export function parseHeadReply(reply: ByteString): HeadReply | null {
   return reply === DROPPED ? null : parseHead(reply)
 }
 
-/** How many pieces went; fewer than the limit: all are gone. */
-export function parseDropped(reply: ByteString): number {
-  return Number(readU64(reply, 0))
+/** How many records were removed; fewer than the limit means all. Null if a snapshot still pins the shard. */
+export function parseDropped(reply: ByteString): number | null {
+  return reply === PINNED ? null : Number(readU64(reply, 0))
 }
 
 /** Whether the step inserts rows. Tombstones do not count: a full disk must accept them. */
 export function makesShardGrow(args: readonly ByteString[]): boolean {
+  if (args[0] === ShardStep.import) return true
   return (args[0] === ShardStep.write || args[0] === ShardStep.guardedWrite) && args[1] !== '0'
 }

@@ -125,7 +125,7 @@ test('receipts last a full epoch, and are deleted by later requests and with the
       JSON.stringify({ keyField, request: { id: String(id), delivery: null, result: 0 } }),
     ])
   write(shard, upsert(1), { unchangedSince: 1, reserve })
-  while (parseDropped(shard.run([ShardStep.drop, '2'])) >= 2);
+  while (parseDropped(shard.run([ShardStep.drop, '2']))! >= 2);
   assert.deepEqual([...shard.records.keys()], [HEAD_KEY])
   assert.equal(send('ab'), 'dropped')
 })

@@ -103,14 +103,16 @@ export class CompactionScheduler {
   }
 
   async #compactIfDue(feed: ShardFeed, { rowCount, wasteCount }: ShardStatus): Promise<void> {
-    const { merges, loose } = feed
+    const { merges, loose, pinnedBelow } = feed
     const before = this.#swept.get(feed) ?? 0
     // The rows were loaded anew: what was merged away does not count any more.
     const waste = wasteCount < before ? wasteCount : wasteCount - before
-    if (merges.wanted > merges.swept || waste >= Math.max(WASTE_MIN, rowCount)) {
+    const isFullDue = merges.wanted > merges.swept || waste >= Math.max(WASTE_MIN, rowCount)
+    // A full compaction waits for snapshot exports. Newer small records are merged meanwhile.
+    if (isFullDue && pinnedBelow === 0) {
       loose.take()
       if (await new ShardCompaction(this.#world, feed, true).run(0)) this.#swept.set(feed, wasteCount)
     } else if (loose.count >= LOOSE_RECORDS_MIN)
-      await new ShardCompaction(this.#world, feed, false).run(loose.take())
+      await new ShardCompaction(this.#world, feed, false).run(Math.max(loose.take(), pinnedBelow))
   }
 }

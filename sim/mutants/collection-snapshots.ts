@@ -1,0 +1,57 @@
+/** Bugs in collection snapshots, their garbage collection and restore jobs. */
+import { type Edit, edit, type Mutant } from './mutant.ts'
+
+const SNAPSHOTS = 'src/server/collections/snapshots'
+const STEPS = 'src/vector/shard/snapshot-steps.ts'
+const SHARD = 'src/vector/shard/execute-shard.ts'
+
+function bug(name: string, source: string, ...edits: readonly Edit[]): Mutant {
+  return { name: `collection-snapshot-${name}`, source, edits, extra: 'collections' }
+}
+
+export const COLLECTION_SNAPSHOT_MUTANTS: readonly Mutant[] = [
+  bug(
+    'early-gc',
+    'a pending export is a root of garbage collection',
+    edit(`${SNAPSHOTS}/collect-garbage.ts`, "if (phase === 'PENDING') attempts.set(id, epoch)", ''),
+  ),
+  bug(
+    'partial-publish',
+    'a restore is published only when every shard is complete',
+    edit(
+      `${SNAPSHOTS}/restore-jobs.ts`,
+      'const targets = shards.map(',
+      'const targets = shards.slice(job.epoch > 1 ? 1 : 0).map(',
+    ),
+  ),
+  bug(
+    'late-worker-refills-a-dropped-target',
+    'the head of a dropped shard fences imports',
+    edit(
+      STEPS,
+      'if (head.isDropped) return GONE',
+      'if (head.isDropped && step !== SnapshotStep.import) return GONE',
+    ),
+  ),
+  bug(
+    'late-worker-rewinds-the-cursor',
+    'an import below the cursor changes nothing',
+    edit(STEPS, ' || Number(to) <= head.next', ''),
+  ),
+  bug(
+    'failed-target-is-kept',
+    'a failed restore removes its target',
+    edit('src/vector/snapshot/change-restores.ts', 'collections: { ...collections, dropped }', 'collections'),
+  ),
+  bug(
+    'compaction-ignores-the-pin',
+    'records below a cut are immutable until they are exported',
+    edit(SHARD, 'Number(first) < pinnedBelow(pins)', 'false'),
+    edit('src/server/collections/shard-feed.ts', 'return this.#pinnedBelow ?? 0', 'return 0'),
+  ),
+  bug(
+    'drop-ignores-the-pin',
+    'a snapshot outlives its collection',
+    edit(SHARD, 'pinnedBelow(pins) > 0', 'false'),
+  ),
+]

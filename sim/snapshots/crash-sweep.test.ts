@@ -1,0 +1,23 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { FAULTS, runSnapshotSeed, runSnapshots } from './run-snapshots.ts'
+
+/** The leader crashes at every step. `SNAPSHOT_FAULTS=all` takes every step for the other faults too. */
+const STRIDE = process.env['SNAPSHOT_FAULTS'] === 'all' ? 1 : 9
+
+for (const kind of FAULTS) {
+  test(`${kind} during create, export, restore, drop and GC: the restore is row-exact and nothing remains`, async (context) => {
+    const run = (step: number): Promise<boolean> =>
+      runSnapshots(1, { kind, step }).catch((cause: unknown) => {
+        throw new Error(`${kind} at step ${step}`, { cause })
+      })
+    let step = 1
+    while (await run(step)) step += kind === 'crash' ? 1 : STRIDE
+    assert(step > 100, `the run has only ${step} steps`)
+    context.diagnostic(`the run ends before step ${step}`)
+  })
+}
+
+test('workers that resume after their job has ended change nothing', async () => {
+  for (let seed = 1; seed <= 5; seed++) await runSnapshotSeed(seed)
+})

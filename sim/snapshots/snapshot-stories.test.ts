@@ -1,0 +1,248 @@
+/** Failures and deadlines of snapshots and restores. Every story ends with the check that nothing is left behind. */
+import assert from 'node:assert/strict'
+import { Buffer } from 'node:buffer'
+import { test } from 'node:test'
+import { sleep } from '../../src/env/clock.ts'
+import type { SnapshotApi } from '../../src/server/collections/snapshots/snapshot-api.ts'
+import type { RestoreInfo } from '../../src/server/collections/snapshots/snapshot-info.ts'
+import type { SimNode } from '../cluster/sim-node.ts'
+import { createRequest, ofCollection, renameRequest } from '../workloads/row-messages.ts'
+import { hasEnded, type ModelSnapshot } from '../workloads/snapshot-user.ts'
+import {
+  checkNothingRemains,
+  createSnapshotWorld,
+  leaderMetric,
+  type SnapshotWorld,
+} from './snapshot-world.ts'
+
+type Scene = SnapshotWorld & { readonly node: SimNode; readonly api: SnapshotApi }
+
+const TARGET = { database: 'default', collection: 'target' }
+const TIMEOUT_MS = 20_000
+const MIB = 1024 * 1024
+const KEEP_MS = 30_000
+
+function story(name: string, run: (scene: Scene) => Promise<void>): void {
+  test(name, async () => {
+    const world = await createSnapshotWorld(name, 1, { restoreTimeoutMs: TIMEOUT_MS, keepDroppedMs: KEEP_MS })
+    const node = world.cluster.nodes[0] as SimNode
+    const play = async (): Promise<void> => {
+      await world.user.createCollection(2)
+      for (let writes = 0; writes < 10; writes++) await world.user.insert()
+      await run({ ...world, node, api: node.running?.snapshots ?? assert.fail('the node is down') })
+    }
+    await world.settle(name, play(), 600_000)
+    world.bucket.setFaults(null)
+    await checkNothingRemains(world)
+  })
+}
+
+async function committed({ user, api }: Scene): Promise<ModelSnapshot> {
+  const snapshot = await user.snapshot()
+  await user.until(async () => ((await api.describe(snapshot.ref)).state === 'COMMITTED' ? true : null))
+  return snapshot
+}
+
+function start({ api }: Scene, { ref }: ModelSnapshot): Promise<number> {
+  return api.restore({ kind: 'snapshot', ...ref }, TARGET)
+}
+
+async function failure({ user, api }: Scene, id: number): Promise<RestoreInfo> {
+  const job = await user.until(() => api.job(id).then((info) => (hasEnded(info) ? info : null)))
+  assert.equal(job.state, 'Failed')
+  return job
+}
+
+async function restoresExactly(scene: Scene, snapshot: ModelSnapshot): Promise<void> {
+  const { state, reason } = await scene.user.checkRestore(await start(scene, snapshot), snapshot)
+  assert.equal(state, 'Completed', reason)
+}
+
+/** The first segment of each shard is copied; later ones never arrive. */
+function stallLaterSegments({ bucket }: Scene): void {
+  bucket.setFaults(({ name }) => (/runs\/\w+1\//.test(name) ? { kind: 'stall' } : null))
+}
+
+story('any one corrupt or missing object fails the restore and is named', async (scene) => {
+  const { bucket } = scene
+  const snapshot = await committed(scene)
+  const store = bucket.connect()
+  assert(bucket.names().length > 10)
+  for (const name of bucket.names()) {
+    const bytes = await store.get(name)
+    for (const harm of [() => bucket.flipBit(name, 20, 0), () => bucket.lose(name)]) {
+      harm()
+      const { reason } = await failure(scene, await start(scene, snapshot))
+      assert.match(reason, new RegExp(`^6021 snapshotCorrupt: .*${name.split('/').at(-1)}`))
+    }
+    await store.put(name, bytes)
+  }
+  assert(leaderMetric(scene, 'holdfast_restore_recent_failures') > 0)
+  await restoresExactly(scene, snapshot)
+  assert.equal(leaderMetric(scene, 'holdfast_restore_recent_failures'), 0)
+})
+
+story('an unreachable store fails restores with its error, and loses no snapshot', async (scene) => {
+  const { bucket, user, api, clock } = scene
+  const exported = await committed(scene)
+  bucket.setFaults(() => ({ kind: 'error', error: 'connectionRefused' }))
+  const pending = await user.snapshot()
+  await user.deleteSome()
+  await user.compact()
+  assert.match((await failure(scene, await start(scene, exported))).reason, /^3003 connectionRefused/)
+  assert.match(
+    (await failure(scene, await start(scene, pending))).reason,
+    /^timed out after 20 s.*connectionRefused/,
+  )
+  assert.match((await api.describe(pending.ref)).problem, /connectionRefused/)
+  assert(leaderMetric(scene, 'holdfast_snapshot_store_failures') > 0)
+  bucket.setFaults(null)
+  await sleep(clock, 60_000)
+  await restoresExactly(scene, pending)
+  assert.equal(leaderMetric(scene, 'holdfast_snapshot_store_failures'), 0)
+})
+
+story('an export that fills the store removes its objects before it tries again', async (scene) => {
+  const { bucket, user, api } = scene
+  bucket.setFaults(({ operation }) =>
+    operation === 'put' && bucket.names().length >= 4 ? { kind: 'error', error: 'diskFull' } : null,
+  )
+  const snapshot = await user.snapshot()
+  await user.until(async () => /diskFull/.exec((await api.describe(snapshot.ref)).problem))
+  await user.until(async () => (bucket.names().length === 0 ? true : null))
+  bucket.setFaults(null)
+  await restoresExactly(scene, snapshot)
+})
+
+story('a disk that fills during a restore fails it', async (scene) => {
+  const { node, clock, bucket } = scene
+  const snapshot = await committed(scene)
+  stallLaterSegments(scene)
+  const id = await start(scene, snapshot)
+  await sleep(clock, 500)
+  node.disk.setCapacity(20 * MIB)
+  const filler = await node.disk.disk().open('filler', 'create')
+  await filler.truncate((await node.disk.disk().freeSpace()).freeBytes - MIB)
+  await filler.close()
+  await sleep(clock, 6_000)
+  bucket.setFaults(null)
+  bucket.releaseStalls()
+  const { reason, tasks } = await failure(scene, id)
+  assert.match(reason, /^2002 diskFull/)
+  assert(tasks.Completed > 0 && tasks.Failed > 0)
+})
+
+story('a running job hides its target, holds its snapshot, and ends by cancel or timeout', async (scene) => {
+  const { api, clock, user } = scene
+  const snapshot = await committed(scene)
+  stallLaterSegments(scene)
+  const id = await start(scene, snapshot)
+  await sleep(clock, 5_000)
+  assert.partialDeepStrictEqual(await api.job(id), {
+    state: 'InProgress',
+    tasks: { InProgress: 2, Completed: 2 },
+  })
+  assert.partialDeepStrictEqual(await user.admin.insist('HasCollection', ofCollection('target')), {
+    value: false,
+  })
+  assert(leaderMetric(scene, 'holdfast_restore_stalled_seconds') > 4)
+  await assert.rejects(api.drop(snapshot.ref), /active pins exist \(restore job/)
+  await assert.rejects(start(scene, snapshot), /target already exists in database default: restore job/)
+  assert.equal((await api.cancel(id)).reason, 'cancelled by request')
+  assert.equal(leaderMetric(scene, 'holdfast_restore_recent_failures'), 0)
+  assert.match((await failure(scene, await start(scene, snapshot))).reason, /^timed out/)
+})
+
+story('a collection that takes the name during a restore keeps it', async (scene) => {
+  const { bucket, user } = scene
+  const snapshot = await committed(scene)
+  stallLaterSegments(scene)
+  const id = await start(scene, snapshot)
+  await user.admin.insist(
+    'CreateCollection',
+    createRequest('target', { shardCount: 1, isKeyed: false, isAutoId: false }),
+  )
+  bucket.setFaults(null)
+  bucket.releaseStalls()
+  assert.match((await failure(scene, id)).reason, /target already exists in database default/)
+  await user.checkRows('target', new Map())
+})
+
+story('garbage collection fails closed, has a dry run, and leaves foreign objects alone', async (scene) => {
+  const { bucket, api } = scene
+  await committed(scene)
+  const store = bucket.connect()
+  const manifest = bucket.names()[0] as string
+  const orphan = manifest.replace('/1/', '/99/')
+  const foreign = ['backups/b', 'runs/a/b', 'snapshots/other/1/manifest-00000001', `${manifest}.copy`]
+  for (const name of [orphan, ...foreign]) await store.put(name, Buffer.from('x'))
+  const all = bucket.names()
+  assert.deepEqual((await api.collectGarbage(true)).garbage, ['99/manifest-00000001'])
+  bucket.flipBit(manifest, 20, 0)
+  await assert.rejects(api.collectGarbage(false), {
+    name: 'snapshotCorrupt',
+    message: /^nothing was deleted/,
+  })
+  assert.deepEqual(bucket.names(), all)
+  bucket.flipBit(manifest, 20, 0)
+  await api.collectGarbage(false)
+  assert.deepEqual(
+    bucket.names(),
+    all.filter((name) => name !== orphan),
+  )
+  await store.delete(foreign)
+})
+
+story(
+  'snapshots of a dropped collection are kept under its last name, and longer while pinned',
+  async (scene) => {
+    const { api, user, clock, bucket } = scene
+    const [, pinned] = [await user.snapshot(), await user.snapshot()]
+    await api.pin(pinned.ref, (2 * KEEP_MS) / 1_000)
+    await user.admin.insist('RenameCollection', renameRequest(user.collection, 'target'))
+    await user.admin.insist('DropCollection', ofCollection('target'))
+    await sleep(clock, KEEP_MS - 2_000)
+    assert.equal((await api.list(TARGET)).length, 2)
+    await sleep(clock, 4_000)
+    assert.deepEqual(
+      (await api.list(TARGET)).map(({ name }) => name),
+      [pinned.ref.name],
+    )
+    assert.equal(leaderMetric(scene, 'holdfast_snapshot_active_pins'), 1)
+    await restoresExactly(scene, { ...pinned, ref: { ...pinned.ref, ...TARGET } })
+    await sleep(clock, KEEP_MS + 2_000)
+    assert.deepEqual([await api.list(null), bucket.names()], [[], []])
+  },
+)
+
+story('restored rows expire when the originals would have', async (scene) => {
+  const { user, clock } = scene
+  await sleep(clock, 20_000)
+  await user.insert()
+  const properties = [{ key: 'collection.ttl.seconds', value: '30' }]
+  await user.admin.insist('AlterCollection', {
+    ...ofCollection(user.collection),
+    properties,
+    delete_keys: [],
+  })
+  const snapshot = await committed(scene)
+  await sleep(clock, 8_000)
+  await restoresExactly(scene, snapshot)
+  await sleep(clock, 4_000)
+  await user.checkRows('target', new Map([...snapshot.rows].slice(-4)))
+  for (const name of ['target', user.collection])
+    await user.admin.insist('DropCollection', ofCollection(name))
+})
+
+test('a cluster without a shared store names the option', async () => {
+  const { cluster, user, settle } = await createSnapshotWorld(1, 2, {
+    store: null,
+    localStore: 'sim://objects',
+  })
+  await settle('a collection', user.createCollection(1))
+  const api = cluster.nodes[0]?.running?.snapshots ?? assert.fail('the node is down')
+  await assert.rejects(
+    settle('create', api.create({ ...TARGET, collection: user.collection, name: 's' }, '')),
+    { name: 'invalidConfiguration', hint: /--snapshot-store/ },
+  )
+})

@@ -1,0 +1,51 @@
+/** `holdfast snapshot`: collection snapshots and restore jobs of a running cluster. */
+import type { Command } from 'commander'
+import type { CommandContext } from '../command-context.ts'
+import type { SnapshotAction, SnapshotFlags } from '../snapshot/snapshot-commands.ts'
+import { withNodeFlags } from './node-flags.ts'
+
+export function addSnapshotCommand(
+  program: Command,
+  context: CommandContext,
+  finish: (code: number) => void,
+): void {
+  const snapshot = program.command('snapshot').summary('create and restore snapshots of collections')
+  const add = (action: SnapshotAction, usage: string, summary: string): Command => {
+    const command = snapshot
+      .command(`${action} ${usage}`.trim())
+      .summary(summary)
+      .description(`${summary[0]?.toUpperCase()}${summary.slice(1)}.`)
+    withNodeFlags(command).option('--json', 'print JSON')
+    if (usage.includes('collection')) command.option('--database <NAME>', 'database of the collection')
+    return command.action(async () => {
+      const { runSnapshotCommand } = await import('../snapshot/snapshot-commands.ts')
+      finish(await runSnapshotCommand(action, command.args, command.opts<SnapshotFlags>(), context))
+    })
+  }
+  add('create', '<collection> <name>', 'create a snapshot and wait for its export')
+    .option('--description <TEXT>', 'description to store with the snapshot')
+    .option('--no-wait', 'return as soon as the snapshot exists')
+  add('list', '[collection]', 'list snapshots, including those of dropped collections')
+  add('describe', '<collection> <name>', 'show a snapshot and its URL')
+  add('drop', '<collection> <name>', 'drop a snapshot')
+  add('pin', '<collection> <name>', 'protect a snapshot from being dropped').option(
+    '--ttl <DURATION>',
+    'lifetime of the pin, up to 30d (default: until it is removed)',
+  )
+  add('unpin', '<pin>', 'remove a pin')
+  withRestoreTarget(add('restore', '[collection] [name]', 'restore a snapshot as a new collection')).option(
+    '--from <URL>',
+    'restore the snapshot at this URL, which may belong to another cluster',
+  )
+  add('jobs', '', 'list restore jobs')
+  add('wait', '<job>', 'wait for a restore job')
+  add('cancel', '<job>', 'cancel a restore job and remove its target')
+  add('gc', '', 'delete unreferenced snapshot objects now').option('--dry-run', 'only list them')
+}
+
+export function withRestoreTarget(command: Command): Command {
+  return command
+    .option('--to <NAME>', 'name of the new collection (default: that of the source)')
+    .option('--to-database <NAME>', 'database of the new collection (default: as --database)')
+    .option('--no-wait', 'return as soon as the restore job exists')
+}

@@ -1,0 +1,109 @@
+/** The text output of `holdfast snapshot`. */
+import type {
+  GarbageReport,
+  RestoreInfo,
+  SnapshotDetails,
+  SnapshotInfo,
+} from '../../server/collections/snapshots/snapshot-info.ts'
+import { DEFAULT_DATABASE } from '../../vector/catalog/collections.ts'
+import type { QualifiedName } from '../../vector/snapshot/snapshot-state.ts'
+import { renderColumns } from '../columns.ts'
+import { counted, showBytes } from '../status/render-status.ts'
+
+export function qualified({ database, collection }: QualifiedName): string {
+  return database === DEFAULT_DATABASE ? collection : `${collection} (database ${database})`
+}
+
+export function showSeconds(milliseconds: number): string {
+  return `${(milliseconds / 1_000).toFixed(1)} s`
+}
+
+export function showTime(atMs: number): string {
+  return new Date(atMs).toISOString().replace(/[.]\d+/, '')
+}
+
+export function renderSnapshots(snapshots: readonly SnapshotInfo[]): string {
+  if (snapshots.length === 0) return 'no snapshots'
+  return renderColumns(
+    ['ID', 'DATABASE', 'COLLECTION', 'NAME', 'STATE', 'CREATED', 'SIZE', 'PINS', 'NOTE'],
+    snapshots.map((one) => [
+      one.id,
+      one.database,
+      one.collection,
+      one.name,
+      stateOf(one),
+      showTime(one.createdMs),
+      sizeOf(one),
+      one.pins.length,
+      noteOf(one),
+    ]),
+  )
+}
+
+export function renderSnapshot(snapshot: SnapshotDetails): string {
+  const pins = snapshot.pins.map(({ id, expiresMs }) =>
+    expiresMs === null ? id : `${id} (until ${showTime(expiresMs)})`,
+  )
+  const lines = {
+    name: `${snapshot.name} (id ${snapshot.id})`,
+    collection: qualified(snapshot),
+    description: snapshot.description,
+    state: stateOf(snapshot),
+    created: showTime(snapshot.createdMs),
+    size: sizeOf(snapshot),
+    partitions: snapshot.partitions.join(', '),
+    pins: pins.join(', '),
+    url: snapshot.url,
+    note: noteOf(snapshot),
+  }
+  return Object.entries(lines)
+    .flatMap(([label, text]) => (text === '' ? [] : `${label.padEnd(13)}${text}`))
+    .join('\n')
+}
+
+export function renderJobs(jobs: readonly RestoreInfo[]): string {
+  if (jobs.length === 0) return 'no restore jobs'
+  return renderColumns(
+    ['JOB', 'SOURCE', 'TARGET', 'STATE', 'PROGRESS', 'TASKS', 'STARTED', 'ELAPSED', 'REASON'],
+    jobs.map((job) => [
+      job.id,
+      job.source,
+      qualified(job),
+      job.state,
+      `${job.progress}%`,
+      `${job.tasks.Completed}/${Object.values(job.tasks).reduce((sum, count) => sum + count)}`,
+      showTime(job.startedMs),
+      showSeconds(job.elapsedMs),
+      job.reason,
+    ]),
+  )
+}
+
+export function renderGarbage({
+  dryRun,
+  location,
+  garbage,
+  garbageObjects,
+  garbageBytes,
+  referencedObjects,
+}: GarbageReport): string {
+  const summary = `${counted(garbageObjects, 'object')} (${showBytes(garbageBytes)}) in ${location}; ${referencedObjects} in use`
+  return dryRun ? [...garbage, `would delete ${summary}`].join('\n') : `deleted ${summary}`
+}
+
+function stateOf({ state, progress }: SnapshotInfo): string {
+  return state === 'PENDING' ? `${state} ${progress}%` : state
+}
+
+export function sizeOf({ storedBytes }: SnapshotInfo): string {
+  return storedBytes === null ? '-' : showBytes(storedBytes)
+}
+
+function noteOf({ problem, expiresMs, pins }: SnapshotInfo): string {
+  const notes = problem === '' ? [] : [`export failing: ${problem}`]
+  if (expiresMs !== null)
+    notes.unshift(
+      `collection dropped; kept ${pins.length > 0 ? 'while pinned' : `until ${showTime(expiresMs)}`}`,
+    )
+  return notes.join('; ')
+}

@@ -1,0 +1,105 @@
+/**
+ * One `holdfast snapshot` command's connection to a node: requests, waiting for background work, and output.
+ *
+ * Failure model: waiting survives elections and a restart of the node. Interrupting the command does not stop the work.
+ */
+import { setTimeout as delay } from 'node:timers/promises'
+import { storageError, toStorageError } from '../../base/errors.ts'
+import type { SnapshotSubcommand } from '../../redis/server-facts.ts'
+import type { RestoreInfo } from '../../server/collections/snapshots/snapshot-info.ts'
+import { askNode, type NodeTarget } from '../ask-node.ts'
+import type { CommandContext } from '../command-context.ts'
+import type { NodeFlags } from '../commands/node-flags.ts'
+import { findNode } from '../find-node.ts'
+import { createProgressBar } from '../progress-bar.ts'
+import { qualified, showSeconds } from './render-snapshots.ts'
+
+const POLL_MS = 100
+const OUTAGE_MS_MAX = 60_000
+/** These subcommands wait for the object store, including its retries. */
+const STORE_SUBCOMMANDS: readonly SnapshotSubcommand[] = ['gc', 'restoreurl', 'restorebackup']
+const STORE_TIMEOUT_MS = 600_000
+
+export type SessionFlags = NodeFlags & { readonly json?: true; readonly wait?: boolean }
+
+export class SnapshotSession {
+  readonly context: CommandContext
+  readonly #flags: SessionFlags
+  #target: NodeTarget | null = null
+
+  constructor(flags: SessionFlags, context: CommandContext) {
+    this.#flags = flags
+    this.context = context
+  }
+
+  async ask<Reply>(subcommand: SnapshotSubcommand, ...args: readonly string[]): Promise<Reply> {
+    this.#target ??= await findNode(this.#flags, this.context)
+    const timeoutMs = STORE_SUBCOMMANDS.includes(subcommand) ? STORE_TIMEOUT_MS : undefined
+    return JSON.parse(
+      await askNode(this.#target, ['HOLDFAST.SNAPSHOT', subcommand, ...args], timeoutMs),
+    ) as Reply
+  }
+
+  print(value: unknown, text: string): void {
+    this.context.write(`${this.#flags.json === true ? JSON.stringify(value, null, 2) : text.trimEnd()}\n`)
+  }
+
+  /** Polls until `labelOf` returns null, or once with `--no-wait`. */
+  async follow<Status extends { readonly progress: number }>(
+    read: () => Promise<Status>,
+    labelOf: (status: Status) => string | null,
+  ): Promise<Status> {
+    const bar = createProgressBar(this.context)
+    try {
+      for (;;) {
+        const status = await retryDuringOutage(read)
+        const label = labelOf(status)
+        if (label === null || this.#flags.wait === false) return status
+        bar.update(label, status.progress)
+        await delay(POLL_MS)
+      }
+    } finally {
+      bar.clear()
+    }
+  }
+
+  /** Rejects if the job fails. */
+  async followRestore(id: number | string): Promise<void> {
+    let reported = ''
+    const job = await this.follow(
+      () => this.ask<RestoreInfo>('job', String(id)),
+      ({ state, reason }) => {
+        if (state === 'Completed' || state === 'Failed') return null
+        if (reason !== '' && reason !== reported)
+          this.context.writeError(`\nwaiting for the snapshot's export, which is failing: ${reason}\n`)
+        reported = reason
+        return `restore job ${id}: ${state === 'Pending' ? 'waiting' : 'copying'}`
+      },
+    )
+    if (job.state === 'Failed') {
+      if (this.#flags.json === true) this.print(job, '')
+      throw storageError('restoreFailed', {
+        message: `job ${id}: ${job.reason}`,
+        hint: 'The job did not create the target collection.',
+      })
+    }
+    this.print(
+      job,
+      job.state === 'Completed'
+        ? `restored ${job.source} as collection ${qualified(job)} in ${showSeconds(job.elapsedMs)} (job ${id}); load it before searching`
+        : `started restore job ${id}; follow it with: holdfast snapshot wait ${id}`,
+    )
+  }
+}
+
+async function retryDuringOutage<Status>(read: () => Promise<Status>): Promise<Status> {
+  const endMs = performance.now() + OUTAGE_MS_MAX
+  for (;;) {
+    try {
+      return await read()
+    } catch (error) {
+      if (!toStorageError(error).retryable || performance.now() >= endMs) throw error
+      await delay(POLL_MS)
+    }
+  }
+}

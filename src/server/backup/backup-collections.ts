@@ -1,0 +1,72 @@
+/** Reads collections out of a backup, fetching only the chunks that hold them. */
+import type { ByteString } from '../../base/bytes.ts'
+import { storageError } from '../../base/errors.ts'
+import { CONTROL_GROUP } from '../../base/ids.ts'
+import type { KeyValue } from '../../base/machine.ts'
+import { decodeCatalog, groupOfSlot } from '../../cluster/catalog.ts'
+import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
+import { shardPrefix } from '../../kv/record-keys.ts'
+import { slotOf } from '../../kv/slot.ts'
+import type { Manifest } from '../../storage/backup/manifest.ts'
+import { type RunSource, readState } from '../../storage/objects/run-reader.ts'
+import type { Run } from '../../storage/objects/run-records.ts'
+import { COLLECTIONS_KEY, type Collections, decodeCollections } from '../../vector/catalog/collections.ts'
+import {
+  EMPTY_HEAD,
+  HEAD_KEY,
+  parseHead,
+  pieceKey,
+  type ShardHead,
+} from '../../vector/shard/shard-records.ts'
+import { refuseNewerBackup } from './saved-state.ts'
+
+export type BackupShard = {
+  readonly head: ShardHead
+  /** The row records from sequence `from` on, with keys relative to the shard. */
+  read(from: number): AsyncIterable<readonly KeyValue[]>
+}
+
+export async function readBackupCollections(source: RunSource, manifest: Manifest): Promise<Collections> {
+  refuseNewerBackup(manifest)
+  return decodeCollections(await readValue(source, runsOf(manifest, CONTROL_GROUP), COLLECTIONS_KEY))
+}
+
+/** Only the slot's owner counts: a former owner may still have had some of the records. */
+export async function openBackupShard(
+  source: RunSource,
+  manifest: Manifest,
+  shard: ByteString,
+): Promise<BackupShard> {
+  const catalog = await readValue(source, runsOf(manifest, CONTROL_GROUP), CATALOG_KEY)
+  const runs = runsOf(manifest, catalog === null ? null : groupOfSlot(decodeCatalog(catalog), slotOf(shard)))
+  const prefix = shardPrefix(shard)
+  const stored = await readValue(source, runs, prefix + HEAD_KEY)
+  const head = stored === null ? EMPTY_HEAD : parseHead(stored)
+  const end = prefix + pieceKey(head.next)
+  return {
+    head,
+    async *read(from) {
+      for await (const batch of readState(source, runs, prefix + pieceKey(from))) {
+        const own = batch.filter(({ key }) => key < end)
+        yield own.map(({ key, value }) => ({ key: key.slice(prefix.length), value }))
+        if (own.length < batch.length) return
+      }
+    },
+  }
+}
+
+function runsOf({ name, groups }: Manifest, id: number | null): readonly Run[] {
+  const found = groups.find(({ group }) => group === id)
+  if (found === undefined)
+    throw storageError('backupDamaged', { message: `backup ${name} lacks a group that the collection needs` })
+  return found.runs
+}
+
+async function readValue(
+  source: RunSource,
+  runs: readonly Run[],
+  key: ByteString,
+): Promise<ByteString | null> {
+  for await (const [first] of readState(source, runs, key)) return first?.key === key ? first.value : null
+  return null
+}

@@ -1,0 +1,56 @@
+/** What clients are told about snapshots and restore jobs. The library returns these, and `--json` prints them. */
+
+export type SnapshotInfo = {
+  readonly id: number
+  readonly name: string
+  readonly description: string
+  readonly database: string
+  readonly collection: string
+  /** A PENDING snapshot is durable in the cluster; a COMMITTED one is complete in the object store. */
+  readonly state: 'PENDING' | 'COMMITTED'
+  /** Percent exported. */
+  readonly progress: number
+  /** Why the export is failing; otherwise empty. */
+  readonly problem: string
+  /** Times are in milliseconds since 1970. */
+  readonly createdMs: number
+  /** Null until it is COMMITTED. */
+  readonly storedBytes: number | null
+  /** Restores the snapshot in another cluster. */
+  readonly url: string
+  readonly pins: readonly { readonly id: number; readonly expiresMs: number | null }[]
+  /** Set if the collection was dropped: when the snapshot will be deleted, unless it is pinned. */
+  readonly expiresMs: number | null
+}
+
+export type SnapshotDetails = SnapshotInfo & { readonly partitions: readonly string[] }
+
+export type RestoreState = 'Pending' | 'InProgress' | 'Completed' | 'Failed'
+
+export type RestoreInfo = {
+  readonly id: number
+  /** The name of the snapshot or backup. */
+  readonly source: string
+  /** The target. */
+  readonly database: string
+  readonly collection: string
+  readonly state: RestoreState
+  /** Percent copied. */
+  readonly progress: number
+  /** Why the job failed, or why the export that it waits for is failing; otherwise empty. */
+  readonly reason: string
+  /** The number of copy tasks in each state. */
+  readonly tasks: Readonly<Record<RestoreState, number>>
+  readonly startedMs: number
+  readonly elapsedMs: number
+}
+
+export type GarbageReport = {
+  readonly dryRun: boolean
+  readonly location: string
+  readonly referencedObjects: number
+  readonly garbageObjects: number
+  readonly garbageBytes: number
+  /** The first 1,000 names, relative to `location`. */
+  readonly garbage: readonly string[]
+}

@@ -1,0 +1,113 @@
+/** The part of the control group's state machine that keeps snapshots and restore jobs (vector/snapshot). */
+import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
+import {
+  type Done,
+  type MachineView,
+  META_PARTITION,
+  META_PREFIX,
+  type Need,
+  type Write,
+} from '../../base/machine.ts'
+import { fromWideJson } from '../../base/wide-json.ts'
+import type { Refusal } from '../../vector/catalog/change.ts'
+import {
+  COLLECTIONS_KEY,
+  type Collection,
+  decodeCollections,
+  encodeCollections,
+} from '../../vector/catalog/collections.ts'
+import { changeSnapshots, markDropped } from '../../vector/snapshot/change-snapshots.ts'
+import type { SnapshotChange } from '../../vector/snapshot/snapshot-change.ts'
+import {
+  type CollectionDescriptor,
+  decodeSnapshotState,
+  encodeSnapshotState,
+  type SnapshotState,
+} from '../../vector/snapshot/snapshot-state.ts'
+
+export const SNAPSHOTS_KEY: ByteString = `${META_PREFIX}snapshots`
+
+export type SnapshotCommand =
+  | { readonly kind: 'changeSnapshots'; readonly change: SnapshotChange }
+  /** `known`: the version that the sender already has. */
+  | { readonly kind: 'readSnapshots'; readonly known: number }
+  | { readonly kind: 'readSnapshotDescriptor'; readonly snapshot: number }
+
+export type SnapshotReply =
+  /** Null: the sender's version is current. */
+  | { readonly kind: 'snapshots'; readonly state: SnapshotState | null }
+  | { readonly kind: 'snapshotDescriptor'; readonly descriptor: CollectionDescriptor | null }
+  | ({ readonly kind: 'refusedChange' } & Refusal)
+
+export function isSnapshotCommand(command: { readonly kind: string }): command is SnapshotCommand {
+  return ['changeSnapshots', 'readSnapshots', 'readSnapshotDescriptor'].includes(command.kind)
+}
+
+export function executeSnapshotCommand(
+  view: MachineView,
+  command: SnapshotCommand,
+  timeMs: number,
+): Done<SnapshotReply> | Need {
+  const key = command.kind === 'readSnapshotDescriptor' ? descriptorKey(command.snapshot) : SNAPSHOTS_KEY
+  const stored = view.get(key)
+  if (stored === undefined) return need(key)
+  if (command.kind === 'readSnapshotDescriptor') {
+    const descriptor = stored === null ? null : (fromWideJson(bytesToUtf8(stored)) as CollectionDescriptor)
+    return done({ kind: 'snapshotDescriptor', descriptor })
+  }
+  const state = decodeSnapshotState(stored)
+  if (command.kind === 'changeSnapshots') return change(view, state, command.change, timeMs)
+  return done({ kind: 'snapshots', state: state.version === command.known ? null : state })
+}
+
+/** What the entry that drops `collection` must also write. Nothing unless the collection has snapshots. */
+export function writesForDrop(
+  view: MachineView,
+  collection: Collection,
+  timeMs: number,
+): readonly Write[] | Need {
+  const stored = view.get(SNAPSHOTS_KEY)
+  if (stored === undefined) return need(SNAPSHOTS_KEY)
+  const before = decodeSnapshotState(stored)
+  const state = markDropped(before, collection, timeMs)
+  return state === before
+    ? []
+    : [write(SNAPSHOTS_KEY, encodeSnapshotState({ ...state, version: before.version + 1 }))]
+}
+
+function change(
+  view: MachineView,
+  before: SnapshotState,
+  wanted: SnapshotChange,
+  timeMs: number,
+): Done<SnapshotReply> | Need {
+  const stored = view.get(COLLECTIONS_KEY)
+  if (stored === undefined) return need(COLLECTIONS_KEY)
+  const outcome = changeSnapshots({ state: before, collections: decodeCollections(stored), timeMs }, wanted)
+  if ('refusal' in outcome) return done({ kind: 'refusedChange', ...outcome })
+  if (outcome.state === before) return done({ kind: 'snapshots', state: before })
+  const { collections, descriptor } = outcome
+  const state = { ...outcome.state, version: before.version + 1 }
+  const writes = [write(SNAPSHOTS_KEY, encodeSnapshotState(state))]
+  if (descriptor !== undefined) writes.push(write(descriptorKey(descriptor.snapshot), descriptor.value))
+  if (collections === undefined) return done({ kind: 'snapshots', state }, writes)
+  const version = collections.version + 1
+  writes.push(write(COLLECTIONS_KEY, encodeCollections({ ...collections, version })))
+  return { ...done({ kind: 'snapshots', state }, writes), scope: String(version) }
+}
+
+function descriptorKey(snapshot: number): ByteString {
+  return `${SNAPSHOTS_KEY} ${snapshot}`
+}
+
+function need(key: ByteString): Need {
+  return { kind: 'need', keys: [key], ranges: [] }
+}
+
+function write(key: ByteString, value: ByteString | null): Write {
+  return { partition: META_PARTITION, key, value }
+}
+
+function done(reply: SnapshotReply, writes: readonly Write[] = []): Done<SnapshotReply> {
+  return { kind: 'done', writes, clearsData: false, reply }
+}

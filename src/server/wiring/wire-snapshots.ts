@@ -1,0 +1,30 @@
+/** Connects a node's snapshot service to its collections, the control group and the object stores. */
+import { CONTROL_GROUP } from '../../base/ids.ts'
+import type { CollectionService } from '../collections/collection-service.ts'
+import { SNAPSHOT_DEFAULTS } from '../collections/snapshots/snapshot-options.ts'
+import { SnapshotService } from '../collections/snapshots/snapshot-service.ts'
+import type { StorageMonitor } from '../monitoring/storage-monitor.ts'
+import type { NodeContext } from './node-context.ts'
+
+export function wireSnapshots(
+  node: NodeContext,
+  collections: CollectionService,
+  storage: StorageMonitor,
+): SnapshotService {
+  const { clock, random, logger, backups, measurements } = node.world
+  return new SnapshotService({
+    clock,
+    random,
+    logger,
+    latencies: measurements.latencies,
+    options: { ...SNAPSHOT_DEFAULTS, ...node.options.snapshots },
+    world: backups ?? null,
+    key: node.options.backup?.key ?? null,
+    collections: collections.catalog,
+    router: collections.router,
+    cluster: () => node.cluster.catalog,
+    shortage: () => storage.check().then(() => storage.shortage),
+    controlRouter: () => node.routers?.cluster ?? null,
+    controlGroup: () => node.groupHere(CONTROL_GROUP),
+  })
+}

@@ -1,0 +1,37 @@
+/** Access to the part of an object store below a prefix. */
+import { type ListPage, OBJECT_LIST_MAX, type ObjectInfo, type ObjectStore } from '../../env/object-store.ts'
+
+/** All objects whose names start with `prefix`, in order. */
+export async function* objectsUnder(store: ObjectStore, prefix: string): AsyncGenerator<ObjectInfo> {
+  let page: ListPage = { limit: OBJECT_LIST_MAX }
+  for (;;) {
+    const found = await store.list(prefix, page)
+    yield* found
+    const last = found.at(-1)
+    if (last === undefined) return
+    page = { after: last.name, limit: OBJECT_LIST_MAX }
+  }
+}
+
+/** A view of `directory` with names relative to it. Closing the view closes `store`. */
+export function subStore(store: ObjectStore, directory: string): ObjectStore {
+  const full = (name: string): string => `${directory}/${name}`
+  const relative = (info: ObjectInfo): ObjectInfo => ({
+    ...info,
+    name: info.name.slice(directory.length + 1),
+  })
+  return {
+    location: `${store.location.replace(/\/$/, '')}/${directory}`,
+    put: async (name, bytes, condition) => relative(await store.put(full(name), bytes, condition)),
+    putStream: async (name, parts) => relative(await store.putStream(full(name), parts)),
+    get: (name, range) => store.get(full(name), range),
+    head: (name) => store.head(full(name)).then((info) => (info === null ? null : relative(info))),
+    list: async (prefix, page = {}) => {
+      const inner = page.after === undefined ? page : { ...page, after: full(page.after) }
+      return (await store.list(full(prefix), inner)).map(relative)
+    },
+    delete: (names) => store.delete(names.map(full)),
+    probe: () => store.probe(),
+    close: () => store.close(),
+  }
+}

@@ -1,0 +1,250 @@
+/** The state machine of snapshots and their pins: PENDING → COMMITTED → DELETING. Pure. */
+import { utf8ToBytes } from '../../base/bytes.ts'
+import { unreachable } from '../../base/unreachable.ts'
+import { toWideJson } from '../../base/wide-json.ts'
+import { type Refusal, refuse } from '../catalog/change.ts'
+import { type Collection, collectionWithId } from '../catalog/collections.ts'
+import { beginRestore, publishRestore, retainedJobs, updateRestore } from './change-restores.ts'
+import type {
+  Allocation,
+  ChangeContext,
+  ChangeOf,
+  SnapshotChange,
+  SnapshotOutcome,
+  Transition,
+} from './snapshot-change.ts'
+import {
+  type CollectionDescriptor,
+  isPinActive,
+  isVisible,
+  referencesTo,
+  replaceById,
+  type Snapshot,
+  type SnapshotState,
+  visibleSnapshot,
+} from './snapshot-state.ts'
+
+/** The state is one record, rewritten by every change. */
+const SNAPSHOTS_MAX = 2_048
+const PINS_MAX = 4_096
+const REQUESTS_MAX = 256
+const PROBLEM_CHARS_MAX = 512
+/** A snapshot that is not captured by then has lost the node that was creating it. */
+export const CAPTURE_TIMEOUT_MS = 60_000
+
+const NOT_FOUND = refuse('snapshotNotFound', 'snapshot not found: it was dropped, or its creation timed out')
+const COLLECTION_DROPPED = refuse(
+  'collectionNotFound',
+  'collection not found: it was dropped while the snapshot was being created',
+)
+
+export function changeSnapshots(context: ChangeContext, change: SnapshotChange): SnapshotOutcome {
+  const { state, timeMs } = context
+  switch (change.kind) {
+    case 'begin':
+    case 'pin':
+    case 'restore':
+      return allocate(context, change)
+    case 'unpin':
+      return { state: { ...state, pins: state.pins.filter(({ id }) => id !== change.pin) } }
+    case 'updateJob':
+      return updateRestore(context, change.job, change.update)
+    case 'publish':
+      return publishRestore(context, change)
+    case 'expire':
+      return { state: expire(state, timeMs, change.keepDroppedMs) }
+    default: {
+      const snapshot = state.snapshots.find(({ id }) => id === change.snapshot)
+      if (snapshot !== undefined) return transition(context, snapshot, change)
+      return change.kind === 'capture' ? NOT_FOUND : { state }
+    }
+  }
+}
+
+function allocate(context: ChangeContext, change: ChangeOf<Allocation['kind']>): SnapshotOutcome {
+  const { nextId: id, requests } = context.state
+  const { request } = change
+  if (requests.some((known) => known.request === request)) return { state: context.state }
+  const state = {
+    ...context.state,
+    nextId: id + 1,
+    requests: [...requests, { request, id }].slice(-REQUESTS_MAX),
+  }
+  const allocated = { ...context, state }
+  if (change.kind === 'begin') return begin(allocated, id, change)
+  const source = change.kind === 'pin' ? change : change.source
+  if ('snapshot' in source && visibleSnapshot(state, source.snapshot) === null) return NOT_FOUND
+  return change.kind === 'pin' ? pin(allocated, id, change) : beginRestore(allocated, id, change)
+}
+
+function begin(
+  { state, collections, timeMs }: ChangeContext,
+  id: number,
+  { name, description, collectionId }: ChangeOf<'begin'>,
+): SnapshotOutcome {
+  const collection = collectionWithId(collections, collectionId)
+  if (collection === null) return COLLECTION_DROPPED
+  if (state.snapshots.length >= SNAPSHOTS_MAX)
+    return refuse(
+      'limitExceeded',
+      `the cluster has reached its limit of ${SNAPSHOTS_MAX} snapshots; drop one first`,
+    )
+  const snapshot: Snapshot = {
+    id,
+    name,
+    description,
+    collectionId,
+    shardCount: collection.shardCount,
+    phase: 'PENDING',
+    isCaptured: false,
+    pinsShards: true,
+    createdMs: timeMs,
+    epoch: 0,
+    progress: 0,
+    exported: null,
+    problem: '',
+    dropped: null,
+  }
+  return (
+    refuseTakenName(state, collection, name) ?? {
+      state: { ...state, snapshots: [...state.snapshots, snapshot] },
+    }
+  )
+}
+
+/** Only a captured snapshot holds its name, so an interrupted create does not block its own retry. */
+function refuseTakenName({ snapshots }: SnapshotState, collection: Collection, name: string): Refusal | null {
+  return snapshots.some((one) => isVisible(one) && one.collectionId === collection.id && one.name === name)
+    ? refuse(
+        'invalid',
+        `snapshot ${name} already exists in collection ${collection.name}; drop it first, or use another name`,
+      )
+    : null
+}
+
+function pin(
+  { state, timeMs }: ChangeContext,
+  id: number,
+  { snapshot, ttlMs }: ChangeOf<'pin'>,
+): SnapshotOutcome {
+  if (state.pins.length >= PINS_MAX)
+    return refuse(
+      'limitExceeded',
+      `the cluster has reached its limit of ${PINS_MAX} snapshot pins; unpin one first`,
+    )
+  const expiresMs = ttlMs === null ? null : timeMs + ttlMs
+  return { state: { ...state, pins: [...state.pins, { id, snapshot, expiresMs }] } }
+}
+
+function transition(context: ChangeContext, snapshot: Snapshot, change: Transition): SnapshotOutcome {
+  const { state, timeMs } = context
+  const { id, phase, epoch } = snapshot
+  const setIf = (condition: boolean, fields: Partial<Snapshot>): SnapshotOutcome => ({
+    state: condition
+      ? { ...state, snapshots: replaceById(state.snapshots, { ...snapshot, ...fields }) }
+      : state,
+  })
+  const isPending = phase === 'PENDING'
+  switch (change.kind) {
+    case 'capture':
+      return capture(context, snapshot)
+    case 'abandon':
+      return setIf(!snapshot.isCaptured, { phase: 'DELETING' })
+    case 'abort':
+      return setIf(isPending, { phase: 'DELETING' })
+    case 'claimExport':
+      return setIf(isPending, { epoch: epoch + 1 })
+    case 'reportExport':
+      return setIf(isPending && change.epoch === epoch, { progress: change.progress })
+    case 'failExport':
+      // The new epoch turns the attempt's objects into garbage.
+      return setIf(isPending && change.epoch === epoch, {
+        epoch: epoch + 1,
+        progress: 0,
+        problem: change.problem.slice(0, PROBLEM_CHARS_MAX),
+      })
+    case 'commit':
+      return setIf(isPending && change.epoch === epoch, {
+        phase: 'COMMITTED',
+        progress: 100,
+        exported: change.exported,
+        problem: '',
+      })
+    case 'shardsUnpinned':
+      return setIf(!isPending, { pinsShards: false })
+    case 'drop': {
+      const references = referencesTo(state, id, timeMs)
+      if (references.length === 0) return setIf(phase !== 'DELETING', { phase: 'DELETING' })
+      return refuse(
+        'snapshotPinned',
+        `cannot drop snapshot ${snapshot.name}: active pins exist (${references.join(', ')})`,
+      )
+    }
+    case 'forget': {
+      if (phase !== 'DELETING' || snapshot.pinsShards) return { state }
+      const snapshots = state.snapshots.filter((one) => one !== snapshot)
+      const pins = state.pins.filter((one) => one.snapshot !== id)
+      return { state: { ...state, snapshots, pins }, descriptor: { snapshot: id, value: null } }
+    }
+    default:
+      return unreachable(change)
+  }
+}
+
+/** The descriptor is taken after the cuts, so it covers every field, partition and generated key in the pinned records. */
+function capture({ state, collections }: ChangeContext, snapshot: Snapshot): SnapshotOutcome {
+  if (snapshot.isCaptured) return { state }
+  if (snapshot.phase !== 'PENDING') return NOT_FOUND
+  const collection = collectionWithId(collections, snapshot.collectionId)
+  if (collection === null) return COLLECTION_DROPPED
+  const descriptor: CollectionDescriptor = {
+    collection,
+    nextId: collections.nextId,
+    nextRowId: collections.nextRowId,
+  }
+  return (
+    refuseTakenName(state, collection, snapshot.name) ?? {
+      state: { ...state, snapshots: replaceById(state.snapshots, { ...snapshot, isCaptured: true }) },
+      descriptor: { snapshot: snapshot.id, value: utf8ToBytes(toWideJson(descriptor)) },
+    }
+  )
+}
+
+/** Starts the retention period of a dropped collection's snapshots. Returns `state` itself if it has none. */
+export function markDropped(
+  state: SnapshotState,
+  { id, database, name }: Collection,
+  atMs: number,
+): SnapshotState {
+  if (!state.snapshots.some(({ collectionId }) => collectionId === id)) return state
+  const dropped = { database, collection: name, atMs }
+  return {
+    ...state,
+    snapshots: state.snapshots.map((one) => (one.collectionId === id ? { ...one, dropped } : one)),
+  }
+}
+
+/** Applies every deadline. Returns `state` itself if none has passed. */
+export function expire(state: SnapshotState, timeMs: number, keepDroppedMs: number): SnapshotState {
+  const isExpired = ({ id, phase, isCaptured, createdMs, dropped }: Snapshot): boolean => {
+    if (phase === 'DELETING') return false
+    if (!isCaptured) return timeMs >= createdMs + CAPTURE_TIMEOUT_MS
+    return (
+      dropped !== null &&
+      timeMs >= dropped.atMs + keepDroppedMs &&
+      referencesTo(state, id, timeMs).length === 0
+    )
+  }
+  const pins = state.pins.filter((one) => isPinActive(one, timeMs))
+  const jobs = retainedJobs(state.jobs, timeMs)
+  if (
+    pins.length === state.pins.length &&
+    jobs.length === state.jobs.length &&
+    !state.snapshots.some(isExpired)
+  )
+    return state
+  const snapshots = state.snapshots.map(
+    (one): Snapshot => (isExpired(one) ? { ...one, phase: 'DELETING' } : one),
+  )
+  return { ...state, snapshots, pins, jobs }
+}

@@ -1,0 +1,66 @@
+/** The commands that change the snapshot state. Each may be applied more than once, and late. */
+import type { ByteString } from '../../base/bytes.ts'
+import type { Refusal } from '../catalog/change.ts'
+import type { Collections } from '../catalog/collections.ts'
+import type { JobUpdate } from '../jobs/job.ts'
+import type {
+  CollectionDescriptor,
+  ExportResult,
+  RestoreJob,
+  Snapshot,
+  SnapshotState,
+} from './snapshot-state.ts'
+
+/** Changes that allocate an id. `request` is unique, and identifies duplicates. */
+export type Allocation =
+  | ({ readonly kind: 'begin' } & Pick<Snapshot, 'name' | 'description' | 'collectionId'>)
+  | { readonly kind: 'pin'; readonly snapshot: number; readonly ttlMs: number | null }
+  | ({ readonly kind: 'restore' } & Pick<RestoreJob, 'source' | 'sourceName' | 'target' | 'shardCount'>)
+
+/** Changes of one existing snapshot. */
+export type Transition = { readonly snapshot: number } & (
+  | { readonly kind: 'capture' }
+  /** Gives up a snapshot whose creation failed, unless it was captured after all. */
+  | { readonly kind: 'abandon' }
+  /** Gives up a PENDING snapshot whose shards have lost its pin. */
+  | { readonly kind: 'abort' }
+  | { readonly kind: 'claimExport' }
+  | { readonly kind: 'reportExport'; readonly epoch: number; readonly progress: number }
+  | { readonly kind: 'failExport'; readonly epoch: number; readonly problem: string }
+  | { readonly kind: 'commit'; readonly epoch: number; readonly exported: ExportResult }
+  | { readonly kind: 'shardsUnpinned' }
+  | { readonly kind: 'drop' }
+  /** Removes the record of a DELETING snapshot whose objects are gone. */
+  | { readonly kind: 'forget' }
+)
+
+export type SnapshotChange =
+  | (Allocation & { readonly request: string })
+  | Transition
+  | { readonly kind: 'unpin'; readonly pin: number }
+  | { readonly kind: 'updateJob'; readonly job: number; readonly update: JobUpdate }
+  | {
+      readonly kind: 'publish'
+      readonly job: number
+      readonly epoch: number
+      readonly descriptor: CollectionDescriptor
+    }
+  | { readonly kind: 'expire'; readonly keepDroppedMs: number }
+
+export type ChangeOf<Kind extends SnapshotChange['kind']> = Extract<SnapshotChange, { readonly kind: Kind }>
+
+export type ChangeContext = {
+  readonly state: SnapshotState
+  readonly collections: Collections
+  readonly timeMs: number
+}
+
+/** Everything in an outcome is written by one log entry. */
+export type SnapshotOutcome =
+  | {
+      readonly state: SnapshotState
+      readonly collections?: Collections
+      /** A snapshot's encoded descriptor, which has a record of its own. Null deletes it. */
+      readonly descriptor?: { readonly snapshot: number; readonly value: ByteString | null }
+    }
+  | Refusal

@@ -1,0 +1,142 @@
+/** The control group's record of snapshots, pins and restore jobs (docs/internals/formats/collection-snapshots.md). */
+import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
+import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
+import { rememberLast } from '../../base/remember-last.ts'
+import type { Collection } from '../catalog/collections.ts'
+import { isActive, type Job } from '../jobs/job.ts'
+
+export const SNAPSHOT_PHASES = ['PENDING', 'COMMITTED', 'DELETING'] as const
+export type SnapshotPhase = (typeof SNAPSHOT_PHASES)[number]
+
+export type QualifiedName = { readonly database: string; readonly collection: string }
+
+/** Identifies the objects of a committed snapshot. */
+export type ExportResult = {
+  /** The cluster that owns the objects. A cluster restored from a backup inherits records, but not ownership. */
+  readonly clusterId: string
+  /** SHA-256 of the root manifest. */
+  readonly digest: string
+  readonly storedBytes: number
+}
+
+export type Snapshot = {
+  readonly id: number
+  readonly name: string
+  readonly description: string
+  readonly collectionId: number
+  readonly shardCount: number
+  readonly phase: SnapshotPhase
+  /** Every shard is pinned and the descriptor is recorded. Until then clients do not see the snapshot. */
+  readonly isCaptured: boolean
+  /** Shards may still hold its pin. */
+  readonly pinsShards: boolean
+  readonly createdMs: number
+  /** Numbers the export attempts. Only the latest may commit. */
+  readonly epoch: number
+  /** Percent exported by that attempt. */
+  readonly progress: number
+  readonly exported: ExportResult | null
+  /** Why the last export attempt failed; otherwise empty. */
+  readonly problem: string
+  /** Set when the collection is dropped, with its last name. */
+  readonly dropped: (QualifiedName & { readonly atMs: number }) | null
+}
+
+/** What a restore needs besides rows. The counters exceed every id that the collection and its rows use. */
+export type CollectionDescriptor = {
+  readonly collection: Collection
+  readonly nextId: number
+  readonly nextRowId: number
+}
+
+/** A client's request that a snapshot not be dropped. */
+export type SnapshotPin = {
+  readonly id: number
+  readonly snapshot: number
+  readonly expiresMs: number | null
+}
+
+export type RestoreSource =
+  | { readonly kind: 'snapshot'; readonly snapshot: number }
+  | { readonly kind: 'url'; readonly url: string; readonly epoch: number; readonly digest: string }
+  | ({ readonly kind: 'backup'; readonly url: string; readonly backup: string } & QualifiedName)
+
+export type RestoreJob = Job & {
+  readonly source: RestoreSource
+  /** The name of the snapshot or backup. */
+  readonly sourceName: string
+  readonly target: QualifiedName
+  /** The target's id. It is absent from the collection catalog until the job publishes it. */
+  readonly collectionId: number
+  readonly shardCount: number
+}
+
+export type SnapshotState = {
+  /** Increases with every change. */
+  readonly version: number
+  /** Shared by snapshots, pins and jobs. */
+  readonly nextId: number
+  /** Counts completed restores, so that a backup can detect one that overlaps it. */
+  readonly published: number
+  readonly snapshots: readonly Snapshot[]
+  readonly pins: readonly SnapshotPin[]
+  readonly jobs: readonly RestoreJob[]
+  /** The latest requests that allocated an id, for deduplication. */
+  readonly requests: readonly { readonly request: string; readonly id: number }[]
+}
+
+const FORMAT_VERSION: number = FORMAT_VERSIONS.snapshotCatalog
+
+export const NO_SNAPSHOTS: SnapshotState = {
+  version: 0,
+  nextId: 1,
+  published: 0,
+  snapshots: [],
+  pins: [],
+  jobs: [],
+  requests: [],
+}
+
+export function encodeSnapshotState(state: SnapshotState): ByteString {
+  return utf8ToBytes(JSON.stringify({ format: FORMAT_VERSION, ...state }))
+}
+
+export function decodeSnapshotState(stored: ByteString | null): SnapshotState {
+  return stored === null ? NO_SNAPSHOTS : decodeStored(stored)
+}
+
+const decodeStored = rememberLast(2, (stored: ByteString): SnapshotState => {
+  const { format, ...state } = JSON.parse(bytesToUtf8(stored)) as SnapshotState & { readonly format: number }
+  if (format !== FORMAT_VERSION) throw new Error(`snapshot state in unknown format ${format}`)
+  return state
+})
+
+export function isVisible({ isCaptured, phase }: Snapshot): boolean {
+  return isCaptured && phase !== 'DELETING'
+}
+
+export function visibleSnapshot({ snapshots }: SnapshotState, id: number): Snapshot | null {
+  return snapshots.find((snapshot) => snapshot.id === id && isVisible(snapshot)) ?? null
+}
+
+export function isPinActive({ expiresMs }: SnapshotPin, timeMs: number): boolean {
+  return expiresMs === null || expiresMs > timeMs
+}
+
+/** Names the active pins and running jobs that reference a snapshot. */
+export function referencesTo({ pins, jobs }: SnapshotState, id: number, timeMs: number): readonly string[] {
+  const readers = jobs.filter(
+    (job) => isActive(job) && job.source.kind === 'snapshot' && job.source.snapshot === id,
+  )
+  return [
+    ...pins.filter((pin) => pin.snapshot === id && isPinActive(pin, timeMs)).map((pin) => `pin ${pin.id}`),
+    ...readers.map((job) => `restore job ${job.id}`),
+  ]
+}
+
+export function replaceById<Item extends { readonly id: number }>(
+  items: readonly Item[],
+  changed: Item,
+): readonly Item[] {
+  return items.map((item) => (item.id === changed.id ? changed : item))
+}
