@@ -20,6 +20,7 @@ import { addSnapshotCommand } from './commands/snapshot.ts'
 import { addStartCommand } from './commands/start.ts'
 import { addStatusCommand } from './commands/status.ts'
 import { addStoreCommand } from './commands/store-check.ts'
+import { addUpgradeCommand } from './commands/upgrade.ts'
 
 /** Resolves with the exit code. `words` are the arguments after the program's name. */
 export async function runProgram(words: readonly string[], context: CommandContext): Promise<number> {
@@ -63,6 +64,7 @@ export function makeProgram(context: CommandContext, finish: (code: number) => v
   addDoctorCommand(program, context, finish)
   addResumeCommand(program, context, finish)
   addClusterCommand(program, context, finish)
+  addUpgradeCommand(program, context, finish)
   addBackupCommand(program, context, finish)
   addSnapshotCommand(program, context, finish)
   addExportCommand(program, context, finish)

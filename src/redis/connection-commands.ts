@@ -11,6 +11,7 @@ import { HELLO } from './commands/hello.ts'
 import { HOLDFAST_BACKUP } from './commands/holdfast-backup.ts'
 import { HOLDFAST_PLACEMENT } from './commands/holdfast-placement.ts'
 import { HOLDFAST_SNAPSHOT } from './commands/holdfast-snapshot.ts'
+import { HOLDFAST_UPGRADE } from './commands/holdfast-upgrade.ts'
 import { INFO } from './commands/info.ts'
 import { LATENCY } from './commands/latency.ts'
 import { LOLWUT } from './commands/lolwut.ts'
@@ -45,6 +46,7 @@ export const CONNECTION_COMMANDS: readonly RedisCommandSpec[] = [
   HELLO,
   HOLDFAST_BACKUP,
   HOLDFAST_PLACEMENT,
+  HOLDFAST_UPGRADE,
   HOLDFAST_SNAPSHOT,
   INFO,
   LATENCY,

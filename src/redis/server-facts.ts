@@ -57,6 +57,8 @@ export interface ServerFacts {
   cluster(): ClusterView | null
   readonly backups: BackupControl
   readonly placement: PlacementControl
+  /** Replies with JSON or an error. */
+  readonly upgrade: (action: UpgradeAction) => Promise<Reply>
   /** Runs a subcommand of HOLDFAST.SNAPSHOT, whose arity has been checked. Replies with JSON or an error. */
   readonly snapshots: (subcommand: SnapshotSubcommand, args: readonly string[]) => Promise<Reply>
 }
@@ -75,6 +77,8 @@ export type SnapshotSubcommand =
   | 'restorebackup'
   | 'restoreurl'
   | 'unpin'
+
+export type UpgradeAction = 'status' | 'hold' | 'release'
 
 export type PlacementChange =
   | { readonly kind: 'move'; readonly first: number; readonly last: number; readonly to: number }

@@ -49,6 +49,8 @@ export function nodeOptionsFrom(values: OptionValues, bound: Bound): NodeOptions
     heartbeatMs: values.heartbeat,
     electionTimeoutMs: values['election-timeout'],
     maxValueBytes: values['max-value-size'],
+    v1MaxValueBytes: values['legacy-max-value-size'],
+    holdClusterVersion: values['hold-cluster-version'],
     maxMemoryBytes: values['max-memory'],
     availableMemoryBytes,
     minFreeMemoryBytes: minFreeMemoryBytes(),

@@ -83,6 +83,7 @@ export function createLooseServer(table: CommandTable, password: ByteString = ''
     scrubStorage: () => Promise.resolve(null),
     cluster: () => null,
     snapshots: () => Promise.resolve(null),
+    upgrade: () => Promise.resolve(null),
     placement: { change: () => Promise.resolve(null), show: () => Promise.resolve(null) },
     holdfastFacts: () => [['groups', 2]],
     backups: { begin: (url, isFull) => (url === null ? 1 : isFull ? 3 : 2), status: () => '{}' },

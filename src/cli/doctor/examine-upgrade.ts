@@ -23,7 +23,7 @@ export function upgradeWarnings(statuses: readonly NodeStatus[]): readonly Warni
       what: `value size limits differ: ${nodes.map(({ nodeId, maxValueBytes }) => `${nodeId} ${showSize(maxValueBytes)}`).join(', ')}`,
       action:
         version < VALUE_LIMIT_VERSION
-          ? 'At cluster version 1, this can make replicas diverge. Finish the upgrade, or restart the nodes with the same v1-max-value-size.'
+          ? 'At cluster version 1, this can make replicas diverge. Finish the upgrade, or restart the nodes with the same legacy-max-value-size.'
           : 'Whether a large write succeeds depends on the node that receives it. Set the same max-value-size on every node.',
     })
   return warnings

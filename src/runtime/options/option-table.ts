@@ -4,6 +4,8 @@
  * exist. One name serves everywhere: `redis-port` is `--redis-port`, `HOLDFAST_REDIS_PORT` and
  * the key `redis-port`.
  */
+
+import { CLUSTER_VERSION_MAX } from '../../base/format-versions.ts'
 import { DATA_GROUPS_MAX } from '../../cluster/groups.ts'
 import { SNAPSHOT_DEFAULTS } from '../../server/collections/snapshots/snapshot-options.ts'
 import { ROLES } from '../../server/roles.ts'
@@ -141,6 +143,13 @@ export const OPTIONS = {
       'stay set after the node has joined.',
     section: 'Cluster',
   }),
+  'hold-cluster-version': option({
+    kind: integerKind(1, CLUSTER_VERSION_MAX, 'N', `a cluster version from 1 to ${CLUSTER_VERSION_MAX}`),
+    default: null,
+    summary: 'Keep the cluster version from rising above this, so that nodes can be rolled back',
+    detail: 'One node with a hold is enough. `holdfast upgrade release` overrides it until the next start.',
+    section: 'Cluster',
+  }),
   groups: option({
     kind: integerKind(1, DATA_GROUPS_MAX, 'N', `an integer from 1 to ${DATA_GROUPS_MAX}`),
     default: 1,
@@ -211,6 +220,15 @@ export const OPTIONS = {
     kind: sizeKind(1_024, 64 * MIB),
     default: 64 * MIB,
     summary: 'Maximum size of a string value or hash field',
+    detail: 'Applies to the writes that this node receives from clients, from cluster version 2 on.',
+    section: 'Limits',
+  }),
+  'legacy-max-value-size': option({
+    kind: sizeKind(1_024, 64 * MIB),
+    default: null,
+    summary: 'Value size limit for writes made at cluster version 1',
+    detail:
+      'The data directory records it at the first start. Set it only to correct that record, to the `max-value-size` that Holdfast 0.1 ran with.',
     section: 'Limits',
   }),
   'max-memory': option({

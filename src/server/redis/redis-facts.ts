@@ -34,6 +34,7 @@ export type RedisFactsOptions = {
   readonly backups: BackupControl
   readonly snapshots: ServerFacts['snapshots']
   readonly placement: ServerFacts['placement']
+  readonly upgrade: ServerFacts['upgrade']
 }
 
 export function makeRedisFacts(options: RedisFactsOptions): ServerFacts {
@@ -89,6 +90,7 @@ export function makeRedisFacts(options: RedisFactsOptions): ServerFacts {
     backups: options.backups,
     snapshots: options.snapshots,
     placement: options.placement,
+    upgrade: options.upgrade,
   }
 }
 

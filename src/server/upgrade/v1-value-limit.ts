@@ -63,7 +63,7 @@ async function refuseAmbiguousTail(
     if (bytes <= maxValueBytes) continue
     throw storageError('invalidConfiguration', {
       message: `the WAL of group ${found.group} holds a write of ${bytes} bytes from the previous release, above this node's max-value-size of ${maxValueBytes} bytes; the WAL does not record whether that release accepted it`,
-      hint: 'Start once with --v1-max-value-size set to the max-value-size that the previous release ran with (64MiB by default). No data was changed.',
+      hint: 'Start once with --legacy-max-value-size set to the max-value-size that the previous release ran with (64MiB by default). No data was changed.',
     })
   }
 }

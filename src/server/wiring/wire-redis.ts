@@ -19,6 +19,7 @@ import { countKeys } from '../redis/count-keys.ts'
 import { makeRedisFacts } from '../redis/redis-facts.ts'
 import { RedisService } from '../redis/redis-service.ts'
 import type { Scrubber } from '../scrub/scrubber.ts'
+import { controlUpgrade } from '../upgrade/upgrade-control.ts'
 import type { NodeContext } from './node-context.ts'
 
 export type RedisAdmin = {
@@ -91,6 +92,7 @@ function wireFacts(node: NodeContext, admin: RedisAdmin, service: () => RedisSer
       moves: () => node.moves,
       random: node.world.random,
     }),
+    upgrade: (action) => controlUpgrade(node.upgrade, node.routers?.cluster ?? null, action),
     residentMemoryBytes: () => node.options.residentMemoryBytes?.() ?? null,
     memoryBytes: () =>
       [...(node.host?.groups.values() ?? [])].reduce((sum, group) => sum + group.store.memoryBytes, 0),

@@ -6,12 +6,13 @@
 import assert from 'node:assert/strict'
 import type { Buffer } from 'node:buffer'
 import { storageError } from '../../base/errors.ts'
+import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 import { backupError } from '../objects/backup-error.ts'
 import type { BackupKey } from '../objects/backup-key.ts'
 import { frameManifest, isSignedWith, unframeManifest } from '../objects/manifest-frame.ts'
 import type { Run } from '../objects/run-records.ts'
 
-export const MANIFEST_FORMAT = 1
+export const MANIFEST_FORMAT = FORMAT_VERSIONS.backupManifest
 /** Of 256 groups with 24 runs each, twice over. */
 export const MANIFEST_BYTES_MAX = 4 * 1024 * 1024
 const HEX_64 = /^[0-9a-f]{64}$/

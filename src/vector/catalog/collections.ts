@@ -3,6 +3,7 @@
  * what its rows are lies in shards.
  */
 import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
+import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 import { META_PREFIX } from '../../base/machine.ts'
 import { rememberLast } from '../../base/remember-last.ts'
 import { fromWideJson, toWideJson } from '../../base/wide-json.ts'
@@ -79,7 +80,7 @@ export const COLLECTIONS_KEY: ByteString = `${META_PREFIX}collections`
 export const COLLECTIONS_BYTES_MAX: number = 16 * 1024 * 1024
 export const DEFAULT_DATABASE = 'default'
 export const DEFAULT_PARTITION = '_default'
-const FORMAT_VERSION = 1
+const FORMAT_VERSION = FORMAT_VERSIONS.collectionCatalog
 
 export const NO_COLLECTIONS: Collections = {
   version: 0,

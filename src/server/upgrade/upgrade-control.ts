@@ -1,0 +1,42 @@
+/** Carries out HOLDFAST.UPGRADE: sends the operator's request to every member, and reports what each answered. */
+import { redisErrorLine } from '../../base/error-edges.ts'
+import { storageError } from '../../base/errors.ts'
+import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
+import type { UpgradeAction } from '../../redis/server-facts.ts'
+import type { ControlRouter } from '../control/control-machine.ts'
+import { askCluster } from '../control/placement-control.ts'
+import type { UpgradeService } from './upgrade-service.ts'
+import type { ClusterVersions } from './upgrade-status.ts'
+
+export async function controlUpgrade(
+  upgrade: UpgradeService,
+  router: ControlRouter | null,
+  action: UpgradeAction,
+): Promise<Reply> {
+  const read = await askCluster(router, { kind: 'read' }, false)
+  if (read.kind === 'error') return read
+  if (read.kind !== 'catalog') return error('ERR the cluster is not bootstrapped yet')
+  const version = upgrade.clusterVersion
+  const request = action === 'status' ? ({ action: 'report', version: 0 } as const) : { action, version }
+  const reports = await upgrade.broadcast(read.catalog, request)
+  const failed = reports.filter(({ hasFailed }) => hasFailed).map(({ nodeId }) => nodeId)
+  if (failed.length > 0) {
+    const message = `the ${action} could not be stored on ${failed.join(', ')}`
+    return failure(message, 'Check the log and the disk there, then repeat the command.')
+  }
+  if (action === 'hold') {
+    // Through the log, so that a version entry proposed before the hold is applied first.
+    const barrier = await askCluster(router, { kind: 'read' }, true)
+    if (barrier.kind === 'error') return barrier
+    if (upgrade.clusterVersion > version) {
+      const message = `the cluster version rose to ${upgrade.clusterVersion} before the hold took effect`
+      return failure(message, 'Do not roll nodes back. The hold applies to later versions.')
+    }
+  }
+  const members = reports.map(({ nodeId, supported, hold }) => ({ nodeId, supported, hold }))
+  return JSON.stringify({ clusterVersion: upgrade.clusterVersion, members } satisfies ClusterVersions)
+}
+
+function failure(message: string, hint: string): ErrorReply {
+  return error(redisErrorLine(storageError('requestRefused', { message, hint })))
+}

@@ -1,0 +1,137 @@
+/** Rolling upgrades on simulated clusters. Release 1 stands in for the first release; test/upgrade runs the real one. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import type { ClientReply } from '../../../sim/cluster/redis-client.ts'
+import type { SimNode } from '../../../sim/cluster/sim-node.ts'
+import { beginStory, type Story } from '../../../sim/cluster/story.ts'
+import { kvCommands } from '../../kv/command-table.ts'
+import type { NodeOptions } from '../node-options.ts'
+
+const OK = { kind: 'status', text: 'OK' }
+const TOO_LONG = { kind: 'error', text: 'ERR string exceeds maximum allowed size (proto-max-bulk-len)' }
+const SMALL = { maxValueBytes: 1_024 }
+const NO_HOLD = { holdClusterVersion: null }
+const LARGE_VALUE = 'x'.repeat(2_000)
+
+type Nodes = readonly [SimNode, SimNode, SimNode]
+
+async function begin(nodes: number, node: Partial<NodeOptions> = {}): Promise<readonly [Story, ...Nodes]> {
+  const story = await beginStory({ seed: 'upgrade', nodes, node })
+  return [story, ...(story.cluster.nodes as Nodes)]
+}
+
+async function restart(
+  story: Story,
+  node: SimNode,
+  changes: Partial<NodeOptions>,
+  release: number | null = null,
+): Promise<void> {
+  if (node.isUp) node.crash('reset', true)
+  node.changes = changes
+  node.release = release
+  node.start()
+  await story.cluster.runUntil('a restart', () => (node.running ?? node.startFailure) !== null, 30_000)
+}
+
+/** The reply to the last command. */
+async function call(story: Story, node: SimNode, ...commands: readonly string[]): Promise<ClientReply> {
+  const client = await story.client(node)
+  const replies = Promise.all(commands.map((command) => client.call(...command.split(' '))))
+  return (await story.settle('replies', replies)).at(-1) as ClientReply
+}
+
+async function settledVersions({ cluster }: Story): Promise<readonly (number | undefined)[]> {
+  await cluster.run(2_000)
+  return cluster.nodes.map(({ running }) => running?.status().upgrade?.clusterVersion)
+}
+
+test('the version rises only when no member is older, unreachable or held', async () => {
+  const [story, n1, n2, n3] = await begin(3, { holdClusterVersion: 1 })
+  const blockers = (): unknown => n1.running?.status().upgrade?.blockers
+  await restart(story, n3, NO_HOLD, 1)
+  await call(story, n1, 'HOLDFAST.UPGRADE RELEASE')
+  assert.deepEqual(await settledVersions(story), [1, 1, 1])
+  assert.deepEqual(blockers(), ['n3 runs an older release'])
+  n3.crash('reset', true)
+  assert.deepEqual(await settledVersions(story), [1, 1, undefined])
+  assert.deepEqual(blockers(), ['n3 is unreachable'])
+
+  await call(story, n2, 'HOLDFAST.UPGRADE HOLD')
+  for (const node of [n3, n2, n1]) await restart(story, node, NO_HOLD)
+  assert.deepEqual(await settledVersions(story), [1, 1, 1])
+  assert.deepEqual(blockers(), ['n1 has a hold', 'n2 has a hold'])
+  await call(story, n3, 'HOLDFAST.UPGRADE RELEASE')
+  assert.deepEqual(await settledVersions(story), [2, 2, 2])
+})
+
+test('a joining node is refused if it is too old, and otherwise serves at the cluster version at once', async () => {
+  const [story, , , n3] = await begin(3)
+  n3.crash('reset', true)
+  n3.wipe([{ host: 'n1', port: 7400 }])
+  await restart(story, n3, {}, 1)
+  assert.match(String(n3.startFailure), /at version 2, but node n3 supports only cluster versions up to 1/)
+  await restart(story, n3, {})
+  assert.equal(n3.running?.status().upgrade?.clusterVersion, 2)
+})
+
+test('a command above the cluster version is refused, and so is its whole transaction', async (t) => {
+  // No Redis command requires version 2 yet.
+  const incr = kvCommands.get('incr') as { minimumVersion?: number }
+  incr.minimumVersion = 2
+  t.after(() => delete incr.minimumVersion)
+  const [story, node] = await begin(1, { holdClusterVersion: 1 })
+  for (const commands of [['INCR n'], ['MULTI', 'SET a 1', 'INCR n', 'EXEC']]) {
+    const reply = JSON.stringify(await call(story, node, ...commands))
+    assert.match(reply, /ERR 9011 clusterVersionTooLow: .* version 2, but the cluster is at version 1/)
+  }
+  assert.deepEqual(await call(story, node, 'DBSIZE'), { kind: 'integer', value: 0 })
+  await restart(story, node, NO_HOLD)
+  assert.deepEqual(await call(story, node, 'INCR n'), { kind: 'integer', value: 1 })
+})
+
+test("the gateway's value limit decides a write on every replica", async () => {
+  const [story, n1, n2, n3] = await begin(3)
+  await restart(story, n2, SMALL)
+  const half = 'x'.repeat(600)
+  await call(story, n2, `SET c ${half}`)
+  for (const write of [
+    `SET a ${LARGE_VALUE}`,
+    'SETRANGE b 1999 x',
+    `APPEND c ${half}`,
+    `HSET d f ${LARGE_VALUE}`,
+  ]) {
+    assert.deepEqual(await call(story, n2, write), TOO_LONG)
+    assert.deepEqual(await call(story, n2, 'MULTI', write, 'EXEC'), { kind: 'array', items: [TOO_LONG] })
+    assert.notEqual((await call(story, n1, write)).kind, 'error')
+  }
+  for (const node of [n1, n2, n3]) {
+    assert.deepEqual(await call(story, node, 'DBSIZE'), { kind: 'integer', value: 4 })
+    assert.deepEqual(await call(story, node, 'STRLEN c'), { kind: 'integer', value: 1_200 })
+  }
+})
+
+for (const holdClusterVersion of [1, 2]) {
+  test(`at version ${holdClusterVersion}, a replay under another value limit repeats each decision`, async () => {
+    for (const [before, after, reply, length] of [
+      [4_096, 1_024, OK, LARGE_VALUE.length],
+      [1_024, 4_096, TOO_LONG, 0],
+    ] as const) {
+      const [story, node] = await begin(1, { holdClusterVersion, maxValueBytes: before })
+      assert.deepEqual(await call(story, node, `SET a ${LARGE_VALUE}`), reply)
+      await restart(story, node, { maxValueBytes: after })
+      assert.deepEqual(await call(story, node, 'STRLEN a'), { kind: 'integer', value: length })
+    }
+  })
+}
+
+test("a joining node replays version-1 entries under the cluster's value limit", async () => {
+  const [story, n1, , n3] = await begin(3, { holdClusterVersion: 1 })
+  assert.deepEqual(await call(story, n1, `SET a ${LARGE_VALUE}`), OK)
+  n3.crash('reset', true)
+  n3.wipe([{ host: 'n1', port: 7400 }])
+  await restart(story, n3, SMALL)
+  await story.cluster.run(2_000)
+  await restart(story, n3, SMALL)
+  assert.equal(n3.running?.status().upgrade?.maxValueBytes, 1024 * 1024)
+  assert.deepEqual(await call(story, n3, 'STRLEN a'), { kind: 'integer', value: LARGE_VALUE.length })
+})
