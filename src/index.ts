@@ -20,11 +20,20 @@ export type {
   LogEntry,
   OpenOptions,
   QueryOptions,
+  RestoreFrom,
+  RestoreOptions,
   Row,
   SearchOptions,
   SetOptions,
+  Snapshots,
   Vector,
 } from './library/api.ts'
+export type {
+  GarbageReport,
+  RestoreInfo,
+  SnapshotDetails,
+  SnapshotInfo,
+} from './server/collections/snapshots/snapshot-info.ts'
 export { HoldfastError }
 
 /** Opens a data directory, creating it if necessary, and resolves when the database accepts requests. */

@@ -1,5 +1,11 @@
-/** The public types of the library. They import nothing, so that applications need no other type definitions. */
+/** The public types of the library. They import no other package's types, so that applications need no other type definitions. */
 /// <reference lib="esnext.disposable" preserve="true" />
+import type {
+  GarbageReport,
+  RestoreInfo,
+  SnapshotDetails,
+  SnapshotInfo,
+} from '../server/collections/snapshots/snapshot-info.ts'
 
 export type OpenOptions = {
   /** Created if it does not exist. One database or server at a time can use it. */
@@ -32,6 +38,7 @@ export type Endpoints = { readonly [Name in 'redis' | 'milvus' | 'http']: Endpoi
 export interface Database extends AsyncDisposable {
   readonly keys: Keys
   readonly collections: Collections
+  readonly snapshots: Snapshots
   /** The addresses of the listeners that `listen` opened. */
   readonly endpoints: Endpoints
   /** Waits for calls in progress, then releases the directory, ports and threads. Can be called repeatedly. */
@@ -139,4 +146,38 @@ export interface Collection<R extends object = Row> {
   delete(rows: readonly Id[] | (Filter & { readonly filter: string })): Promise<void>
   /** Loads a collection that a Milvus client released or never loaded. */
   load(): Promise<void>
+}
+
+/** A snapshot of this database, a snapshot at its `url`, or one collection of the backup `backup` in the store at `url`. */
+export type RestoreFrom =
+  | { readonly collection: string; readonly snapshot: string }
+  | { readonly url: string }
+  | { readonly url: string; readonly backup: string; readonly collection: string }
+
+export type RestoreOptions = { readonly onProgress?: (job: RestoreInfo) => void }
+
+export interface Snapshots {
+  /** Resolves when the snapshot is durable. Its export continues in the background. */
+  create(collection: string, name: string, options?: { readonly description?: string }): Promise<SnapshotInfo>
+  /** Includes the retained snapshots of dropped collections. */
+  list(collection?: string): Promise<SnapshotInfo[]>
+  describe(collection: string, name: string): Promise<SnapshotDetails>
+  /** Resolves with false if there was no such snapshot. */
+  drop(collection: string, name: string): Promise<boolean>
+  /** Protects a snapshot from being dropped. Resolves with the pin's id. */
+  pin(collection: string, name: string, options?: { readonly ttlMs?: number }): Promise<number>
+  unpin(pin: number): Promise<boolean>
+  /** Creates the collection `target`, completely or not at all, and loads it. */
+  restore<R extends object = Row>(
+    from: RestoreFrom,
+    target: string,
+    options?: RestoreOptions,
+  ): Promise<Collection<R>>
+  /** Resolves with the id of the job, which survives `close()`. It does not load the target. */
+  startRestore(from: RestoreFrom, target: string): Promise<number>
+  job(id: number): Promise<RestoreInfo>
+  jobs(): Promise<RestoreInfo[]>
+  cancel(id: number): Promise<RestoreInfo>
+  /** Deletes unreferenced objects now. This also happens automatically. */
+  collectGarbage(options?: { readonly dryRun?: boolean }): Promise<GarbageReport>
 }

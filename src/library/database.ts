@@ -5,6 +5,7 @@ import { checkOptions, invalidArgument } from './arguments.ts'
 import { createCollections } from './collections.ts'
 import { createKeys } from './keys.ts'
 import { NodeThread } from './node-thread.ts'
+import { createSnapshots } from './snapshots.ts'
 
 export async function openDatabase(options: OpenOptions): Promise<Database> {
   checkOptions('open()', options, ['dataDir', 'listen', 'password', 'settings', 'onLog'])
@@ -20,6 +21,7 @@ export async function openDatabase(options: OpenOptions): Promise<Database> {
       endpoints: await thread.call('start', nodeOptions),
       keys: createKeys(thread),
       collections: createCollections(thread),
+      snapshots: createSnapshots(thread),
       close,
       [Symbol.asyncDispose]: close,
     }

@@ -16,6 +16,7 @@ import { resolveEmbeddedOptions } from './embedded-options.ts'
 import { keyOperations } from './key-operations.ts'
 import { createMilvusCaller } from './milvus-caller.ts'
 import { rowOperations } from './row-operations.ts'
+import { snapshotOperations } from './snapshot-operations.ts'
 
 const LEVELS = ['debug', 'info', 'warning', 'error'] as const
 
@@ -38,6 +39,7 @@ const operations = {
   ...keyOperations(node),
   ...collectionOperations(milvus),
   ...rowOperations(milvus),
+  ...snapshotOperations(() => node().snapshots),
 }
 
 export type Operations = typeof operations
@@ -56,7 +58,7 @@ async function execute({ id, operation, args }: ToWorker): Promise<void> {
 function fieldsOf(error: unknown): ErrorFields {
   if (error instanceof HoldfastError) return { code: error.code, message: error.message, hint: error.hint }
   if (error instanceof MilvusError || error instanceof ChangeRefused)
-    return { code: error.kind, message: error.message }
+    return { code: error.kind === 'invalid' ? 'parameterInvalid' : error.kind, message: error.message }
   const { name, message, hint } = toStorageError(error)
   return { code: name, message, hint }
 }

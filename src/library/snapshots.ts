@@ -1,0 +1,49 @@
+/** The application's handle on snapshots. A restore is polled from here, so `close()` does not wait for it. */
+import { setTimeout as delay } from 'node:timers/promises'
+import type { RestoreFrom, RestoreOptions, Snapshots } from './api.ts'
+import { checkOptions, invalidArgument } from './arguments.ts'
+import { createCollections } from './collections.ts'
+import { HoldfastError } from './holdfast-error.ts'
+import type { NodeThread } from './node-thread.ts'
+
+const POLL_MS = 25
+
+export function createSnapshots(thread: NodeThread): Snapshots {
+  return {
+    create: (collection, name, options) => thread.call('snapshots.create', collection, name, options),
+    list: (collection) => thread.call('snapshots.list', collection),
+    describe: (collection, name) => thread.call('snapshots.describe', collection, name),
+    drop: (collection, name) => thread.call('snapshots.drop', collection, name),
+    pin: (collection, name, options) => thread.call('snapshots.pin', collection, name, options),
+    unpin: (pin) => thread.call('snapshots.unpin', pin),
+    startRestore: (from, target) => thread.call('snapshots.startRestore', from, target),
+    job: (id) => thread.call('snapshots.job', id),
+    jobs: () => thread.call('snapshots.jobs'),
+    cancel: (id) => thread.call('snapshots.cancel', id),
+    collectGarbage: (options) => thread.call('snapshots.collectGarbage', options),
+    async restore<R extends object>(from: RestoreFrom, target: string, options: RestoreOptions = {}) {
+      checkOptions('restore()', options, ['onProgress'])
+      const { onProgress = () => undefined } = options
+      if (typeof onProgress !== 'function') throw invalidArgument('onProgress must be a function')
+      await waitForJob(thread, await thread.call('snapshots.startRestore', from, target), onProgress)
+      const collection = createCollections(thread).get<R>(target)
+      await collection.load()
+      return collection
+    },
+  }
+}
+
+async function waitForJob(
+  thread: NodeThread,
+  id: number,
+  onProgress: NonNullable<RestoreOptions['onProgress']>,
+): Promise<void> {
+  for (let reported = -1; ; await delay(POLL_MS)) {
+    const job = await thread.call('snapshots.job', id)
+    if (job.state === 'Failed')
+      throw new HoldfastError({ code: 'restoreFailed', message: `restore job ${id} failed: ${job.reason}` })
+    if (job.progress > reported) onProgress(job)
+    if (job.state === 'Completed') return
+    reported = job.progress
+  }
+}
