@@ -117,7 +117,7 @@ export const ALERT_SCENARIOS: readonly AlertScenario[] = [
     bad: 31,
     nearlyGood: 29,
   },
-  ...spaceScenarios('Disk', 'holdfast_storage_free_bytes', 'holdfast_storage_size_bytes', 2 ** 40),
+  ...spaceScenarios('Disk', 'holdfast_storage_available_bytes', 'holdfast_storage_size_bytes', 2 ** 40),
   ...spaceScenarios('Inodes', 'holdfast_storage_free_inodes', 'holdfast_storage_inodes', 1_000_000),
   {
     alert: 'HoldfastReplicaLag',

@@ -135,29 +135,30 @@ groups:
           description: What is committed stays in memory and in the log until both are full; then writes wait.
           action: "As for a stalled log: the disk is overloaded or failing."
       - alert: HoldfastDiskLow
-        expr: holdfast_storage_free_bytes / holdfast_storage_size_bytes < 0.3 or
-          (holdfast_storage_free_bytes / holdfast_storage_size_bytes < 0.33 and ignoring (alertname,
-          alertstate, severity) ALERTS{alertname="HoldfastDiskLow",alertstate="firing"})
+        expr: holdfast_storage_available_bytes / holdfast_storage_size_bytes < 0.3 or
+          (holdfast_storage_available_bytes / holdfast_storage_size_bytes < 0.33 and ignoring
+          (alertname, alertstate, severity) ALERTS{alertname="HoldfastDiskLow",alertstate="firing"})
         for: 60s
         labels:
           severity: warning
         annotations:
-          summary: Less than 30 % of the space of the data directory's file system is free
+          summary: Less than 30 % of the space of the data directory's file system is available
           description: On a full disk a node refuses writes and hands its leadership over; reads go on.
-          action: Delete what does not belong to Holdfast, enlarge the file system, or move the node to a
-            larger one. Writes go on by themselves once there is room.
+          action: Delete data or other files, enlarge the file system, or move the node to a larger one.
+            Writes go on by themselves once there is room.
       - alert: HoldfastDiskCritical
-        expr: holdfast_storage_free_bytes / holdfast_storage_size_bytes < 0.1 or
-          (holdfast_storage_free_bytes / holdfast_storage_size_bytes < 0.12 and ignoring (alertname,
-          alertstate, severity) ALERTS{alertname="HoldfastDiskCritical",alertstate="firing"})
+        expr: holdfast_storage_available_bytes / holdfast_storage_size_bytes < 0.1 or
+          (holdfast_storage_available_bytes / holdfast_storage_size_bytes < 0.12 and ignoring
+          (alertname, alertstate, severity)
+          ALERTS{alertname="HoldfastDiskCritical",alertstate="firing"})
         for: 60s
         labels:
           severity: critical
         annotations:
-          summary: Less than 10 % of the space of the data directory's file system is free
+          summary: Less than 10 % of the space of the data directory's file system is available
           description: On a full disk a node refuses writes and hands its leadership over; reads go on.
-          action: Delete what does not belong to Holdfast, enlarge the file system, or move the node to a
-            larger one. Writes go on by themselves once there is room.
+          action: Delete data or other files, enlarge the file system, or move the node to a larger one.
+            Writes go on by themselves once there is room.
       - alert: HoldfastInodesLow
         expr: holdfast_storage_free_inodes / holdfast_storage_inodes < 0.3 or (holdfast_storage_free_inodes
           / holdfast_storage_inodes < 0.33 and ignoring (alertname, alertstate, severity)
@@ -166,7 +167,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Less than 30 % of the inodes of the data directory's file system is free
+          summary: Less than 30 % of the inodes of the data directory's file system is available
           description: "Without inodes no file can be created, whatever the free space: the node refuses
             writes."
           action: Find the folder with the many small files on this file system; it is hardly one of Holdfast.
@@ -178,7 +179,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: Less than 10 % of the inodes of the data directory's file system is free
+          summary: Less than 10 % of the inodes of the data directory's file system is available
           description: "Without inodes no file can be created, whatever the free space: the node refuses
             writes."
           action: Find the folder with the many small files on this file system; it is hardly one of Holdfast.

@@ -15,6 +15,7 @@ import type { SimNode } from '../cluster/sim-node.ts'
 /** docs/internals/formats/recovery.md, "The files". */
 const EXPECTED_FILES = [
   /^identity$/,
+  /^\.reserve$/,
   /^scrub\.json$/,
   /^peers\.json$/,
   /^v1-value-limit\.json$/,

@@ -25,6 +25,8 @@ export type SimClusterOptions = {
   readonly remembersFrames?: boolean
   /** Collections are searched by indexes (sim-indexes.ts); false when absent. */
   readonly hasIndexes?: boolean
+  /** The size of each host's disk, which its engines share; unlimited when absent. */
+  readonly capacityBytes?: (host: string) => number
   /** Where the nodes put their backups. */
   readonly bucket?: SimObjectStore
   /** Every log line, as it is written. */
@@ -69,6 +71,7 @@ export function createSimCluster(options: SimClusterOptions): SimCluster {
     engineLatencyMs: options.engineLatencyMs ?? ((source: SimRandom) => source.next() * 0.5),
     remembersFrames: options.remembersFrames ?? true,
     hasIndexes: options.hasIndexes ?? false,
+    capacityBytes: options.capacityBytes ?? null,
     bucket: options.bucket ?? null,
   }
   const hosts = Array.from({ length: options.nodes }, (_, at) => `n${at + 1}`)

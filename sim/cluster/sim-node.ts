@@ -2,6 +2,7 @@
  * One machine of the simulated cluster: its disk outlives the processes that run on it, one after
  * the other. The process is the product's own node (`server/node.ts`), unchanged.
  */
+
 import assert from 'node:assert/strict'
 import type { GroupId, ReplicaId } from '../../src/base/ids.ts'
 import { makeNodeId } from '../../src/base/ids.ts'
@@ -26,6 +27,7 @@ import { STILL_COMPRESSION } from '../backup/still-compression.ts'
 import { isBug, watchLogger } from '../checkers/broken-assertions.ts'
 import { digestingStore } from '../checkers/engine-digests.ts'
 import { createSimDisk, type SimDisk } from '../disk/disk.ts'
+import { SimEngineSpace } from '../disk/engine-space.ts'
 import type { DeathNotice, SimNetwork } from '../network/network.ts'
 import { FrameMeddler } from '../network/network-frames.ts'
 import type { SimObjectStore } from '../object-store/object-store.ts'
@@ -69,6 +71,8 @@ export type SimNodeWorld = {
   /** Peers may hear frames of earlier again: see network-frames.ts. */
   readonly remembersFrames: boolean
   readonly hasIndexes: boolean
+  /** Null: disks are unlimited, and engines take no space. */
+  readonly capacityBytes: ((host: string) => number) | null
   /** Where backups go; null: none are made. */
   readonly bucket: SimObjectStore | null
 }
@@ -202,6 +206,7 @@ export class SimNode {
     const logger = watchLogger(this.#world.log.logger(this.host), judge)
     this.views = this.#indexes?.views(clock, random.fork('indexes'), logger) ?? createLocalViews()
     const engines = digestingStore(this.#engines, (name, index, digest) => this.#onState(name, index, digest))
+    const engineSpace = this.#world.capacityBytes === null ? null : new SimEngineSpace(this.#disk)
     const network = this.frames.wrap(this.#world.network.attach(this.host, clock))
     const world = {
       clock: watchClock(clock, watch),
@@ -209,11 +214,14 @@ export class SimNode {
       disk: watchDisk(this.#disk.disk(), watch),
       network: watchNetwork(network, watch),
       engines: watchEngines(
-        slowEngineStore(engines, clock, () => this.#engineLatencyMs(engineLatency)),
+        slowEngineStore(engineSpace?.wrap(engines) ?? engines, clock, () =>
+          this.#engineLatencyMs(engineLatency),
+        ),
         watch,
       ),
       logger,
       views: this.views,
+      ...(engineSpace === null ? {} : { engineSpace }),
       makeRaft: this.#makeRaft,
       ...backupWorld(this.#world.bucket, watch),
       ...this.#releaseWorld(),
@@ -319,6 +327,7 @@ export class SimNode {
     return createSimDisk({
       random: this.#random.fork(`disk-${this.#disks}`),
       clock: this.#processClock(),
+      capacityBytes: this.#world.capacityBytes?.(this.host) ?? Number.POSITIVE_INFINITY,
       latencyMs: ({ operation }) => this.#world.diskLatencyMs(latency, operation, this.host),
     })
   }

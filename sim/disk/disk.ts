@@ -66,6 +66,9 @@ export interface SimDisk {
   kill(): void
   setFaults(faults: ((call: SimDiskCall) => SimDiskFault | null) | null): void
   setCapacity(capacityBytes: number): void
+  freeBytes(): number
+  /** Space taken by engines, by name: see engine-space.ts. */
+  readonly engineBytes: Map<string, number>
   releaseStalls(): void
   /** Bit rot, at rest. */
   flipBit(path: string, offset: number, bit: number): void
@@ -97,6 +100,7 @@ class MemoryDisk implements SimDisk {
   readonly options: SimDiskOptions
   readonly namespace: SimNamespace
   readonly silent = new SilentLosses()
+  readonly engineBytes = new Map<string, number>()
   calls = 0
   #faults: ((call: SimDiskCall) => SimDiskFault | null) | null
   #capacityBytes: number
@@ -191,12 +195,15 @@ class MemoryDisk implements SimDisk {
     const copy = new MemoryDisk({ ...this.options, random }, this.namespace.clone())
     copy.#faults = this.#faults
     copy.#capacityBytes = this.#capacityBytes
+    for (const [name, bytes] of this.engineBytes) copy.engineBytes.set(name, bytes)
     return copy
   }
 
   freeBytes(): number {
     if (this.#capacityBytes === Number.POSITIVE_INFINITY) return Number.POSITIVE_INFINITY
-    return Math.max(0, this.#capacityBytes - this.namespace.usedBytes())
+    let usedBytes = this.namespace.usedBytes()
+    for (const bytes of this.engineBytes.values()) usedBytes += bytes
+    return Math.max(0, this.#capacityBytes - usedBytes)
   }
 
   get capacityBytes(): number {

@@ -112,8 +112,8 @@ export const STORAGE_ERRORS = {
     healsByItself: true,
     redis: 'MISCONF',
     httpStatus: 507,
-    what: 'The disk has no room for the write.',
-    hint: 'Free or add space where the data directory is. Reads go on; writes resume within seconds, or at once with RESUME.',
+    what: 'There is not enough disk space for the write.',
+    hint: 'Free or add space where the data directory is, or delete data. Reads go on; writes resume within seconds, or at once with RESUME.',
   },
   memoryExhausted: {
     code: 2003,

@@ -21,6 +21,11 @@ import type { Trouble } from './trouble.ts'
 export interface SpaceGate {
   /** Charges a write that adds data to the budget, or returns why it does not fit. */
   admit(group: GroupId, bytes: number): StorageError | null
+  /** No majority of the group has space, so another leader would reject writes too. */
+  isQuorumFull(group: GroupId): boolean
+  /** The replica has no space for more entries, and the group can commit without it. */
+  isPaused(group: GroupId): boolean
+  acceptsSnapshot(group: GroupId): boolean
 }
 
 export type GroupWorld = {

@@ -102,6 +102,7 @@ export class GroupHost {
     })
     routeSnapshots(world.transport, {
       receiving: (id) => (this.#isStopped ? null : (this.#refills.get(id) ?? this.#groups.get(id) ?? null)),
+      hasSpace: (id) => world.space?.acceptsSnapshot(id) ?? true,
       sending: (id) => (this.#isStopped ? null : (this.#groups.get(id) ?? null)),
     })
     this.#reopener = new LogReopener(world, options.renewal.pauseMsMax, {
@@ -222,7 +223,9 @@ export class GroupHost {
   setShortage(trouble: StorageError | null): void {
     const hasBegun = trouble !== null && this.#shortage === null
     this.#shortage = trouble
-    if (hasBegun) for (const group of this.#groups.values()) group.handOver()
+    if (!hasBegun) return
+    for (const group of this.#groups.values())
+      if (this.#world.space?.isQuorumFull(group.id) !== true) group.handOver()
   }
 
   /**

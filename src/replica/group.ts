@@ -127,7 +127,7 @@ export class Group<Command, Reply> {
     this.#runner = parts.runner
     this.#snapshots = parts.snapshots
     const isUnfit = (): boolean => this.health.kind === 'unfit'
-    const isShort = (): boolean => world.shortage() !== null
+    const isShort = (): boolean => world.shortage() !== null && world.space?.isQuorumFull(id) !== true
     const watched = { ...parts, isOvertaken: () => isOvertaken(raft), isUnfit, isShort }
     this.#stalls = new Stalls(watched, options.tickMs, (what) => this.#offerLeadership(what))
     this.#failures = new FailureHandler(this, {
@@ -202,6 +202,10 @@ export class Group<Command, Reply> {
     return this.#proposer.pendingBytes + this.raft.status().unappliedBytes + this.store.unflushedBytes
   }
 
+  get #isPaused(): boolean {
+    return this.#world.space?.isPaused(this.id) === true
+  }
+
   get #isFit(): boolean {
     return !this.#isStopped && this.#fitness.isWhole
   }
@@ -226,12 +230,13 @@ export class Group<Command, Reply> {
   /** Its own log will soon tell what became of what is sent to this leader. */
   follows(leader: ReplicaId, term: number): boolean {
     const isFit = this.#isFit && this.isStaying && !this.#persister.hasFailed && !this.#runner.isInstalling
-    return isFit && this.pace.isCloseTo(leader, term)
+    // A replica on a full disk may pause before the entry arrives.
+    return isFit && this.#world.shortage() === null && this.pace.isCloseTo(leader, term)
   }
 
   /** Of a follower: it will soon have what a read has to see, for all that it knows. */
   get readsPromptly(): boolean {
-    return this.raft.leader !== null && this.isStaying && !this.#reader.isOverdue
+    return this.raft.leader !== null && this.isStaying && !this.#reader.isOverdue && !this.#isPaused
   }
 
   /** A linearizable read; on a follower it asks the leader for the index and answers from its own state. */
@@ -250,7 +255,7 @@ export class Group<Command, Reply> {
    */
   get isRecent(): boolean {
     const { raft } = this
-    if (!this.servesReads || this.#runner.isInstalling) return false
+    if (!this.servesReads || this.#runner.isInstalling || this.#isPaused) return false
     if (raft.leader === null) return !raft.isRepairing && isVoter(raft.membershipAt(raft.lastIndex), raft.id)
     return this.isLeader || this.pace.isCloseTo(raft.leader, raft.term)
   }
@@ -265,6 +270,7 @@ export class Group<Command, Reply> {
     // No vote of this replica's own would survive, or it could not serve: it can't take over now.
     if (message.kind === 'timeoutNow' && (this.#persister.hasFailed || !this.#isFit)) return
     if (message.from === this.raft.leader) this.#leaderTick = this.#ticks
+    if (message.kind === 'append' && message.entries.length > 0 && this.#isPaused) return
     this.raft.step(message)
     this.schedule()
   }
@@ -339,9 +345,10 @@ export class Group<Command, Reply> {
     this.schedule()
   }
 
-  /** Compacts the Raft log early because the WAL is large. */
-  shortenLog(): void {
-    if (this.#isFit && !this.#runner.isInstalling && !this.#persister.hasFailed) this.#compactor.shorten()
+  /** Compacts the Raft log early because the WAL is large. `pinsWal`: see `LogCompactor.shorten`. */
+  shortenLog(pinsWal = false): void {
+    if (this.#isFit && !this.#runner.isInstalling && !this.#persister.hasFailed)
+      this.#compactor.shorten(pinsWal)
   }
 
   recordDigest(index: LogIndex, from: ReplicaId, digest: string): void {

@@ -88,18 +88,22 @@ export class LogCompactor {
     if (this.isDue) this.#start()
   }
 
-  /** As `consider`, but for anything that there is to gain. */
-  shorten(): void {
+  /**
+   * Compacts the log down to the tail that is kept for slow followers. With `pinsWal`, a log that is only that tail is
+   * dropped too: an idle group must not retain the segments that other groups have filled since.
+   */
+  shorten(pinsWal = false): void {
     if (this.#raft.logBytes > this.#options.logKeepBytes) this.#start()
+    else if (pinsWal && this.#raft.logBytes > 0) this.#start(false, 0)
   }
 
-  #start(isUrgent = false): void {
+  #start(isUrgent = false, keepBytes: number = this.#options.logKeepBytes): void {
     const { clock, logger } = this.#world
     if (this.#cutting !== null) return
     const hasGrown = this.#raft.logBytes >= this.#bytesAfterLast + this.#options.logBytesMax
     if (!isUrgent && !hasGrown && clock.monotonicMs() - this.#lastEndMs < PAUSE_MS) return
     this.#cuts += 1
-    this.#cutting = this.cut()
+    this.#cutting = this.cut(keepBytes)
       .catch((error: unknown) => logger.error('the log could not be cut', { error }))
       .finally(() => {
         this.#cutting = null
@@ -116,12 +120,11 @@ export class LogCompactor {
     await this.#cutting
   }
 
-  async cut(): Promise<void> {
+  async cut(keepBytes: number = this.#options.logKeepBytes): Promise<void> {
     const durable = await this.#store.persist()
     const needed = this.isDue ? null : this.#snapshots.neededAfter
     const upTo = Math.min(durable.position.index, needed ?? Number.POSITIVE_INFINITY) as LogIndex
-    const base =
-      this.#raft.compactionPoint(upTo, this.#options.logKeepBytes) ?? this.#pastOversizedEntry(upTo)
+    const base = this.#raft.compactionPoint(upTo, keepBytes) ?? this.#pastOversizedEntry(upTo)
     if (base === null) return
     this.#persister.setBase(base.position, encodeMembership(base.membership))
     this.#raft.compact(base.position.index)

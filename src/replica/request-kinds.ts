@@ -11,6 +11,7 @@ export const RequestKind = {
   askShard: 14,
   versions: 15,
   cancelShardRead: 16,
+  diskSpace: 24,
 } as const
 
 export const NoticeKind = {

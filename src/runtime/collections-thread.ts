@@ -25,7 +25,12 @@ import { CancellationFlags } from './cancellation-flags.ts'
 /** On their way to the thread or in it; more would only wait longer. */
 const QUESTIONS_MAX = 4_096
 
-export type CollectionsThreadData = { readonly directory: string; readonly cancellations: SharedArrayBuffer }
+export type CollectionsThreadData = {
+  readonly directory: string
+  readonly cancellations: SharedArrayBuffer
+  /** One shared element: the disk space that index files may still use, in bytes. */
+  readonly diskAvailable: BigInt64Array
+}
 
 type OfShard = { readonly shard: ByteString; readonly number: number }
 export type ToCollectionsThread =
@@ -65,8 +70,17 @@ export class ThreadViews implements CollectionViews {
 
   /** `directory`: for indexes, which can be built again. */
   constructor(directory: string, logger: Logger) {
-    this.#data = { directory, cancellations: this.#flags.buffer }
+    this.#data = {
+      directory,
+      cancellations: this.#flags.buffer,
+      diskAvailable: new BigInt64Array(new SharedArrayBuffer(8)),
+    }
     this.#logger = logger
+    this.setDiskAvailable(Number.MAX_SAFE_INTEGER)
+  }
+
+  setDiskAvailable(bytes: number): void {
+    Atomics.store(this.#data.diskAvailable, 0, BigInt(Math.floor(bytes)))
   }
 
   onLost(listener: () => void): void {

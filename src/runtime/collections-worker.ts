@@ -27,14 +27,14 @@ const ANSWER_MS_MAX = 1
 
 type Question = Extract<ToCollectionsThread, { readonly call: 'ask' }>
 
-const { directory, cancellations } = workerData as CollectionsThreadData
+const { directory, cancellations, diskAvailable } = workerData as CollectionsThreadData
 mkdirSync(directory, { recursive: true })
 // Of indexes that were being built when the last thread or process ended.
 for (const name of readdirSync(directory)) if (name.endsWith('.tmp')) rmSync(join(directory, name))
 const indexes = new SegmentIndexes(
   {
     nearest: createUsearchIndexes(),
-    builder: createIndexBuilder(),
+    builder: createIndexBuilder(() => Number(Atomics.load(diskAvailable, 0))),
     pathOf: (name) => join(directory, name),
     names: () => readdirSync(directory),
     remove: (name) => rmSync(join(directory, name), { force: true }),

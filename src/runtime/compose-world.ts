@@ -68,6 +68,7 @@ export function composeWorld(parts: WorldParts): ComposedWorld {
     ...(peerNetwork === null ? {} : { peerNetwork }),
     engines: timedEngines(engines, measurements.openCalls),
     engineSpace: engines,
+    onDiskAvailable: (bytes) => views.setDiskAvailable(bytes),
     logger,
     http: createHttpClient(),
     measurements,

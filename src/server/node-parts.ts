@@ -92,7 +92,7 @@ export class NodeParts implements RunningNode {
     this.#frozen = wireFrozenStates(node)
     this.#backups = wireBackups(node, this.#frozen)
     this.eraft = wireEraft(node)
-    this.#collections = wireCollections(node)
+    this.#collections = wireCollections(node, this.#space)
     node.snapshots = wireSnapshots(node, this.#collections, this.#space.monitor)
     this.snapshots = node.snapshots.api
     this.#redis = wireRedis(node, {
@@ -222,7 +222,8 @@ export class NodeParts implements RunningNode {
       log: this.#node.log.metrics(),
       logFailure: this.#node.logFailure,
       space: this.#space.monitor.space,
-      shortage: this.#space.monitor.shortage,
+      shortage: this.#space.shortage,
+      availableBytes: this.#space.availableBytes,
       scrub: this.#scrubber.status,
       clients: this.#clientStatus(),
       alerts: this.#monitor.alerts(),

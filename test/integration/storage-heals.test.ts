@@ -157,6 +157,7 @@ for (const [what, trouble] of TROUBLES) {
     const refusal = await Promise.race([node.writeUntilRefused(), sleep(15_000, 'nothing was refused')])
     assert.match(refusal, /^(MISCONF|CLUSTERDOWN|ERR|TRYAGAIN) \d{4} /)
     assert.equal(await ask(node.client, 'GET', 'a'), VALUE)
+    assert.deepEqual(await ask(node.client, 'KEYS', 'a*'), ['a'])
     node.disk.fail({})
     const healedMs = await untilWritable(node)
     await checkAll(node)

@@ -2,9 +2,11 @@
  * How RocksDB uses disk space (docs/disk-space.md). The binding exposes none of its compaction settings, so the
  * constants here are RocksDB's defaults.
  */
+
 import { Buffer } from 'node:buffer'
 import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import type RocksDB from 'rocksdb-native'
 import type { FreeSpace } from '../../env/disk.ts'
 import type { EngineUsage } from '../../env/engine-space.ts'
@@ -22,6 +24,8 @@ const WRITE_BUFFER_BYTES_MAX = 64 * MIB
 /** A manual compaction cannot be cancelled, so it runs in slices of about this size. */
 const SLICE_BYTES = 256 * MIB
 const SCAN_PAGE = { limit: 1_000, bytesMax: MIB }
+const SETTLE_POLL_MS = 20
+const SETTLE_TIMEOUT_MS = 30_000
 const STAT_BLOCK_BYTES = 512
 const TABLE_LINE = /^ (\d+):(\d+)\[[^\]]*\]\['([0-9A-F]*)'/gm
 
@@ -74,8 +78,7 @@ export async function compactionFits(
   freeBytes: number,
   checkOpen: () => void,
 ): Promise<boolean> {
-  if (Math.min(await readCounter(database, 'live-sst-files-size'), COMPACTION_BYTES_MAX) <= freeBytes)
-    return true
+  if (await worstCaseFits(database, freeBytes)) return true
   for (let from = '\x00', liveBytes = 0; liveBytes <= freeBytes; ) {
     checkOpen()
     const page = await readRange(database, { from, to: '\xff', ...SCAN_PAGE })
@@ -85,6 +88,33 @@ export async function compactionFits(
     from = `${last.key}\x00`
   }
   return false
+}
+
+/**
+ * RocksDB starts a pending compaction as it opens. One that does not fit takes all free space for about a second, which would
+ * fail the rest of the start. This waits until it has ended; after one ENOSPC, RocksDB starts only compactions that fit.
+ */
+export async function waitForOpeningCompaction(
+  database: RocksDB,
+  folder: string,
+  freeBytes: number,
+): Promise<void> {
+  if (await worstCaseFits(database, freeBytes)) return
+  for (let waitedMs = 0; waitedMs < SETTLE_TIMEOUT_MS; waitedMs += SETTLE_POLL_MS) {
+    const pending = await readCounter(database, 'compaction-pending')
+    if (pending + (await readCounter(database, 'num-running-compactions')) === 0) return
+    const errors = await readCounter(database, 'background-errors')
+    if (errors > 0 && (await measureUsage(database, folder, 0)).temporaryBytes === 0) {
+      // The filesystem frees the blocks of a file shortly after its name is gone.
+      await sleep(5 * SETTLE_POLL_MS)
+      return
+    }
+    await sleep(SETTLE_POLL_MS)
+  }
+}
+
+async function worstCaseFits(database: RocksDB, freeBytes: number): Promise<boolean> {
+  return Math.min(await readCounter(database, 'live-sst-files-size'), COMPACTION_BYTES_MAX) <= freeBytes
 }
 
 /** Key ranges that cover the database; an empty bound is open. */

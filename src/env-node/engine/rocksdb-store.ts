@@ -19,7 +19,7 @@ import { checkIdentity, readWitness, removeLeftovers, sumManifest, writeWitness 
 import { sumTables } from './engine-verify.ts'
 import { RocksEngine } from './rocksdb-engine.ts'
 import { faultOf } from './rocksdb-fault.ts'
-import { writeBufferBytesFor } from './rocksdb-space.ts'
+import { waitForOpeningCompaction, writeBufferBytesFor } from './rocksdb-space.ts'
 
 const TABLE_BLOCK_BYTES = 4096
 const FLUSH_BYTES_DEFAULT = 16 * 1024 * 1024
@@ -152,10 +152,8 @@ class RocksStore implements EngineStore, EngineSpace {
     await removeLeftovers(folder)
     // Loaded here and not before: only a node that stores needs the native library.
     const { default: RocksDB } = await import('rocksdb-native')
-    const writeBufferBytes = Math.min(
-      this.#flushBytes * WRITE_BUFFER_FACTOR,
-      writeBufferBytesFor(await readFreeSpace(folder)),
-    )
+    const space = await readFreeSpace(folder)
+    const writeBufferBytes = Math.min(this.#flushBytes * WRITE_BUFFER_FACTOR, writeBufferBytesFor(space))
     const database = new RocksDB(folder, {
       tableBlockSize: TABLE_BLOCK_BYTES,
       writeBufferSize: writeBufferBytes,
@@ -164,6 +162,7 @@ class RocksStore implements EngineStore, EngineSpace {
     })
     await database.ready()
     try {
+      await waitForOpeningCompaction(database, folder, space.freeBytes / 2)
       const tables = await sumTables({ folder, name }, witness?.tables ?? new Map())
       const present = { ...(await sumManifest(folder)), tables }
       await writeWitness(folder, present)

@@ -23,6 +23,7 @@ import { toNumbers } from '../../vector/distance/to-numbers.ts'
 import { VectorArena } from '../../vector/distance/vector-arena.ts'
 import { VectorTable } from '../../vector/distance/vector-table.ts'
 import { DataType } from '../../vector/schema.ts'
+import { createIndexBuilder } from './index-builder.ts'
 import { createUsearchIndexes } from './usearch-index.ts'
 
 const folder = mkdtempSync(path.join(tmpdir(), 'nearest-index-'))
@@ -239,5 +240,33 @@ describe('an index that is closed', () => {
     createUsearchIndexes().build(file, shape, [{ rows: Uint32Array.of(0), vectors: Float32Array.of(1, 2) }])
     for (let round = 0; round < 3; round++) createUsearchIndexes().open(file, shape).close()
     assert.equal(fstatSync(0).ino, before)
+  })
+})
+
+describe('on a full disk', () => {
+  const shape: IndexShape = { metric: 'L2', dimension: 4, count: 20 }
+
+  it('a truncated empty.usearch is rewritten by the next build', () => {
+    const file = path.join(folder, 'after-truncation')
+    const empty = path.join(folder, 'empty.usearch')
+    const build = (): unknown => indexes.build(file, shape, inBatches(makeClusters(20, 4, 2), 4))
+    build()
+    const whole = readFileSync(empty)
+    for (const bytes of [0, 5, whole.length - 1]) {
+      truncateSync(empty, bytes)
+      indexes.open(file, shape).close()
+      build()
+      assert.equal(readFileSync(empty).length, whole.length)
+    }
+  })
+
+  it('an index that would not fit is not built', async () => {
+    const building = createIndexBuilder(() => 1_000).build(
+      path.join(folder, 'large'),
+      shape,
+      () => assert.fail(),
+      null,
+    )
+    await assert.rejects(building, { name: 'diskFull' })
   })
 })

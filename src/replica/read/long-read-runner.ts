@@ -117,7 +117,7 @@ export class LongReadRunner<Command, Reply> {
 
   /** Null when it was failed meanwhile. */
   async #carryOut(read: LongRead<Command, Reply>): Promise<Outcome<Reply> | null> {
-    const state = await this.#store.freeze()
+    const state = await this.#store.freezeForRead()
     try {
       const walk = await this.#ask(state, read)
       return walk === null || walk.kind !== 'walk' ? walk : await this.#walk(state, walk, read)

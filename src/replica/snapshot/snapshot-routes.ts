@@ -13,6 +13,7 @@ type SendingGroup = { readonly sendState: (to: ReplicaId) => boolean }
 /** Null when this node has no such replica, or is stopping; who asks then hears "not here". */
 export type SnapshotParties = {
   readonly receiving: (id: GroupId) => ReceivingGroup | null
+  readonly hasSpace?: (id: GroupId) => boolean
   readonly sending: (id: GroupId) => SendingGroup | null
 }
 
@@ -27,7 +28,10 @@ export function routeSnapshots(transport: Pick<Transport, 'handle'>, parties: Sn
       if (from === null || group?.health.kind !== 'healthy') respond(null)
       else take(group.receiver, from, body, respond)
     })
-  route(RequestKind.snapshotBegin, (receiver, from, body, respond) => receiver.begin(from, body, respond))
+  route(RequestKind.snapshotBegin, (receiver, from, body, respond) => {
+    if (parties.hasSpace?.(body.peekVarint() as GroupId) === false) respond(null)
+    else receiver.begin(from, body, respond)
+  })
   route(RequestKind.snapshotChunk, (receiver, from, body, respond) => receiver.chunk(from, body, respond))
   route(RequestKind.snapshotEnd, (receiver, from, body, respond) => receiver.end(from, body, respond))
   transport.handle(RequestKind.sendState, (from, body, respond) => {

@@ -76,6 +76,14 @@ export class Overlay {
     this.#active = makeLayer()
   }
 
+  /** Oldest first, so that a later call for a key wins. */
+  forEach(visit: (key: ByteString, value: ByteString | null) => void): void {
+    for (const layer of [this.#flushing, this.#active]) {
+      layer?.meta.forEach(visit)
+      layer?.data.forEach(visit)
+    }
+  }
+
   /** How many records from `from` to `last` are to be deleted, at most: what a read of the engine has to make up for. */
   deletionsIn(from: ByteString, last: ByteString): number {
     let count = 0

@@ -49,6 +49,7 @@ export class StateMemory {
   /** Data epochs whose records the next batch removes. */
   #clearedEpochs: number[] = []
   #deletedBytes = 0
+  #replacedBytes = 0
 
   constructor(found: { readonly applied: AppliedRecord; readonly hash: StoredHash }, cacheBytes: number) {
     const { epochs } = found.applied
@@ -83,6 +84,10 @@ export class StateMemory {
 
   get deletedBytes(): number {
     return this.#deletedBytes
+  }
+
+  get replacedBytes(): number {
+    return this.#replacedBytes
   }
 
   get hasUnflushedClear(): boolean {
@@ -154,7 +159,7 @@ export class StateMemory {
       assert(before !== undefined, 'a write without its old value would spoil the state hash')
       if (before === write.value) continue
       if (before !== null) this.#hash.subtract(write.partition, write.key, before)
-      if (before !== null) this.#deletedBytes += bytesFreedBy(write, before)
+      if (before !== null) this.#countGarbage(write, before)
       if (write.value !== null) this.#hash.add(write.partition, write.key, write.value)
       if (write.value !== null) this.#emptyStretches.put(write.key)
       this.#overlay.set(write.key, write.value, hash)
@@ -185,6 +190,13 @@ export class StateMemory {
   allocateEpoch(): number {
     this.#nextEpoch += 1
     return this.#nextEpoch - 1
+  }
+
+  /** What the engine lacks of the state at `applied`, by engine key. */
+  unflushedChanges(applied: AppliedRecord): ReadonlyMap<ByteString, ByteString | null> {
+    const changes = new Map<ByteString, ByteString | null>([[APPLIED_KEY, encodeApplied(applied)]])
+    this.#overlay.forEach((key, value) => changes.set(this.#keys.of(key), value))
+    return changes
   }
 
   /** Everything written since the last batch; it keeps answering reads until `endBatch`. */
@@ -233,6 +245,12 @@ export class StateMemory {
     const merged = this.#overlay.merge({ ...range, to }, records, true)
     assert(merged !== undefined && range.bytesMax !== undefined)
     return merged.length === range.limit || bytesOf(merged) > range.bytesMax ? merged : undefined
+  }
+
+  #countGarbage({ key, value }: Write, before: ByteString): void {
+    this.#replacedBytes += key.length + before.length
+    this.#deletedBytes +=
+      value === null ? key.length + before.length : Math.max(0, before.length - value.length)
   }
 
   #knowsOldValue(write: Write, clearsData: boolean, fetched: Fetched | null): boolean {
@@ -310,8 +328,4 @@ export class StateMemory {
     operations.push({ kind: 'put', key: APPLIED_KEY, value: encodeApplied(applied) })
     return operations
   }
-}
-
-function bytesFreedBy({ key, value }: Write, before: ByteString): number {
-  return value === null ? key.length + before.length : Math.max(0, before.length - value.length)
 }

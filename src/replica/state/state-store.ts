@@ -11,13 +11,14 @@
  * Failure model: after an engine error (`failure`) no further batch is written, since it could outlive the
  * failed one. The state stays readable in memory until the replica recovers from the engine and the WAL.
  */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import type { LogIndex, LogPosition } from '../../base/log-entry.ts'
 import type { KeyRange, KeyValue, Write } from '../../base/machine.ts'
 import {
   type Engine,
-  type EngineFault,
+  EngineFault,
   type EngineOperation,
   type EngineSnapshot,
   FlushDeferred,
@@ -33,6 +34,7 @@ import {
   metaEpochs,
 } from './engine-records.ts'
 import { FrozenState } from './frozen-state.ts'
+import { overlaySnapshot } from './overlaid-snapshot.ts'
 import { type Batch, StateMemory } from './state-memory.ts'
 import type { StoredHash } from './stored-hash.ts'
 import { type WriteWatcher, WriteWatchers } from './write-watchers.ts'
@@ -146,6 +148,11 @@ export class StateStore {
   /** Bytes of records deleted or shortened since the store was opened. Clearing all data is not included. */
   get deletedBytes(): number {
     return this.#memory.deletedBytes
+  }
+
+  /** As `deletedBytes`, but counts the whole old value of every overwritten record too. */
+  get replacedBytes(): number {
+    return this.#memory.replacedBytes
   }
 
   /** All data was cleared, and the engine has not received the range deletion yet. */
@@ -386,6 +393,19 @@ export class StateStore {
     await this.#flushTo(this.#applied.position.index + (this.#isMidEntry ? 1 : 0))
     const { view } = await this.snapshot()
     return FrozenState.open(view)
+  }
+
+  /** As `freeze`, and also works while the engine rejects writes, as on a full disk. */
+  async freezeForRead(): Promise<FrozenState> {
+    try {
+      return await this.freeze()
+    } catch (error) {
+      const isUnwritable = error === this.#failure && error instanceof EngineFault && error.kind === 'io'
+      if (!isUnwritable || this.#isMidEntry || this.#isInstalling || this.#applied.commandsAhead > 0)
+        throw error
+      const changes = this.#memory.unflushedChanges(this.#applied)
+      return FrozenState.open(overlaySnapshot(await this.#engine.snapshot(), changes))
+    }
   }
 
   /** For records that are not part of the state yet: see `install`. */

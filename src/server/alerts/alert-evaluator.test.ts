@@ -111,7 +111,7 @@ function quietSeries(second: number): readonly Series[] {
     series('holdfast_node_state', 1, { node: 'n2', state: isRestarting ? 'unreachable' : 'serving' }),
     series('holdfast_waiting_seconds', noise * 0.9, { operation: 'log-append' }),
     series('holdfast_waiting_seconds', noise * 9, { operation: 'engine-flush' }),
-    series('holdfast_storage_free_bytes', 40 + noise * 5),
+    series('holdfast_storage_available_bytes', 40 + noise * 5),
     series('holdfast_storage_size_bytes', 100),
     series('holdfast_storage_free_inodes', 90),
     series('holdfast_storage_inodes', 100),
@@ -145,7 +145,7 @@ describe('deciding about an alert', () => {
       'clears 50',
     ])
     assert.deepEqual(new AlertEvaluator(ALERT_RULES).evaluate([], 0), [])
-    const half = toMetrics([{ metric: 'holdfast_storage_free_bytes', labels: {}, value: 0 }])
+    const half = toMetrics([{ metric: 'holdfast_storage_available_bytes', labels: {}, value: 0 }])
     assert.deepEqual(new AlertEvaluator(ALERT_RULES).evaluate(half, 0), [])
   })
 

@@ -181,11 +181,11 @@ export const ALERT_RULES: readonly AlertRule[] = [
     meaning: 'What is committed stays in memory and in the log until both are full; then writes wait.',
     action: 'As for a stalled log: the disk is overloaded or failing.',
   },
-  ...spaceRules('Disk', 'holdfast_storage_free_bytes', 'holdfast_storage_size_bytes', {
+  ...spaceRules('Disk', 'holdfast_storage_available_bytes', 'holdfast_storage_size_bytes', {
     what: 'space',
     meaning: 'On a full disk a node refuses writes and hands its leadership over; reads go on.',
     action:
-      'Delete what does not belong to Holdfast, enlarge the file system, or move the node to a larger one. Writes go on by themselves once there is room.',
+      'Delete data or other files, enlarge the file system, or move the node to a larger one. Writes go on by themselves once there is room.',
   }),
   ...spaceRules('Inodes', 'holdfast_storage_free_inodes', 'holdfast_storage_inodes', {
     what: 'inodes',
@@ -254,7 +254,7 @@ function spaceRules(
       severity: 'warning',
       threshold: 0.3,
       clearsAt: 0.33,
-      summary: `Less than 30 % of the ${what} of the data directory's file system is free`,
+      summary: `Less than 30 % of the ${what} of the data directory's file system is available`,
     },
     {
       ...common,
@@ -262,7 +262,7 @@ function spaceRules(
       severity: 'critical',
       threshold: 0.1,
       clearsAt: 0.12,
-      summary: `Less than 10 % of the ${what} of the data directory's file system is free`,
+      summary: `Less than 10 % of the ${what} of the data directory's file system is available`,
     },
   ]
 }

@@ -1,4 +1,5 @@
 /** A node's part in keeping collections: the catalog's copy, rows in memory, and what writes and reads them. */
+
 import type { ByteString } from '../../base/bytes.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
@@ -15,6 +16,7 @@ import { CollectionCatalog } from './collection-catalog.ts'
 import type { CollectionViews } from './collection-views.ts'
 import { CollectionWriter } from './collection-writer.ts'
 import { CompactionScheduler } from './compaction/compaction-scheduler.ts'
+import type { DiskPressure } from './compaction/shard-compaction.ts'
 import { DroppedCollections } from './dropped-collections.ts'
 import { ShardFeeds } from './shard-feeds.ts'
 import { ShardReader } from './shard-reader.ts'
@@ -28,6 +30,7 @@ export type CollectionServiceSources = {
   readonly random: Random
   readonly logger: Logger
   readonly views: CollectionViews
+  readonly disk: DiskPressure
   readonly transport: Transport
   readonly routers: () => Routers | null
   readonly clusterCatalog: () => Catalog | null
@@ -99,7 +102,15 @@ export class CollectionService {
       },
     })
     const { router, feeds, catalog } = this
-    this.#merges = new CompactionScheduler({ clock, logger, views, router, feeds, catalog })
+    this.#merges = new CompactionScheduler({
+      disk: sources.disk,
+      clock,
+      logger,
+      views,
+      router,
+      feeds,
+      catalog,
+    })
     this.#abandoned = new AbandonedIndexes({
       clock,
       logger,

@@ -32,6 +32,7 @@ export class ShardFeeds {
   readonly #definitions = new WeakMap<Collection, ShardDefinition>()
   #timer: Timer | null = null
   #isStopped = false
+  #held: ByteString | null = null
 
   constructor(sources: FeedSources) {
     this.#sources = sources
@@ -51,6 +52,26 @@ export class ShardFeeds {
 
   get all(): readonly ShardFeed[] {
     return [...this.#feeds.values()]
+  }
+
+  /** Keeps one shard in memory although its collection is released; null ends that. */
+  hold(shard: ByteString | null): void {
+    this.#held = shard
+    this.keep()
+  }
+
+  /** The shards of released collections whose group this node leads. */
+  releasedShardsLed(): readonly ByteString[] {
+    const { collections, groupOf, groupHere } = this.#sources
+    return collections()
+      .collections.filter(({ loaded }) => loaded === null)
+      .flatMap(({ id, shardCount }) =>
+        Array.from({ length: shardCount }, (_, number) => shardId({ collection: id, number })),
+      )
+      .filter((shard) => {
+        const owner = groupOf(shard)
+        return owner !== null && groupHere(owner)?.isLeader === true
+      })
   }
 
   keep(): void {
@@ -80,10 +101,11 @@ export class ShardFeeds {
     const wanted = new Map<ByteString, Wanted>()
     for (const collection of this.#sources.collections().collections) {
       const { id, shardCount, loaded } = collection
-      if (loaded === null) continue
+      if (loaded === null && this.#held === null) continue
       const definition = this.#definitionOf(collection)
       for (let number = 0; number < shardCount; number++) {
         const shard = shardId({ collection: id, number })
+        if (loaded === null && shard !== this.#held) continue
         const owner = this.#sources.groupOf(shard)
         const group = owner === null ? null : this.#sources.groupHere(owner)
         if (group !== null) wanted.set(shard, { group, definition })

@@ -189,6 +189,12 @@ function storageMetrics({ storage }: NodeStatus): readonly Metric[] {
     single('gauge', 'holdfast_storage_free_bytes', 'Free space of the data directory', storage.freeBytes),
     single(
       'gauge',
+      'holdfast_storage_available_bytes',
+      'Free space beyond the space budget; at 0, writes that add data are rejected',
+      storage.availableBytes ?? storage.freeBytes,
+    ),
+    single(
+      'gauge',
       'holdfast_storage_size_bytes',
       'Size of the file system of the data directory',
       storage.totalBytes,

@@ -168,6 +168,8 @@ export type StorageStatus = {
   readonly troubles: readonly StorageTrouble[]
   readonly logBytes: number
   readonly freeBytes: number
+  /** Free space beyond the space budget; zero while the disk is full. Absent on nodes of the first release. */
+  readonly availableBytes?: number
   readonly totalBytes: number
   readonly freeInodes: number
   readonly totalInodes: number

@@ -17,6 +17,7 @@ export type StorageSources = {
   readonly logFailure: Error | null
   readonly space: FreeSpace | null
   readonly shortage: StorageError | null
+  readonly availableBytes: number
   readonly scrub: ScrubStatus
 }
 
@@ -30,6 +31,7 @@ export function storageStatus(sources: StorageSources): StorageStatus {
     troubles,
     logBytes: log.bytesOnDisk,
     freeBytes: space?.freeBytes ?? 0,
+    availableBytes: sources.availableBytes,
     totalBytes: space?.totalBytes ?? 0,
     freeInodes: space?.freeInodes ?? 0,
     totalInodes: space?.totalInodes ?? 0,

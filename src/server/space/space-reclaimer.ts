@@ -36,6 +36,9 @@ export type ReclaimerSources = {
 /** The state at the start of a replica's latest attempt. */
 type Attempt = {
   readonly deletedBytes: number
+  readonly replacedBytes: number
+  /** The smallest size of the engine since then. */
+  dataBytes: number
   /** Free space with which the output did not fit; null if the engine was compacted. */
   readonly lackedAtBytes: number | null
   readonly episode: number
@@ -78,18 +81,25 @@ export class SpaceReclaimer {
     return deletedBytesOf(group, usage) - (this.#attempts.get(group)?.deletedBytes ?? 0)
   }
 
-  #isDue(group: AnyGroup, usage: EngineUsage, { space }: Measurement): boolean {
+  #isDue(group: AnyGroup, usage: EngineUsage, { space, availableBytes }: Measurement): boolean {
     const { clock, budget } = this.#sources
     const plan = planSpace(space.totalBytes)
     const last = this.#attempts.get(group)
     const garbageBytes = this.#garbageOf(group, usage)
     if (space.freeBytes > (last?.lackedAtBytes ?? Number.POSITIVE_INFINITY) + plan.resumeMarginBytes)
       return true
+    if (last !== undefined) last.dataBytes = Math.min(last.dataBytes, usage.dataBytes)
+    // Overwrites, such as those of a shard compaction, must not use up the rest of the budget.
+    const overwrittenBytes = Math.min(
+      group.store.replacedBytes - (last?.replacedBytes ?? 0),
+      usage.dataBytes - (last?.dataBytes ?? 0),
+    )
+    if (overwrittenBytes >= Math.max(availableBytes, plan.resumeMarginBytes) / 2) return true
     if (budget.shortage === null) {
       const bytesMin = Math.max(usage.dataBytes * GARBAGE_SHARE, plan.segmentBytes / 2)
       return garbageBytes >= bytesMin && clock.monotonicMs() >= this.#pausedUntilMs
     }
-    // Overwritten values, and deletes from before a restart, are not counted: each episode starts with one compaction.
+    // Deletes from before a restart are not counted, so each episode starts with one compaction.
     const candidateBytes = last?.episode === this.#episode ? garbageBytes : usage.dataBytes
     return candidateBytes >= plan.resumeMarginBytes * FULL_GARBAGE_SHARE
   }
@@ -98,6 +108,7 @@ export class SpaceReclaimer {
     const { clock, logger, engineSpace, measure } = this.#sources
     const startMs = clock.monotonicMs()
     const deletedBytes = deletedBytesOf(group, usage)
+    const { replacedBytes } = group.store
     const freeBytes = space.freeBytes + usage.temporaryBytes
     // A large range deletion mostly drops whole files, so it is worth trying even if the live data would not fit.
     const isForced =
@@ -109,7 +120,13 @@ export class SpaceReclaimer {
       const outcome = await engineSpace.compact(groupEngineName(group.id), limitBytes)
       if (outcome === 'pinned') return
       const lackedAtBytes = outcome === 'noSpace' ? freeBytes : null
-      this.#attempts.set(group, { deletedBytes, lackedAtBytes, episode: this.#episode })
+      this.#attempts.set(group, {
+        deletedBytes,
+        replacedBytes,
+        dataBytes: usage.dataBytes,
+        lackedAtBytes,
+        episode: this.#episode,
+      })
       const tookMs = Math.round(clock.monotonicMs() - startMs)
       this.#pausedUntilMs = clock.monotonicMs() + PAUSE_FACTOR * tookMs
       if (outcome === 'noSpace') {

@@ -1,4 +1,5 @@
-/** Connects the storage monitor, WAL trimming and space reclamation to a node's replicas (docs/disk-space.md). */
+/** Connects the storage monitor, WAL trimming, peer reports and space reclamation to a node's replicas (docs/disk-space.md). */
+
 import type { StorageError } from '../../base/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { Timer } from '../../env/clock.ts'
@@ -6,16 +7,20 @@ import { startPeriodicTask } from '../../env/periodic-task.ts'
 import type { SpaceGate } from '../../replica/group-contract.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import { planSpace } from '../../storage/space/space-budget.ts'
+import type { DiskPressure } from '../collections/compaction/shard-compaction.ts'
 import { StorageMonitor } from '../monitoring/storage-monitor.ts'
 import type { NodeContext } from '../wiring/node-context.ts'
+import { PeerSpace } from './peer-space.ts'
 import { SpaceReclaimer } from './space-reclaimer.ts'
 
 const RECLAIM_INTERVAL_MS = 500
 
-export class SpaceService implements SpaceGate {
+export class SpaceService implements SpaceGate, DiskPressure {
   readonly monitor: StorageMonitor
   readonly #node: NodeContext
   readonly #reclaimer: SpaceReclaimer | null
+  readonly #peers: PeerSpace
+  #pausedGroups = ''
   #timer: Timer | null = null
 
   constructor(node: NodeContext) {
@@ -32,6 +37,8 @@ export class SpaceService implements SpaceGate {
       onChecked: (shortage) => this.#onChecked(shortage),
     })
     const { budget } = this.monitor
+    const clusterVersion = (): number => node.upgrade.clusterVersion
+    this.#peers = new PeerSpace({ clock, transport: node.transport, budget, groups, clusterVersion })
     const measure = (): Promise<void> => this.monitor.check()
     this.#reclaimer =
       engineSpace === undefined
@@ -50,16 +57,58 @@ export class SpaceService implements SpaceGate {
     return this.monitor.stop()
   }
 
-  admit(_group: GroupId, bytes: number): StorageError | null {
-    return this.monitor.budget.admit(bytes)
+  /** Why writes through this node are rejected: its own shortage, or that of a group's majority. */
+  get shortage(): StorageError | null {
+    return this.monitor.shortage ?? this.#peers.quorumShortages.values().next().value ?? null
+  }
+
+  /** What is left of the budget; zero while the disk is full. */
+  get availableBytes(): number {
+    const { latest, shortage } = this.monitor.budget
+    return shortage === null ? (latest?.availableBytes ?? 0) : 0
+  }
+
+  get isAnyDiskFull(): boolean {
+    return this.#peers.isAnyFull
+  }
+
+  get isReclaiming(): boolean {
+    return this.monitor.budget.isTight && this.#reclaimer?.isCompacting === true
+  }
+
+  get canRewrite(): boolean {
+    const { latest } = this.monitor.budget
+    return latest === null || latest.space.freeBytes >= latest.slackBytes
+  }
+
+  admit(group: GroupId, bytes: number): StorageError | null {
+    return this.#peers.quorumShortages.get(group) ?? this.monitor.budget.admit(bytes)
+  }
+
+  isQuorumFull(group: GroupId): boolean {
+    return this.#peers.quorumShortages.has(group)
+  }
+
+  isPaused(group: GroupId): boolean {
+    return this.#peers.paused.has(group)
+  }
+
+  acceptsSnapshot(id: GroupId): boolean {
+    const group = this.#node.groupHere(id)
+    return group === null || this.#peers.acceptsSnapshot(group)
   }
 
   #onChecked(shortage: StorageError | null): void {
     const { host, world } = this.#node
+    this.#peers.update()
+    const groups = [...this.#peers.paused].join()
+    if (groups !== this.#pausedGroups) {
+      if (groups === '') world.logger.warning('replication to this node resumed')
+      else world.logger.warning('replication to this node is paused because its disk is full', { groups })
+    }
+    this.#pausedGroups = groups
     host?.setShortage(shortage)
-    world.onDiskAvailable?.(
-      shortage?.name === 'diskFull' ? 0 : (this.monitor.budget.latest?.availableBytes ?? 0),
-    )
+    world.onDiskAvailable?.(this.availableBytes)
     this.#trimWal().catch((error: unknown) =>
       world.logger.error('removing old WAL segments failed', { error }),
     )
@@ -74,6 +123,6 @@ export class SpaceService implements SpaceGate {
     if (log.metrics().bytesOnDisk <= walBytes / 2) return
     await log.collectGarbage()
     if (log.metrics().bytesOnDisk <= (shortage === null ? walBytes : walBytes / 2)) return
-    for (const id of log.groupsInOldestSegment()) this.#node.groupHere(id)?.shortenLog()
+    for (const id of log.groupsInOldestSegment()) this.#node.groupHere(id)?.shortenLog(true)
   }
 }

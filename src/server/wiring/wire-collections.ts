@@ -1,14 +1,17 @@
 /** Connects a node's collection service to its groups and routers. */
+
 import { CollectionService } from '../collections/collection-service.ts'
 import { createLocalViews } from '../collections/collection-views.ts'
+import type { DiskPressure } from '../collections/compaction/shard-compaction.ts'
 import type { NodeContext } from './node-context.ts'
 
-export function wireCollections(node: NodeContext): CollectionService {
+export function wireCollections(node: NodeContext, disk: DiskPressure): CollectionService {
   const { clock, random, logger, views } = node.world
   return new CollectionService({
     clock,
     random,
     logger,
+    disk,
     views: views ?? createLocalViews(),
     availableMemoryBytes: () => node.availableMemoryBytes(),
     transport: node.transport,

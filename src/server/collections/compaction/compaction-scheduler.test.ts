@@ -104,6 +104,7 @@ test('rows die by the age that the cluster has now, not by the one that this nod
     new CompactionScheduler({
       clock: createSimClock(scheduler),
       logger: log.logger('n1'),
+      disk: { isAnyDiskFull: false },
       feeds: { all: [feed] },
       views: {
         status: async () => [{ shard, oldestSeconds: startSeconds - 100, rowCount: 1, wasteCount: 0 }],

@@ -1,11 +1,9 @@
 /**
- * Sees to it that shards do not grow by what is no longer worth a record: on the node that leads a shard's group, where its rows are in
- * memory, one shard at a time. Records that came one by one are put together soon; once as many rows have died as there are, the whole
- * shard is gone through, so that each row is rewritten a few times at most, however long it lives.
+ * Schedules shard compaction on the leader of each shard's group, one shard at a time. Small records are merged soon. A whole
+ * shard is compacted once it has as many dead rows as live ones, which bounds write amplification, or at any dead row while a
+ * disk is full. Also writes the tombstones of expired rows.
  *
- * Rows that have expired die here too.
- *
- * Failure model: what fails is tried again at a later look.
+ * Failure model: a failed compaction is retried at the next poll.
  */
 
 import type { ByteString } from '../../../base/bytes.ts'
@@ -21,6 +19,7 @@ import type { CollectionCatalog } from '../collection-catalog.ts'
 import type { ShardFeed } from '../shard-feed.ts'
 import type { ShardFeeds } from '../shard-feeds.ts'
 import type { ShardStatus } from '../view/view-host.ts'
+import { ReleasedShards } from './released-shards.ts'
 import { type CompactionWorld, ShardCompaction } from './shard-compaction.ts'
 
 const POLL_MS = 1_000
@@ -40,6 +39,7 @@ export class CompactionScheduler {
   readonly #world: CompactionWorld
   /** What `wasteCount` was when the shard was gone through the last time. */
   readonly #swept = new WeakMap<ShardFeed, number>()
+  readonly #released: ReleasedShards
   #task: Timer | null = null
   #pauseTimer: Timer | null = null
   #isStopped = false
@@ -47,6 +47,7 @@ export class CompactionScheduler {
 
   constructor(sources: CompactionSchedulerSources) {
     this.#sources = sources
+    this.#released = new ReleasedShards(sources.feeds, sources.router)
     this.#world = {
       ...sources,
       isStopped: () => this.#isStopped,
@@ -77,6 +78,7 @@ export class CompactionScheduler {
   }
 
   async #poll(): Promise<void> {
+    await this.#released.update(this.#sources.disk.isAnyDiskFull)
     const led = this.#sources.feeds.all.filter(({ group, isLoaded }) => isLoaded && group.isLeader)
     if (led.length === 0) return
     const status = new Map<ByteString, ShardStatus>()
@@ -107,7 +109,9 @@ export class CompactionScheduler {
     const before = this.#swept.get(feed) ?? 0
     // The rows were loaded anew: what was merged away does not count any more.
     const waste = wasteCount < before ? wasteCount : wasteCount - before
-    const isFullDue = merges.wanted > merges.swept || waste >= Math.max(WASTE_MIN, rowCount)
+    if (waste === 0 && this.#released.isHeld(feed.shard)) return this.#released.finish(feed.shard)
+    const isUrgent = this.#sources.disk.isAnyDiskFull || this.#released.isHeld(feed.shard)
+    const isFullDue = merges.wanted > merges.swept || waste >= (isUrgent ? 1 : Math.max(WASTE_MIN, rowCount))
     // A full compaction waits for snapshot exports. Newer small records are merged meanwhile.
     if (isFullDue && pinnedBelow === 0) {
       loose.take()

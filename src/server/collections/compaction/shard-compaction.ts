@@ -1,11 +1,15 @@
 /**
- * Merges the records of a shard (docs/internals/formats/collections.md, "Compaction") from one piece on up to where the shard ended when this began:
- * run by run, each in one entry of the group's log, with pauses in which others are served.
+ * Compacts the records of a shard (docs/internals/formats/collections.md, "Compaction") up to where the shard ended when the
+ * compaction began. Each run of records is one log entry, followed by a pause for client requests.
  *
- * Failure model: rejects where the state can't be read or the group can't be asked. What was merged stays merged; whoever comes next
- * begins anew.
+ * Each page is read from a new engine snapshot, because one long snapshot would keep every replaced record on disk. Only merges
+ * change existing records, and the merge count in each entry detects those of another leader.
+ *
+ * Failure model: rejects if the state cannot be read or the group cannot be reached. Merged runs stay merged.
  */
+
 import type { ByteString } from '../../../base/bytes.ts'
+import type { KeyRange } from '../../../base/machine.ts'
 import type { Clock } from '../../../env/clock.ts'
 import { shardPrefix } from '../../../kv/record-keys.ts'
 import type { FrozenState } from '../../../replica/state/frozen-state.ts'
@@ -30,13 +34,24 @@ import type { ShardRouter } from '../shard-router.ts'
 
 /** Of one entry. */
 const RUN_BYTES_MAX = 1024 * 1024
-const PAGE_RECORDS = 256
+const PAGE = { limit: 256, bytesMax: 16 * RUN_BYTES_MAX }
 /** The pause after a run, as a multiple of the time that it took. */
 const PAUSE_FACTOR = 3
 const PAUSE_MS_MIN = 2
+const RECLAIM_POLL_MS = 50
 const REACH_MS = 10_000
 
+export interface DiskPressure {
+  /** On this node or a peer. */
+  readonly isAnyDiskFull: boolean
+  /** An engine compaction needs the free space that rewritten rows would take. */
+  readonly isReclaiming: boolean
+  /** There is space for a second copy of live rows. */
+  readonly canRewrite: boolean
+}
+
 export type CompactionWorld = {
+  readonly disk: DiskPressure
   readonly clock: Clock
   readonly views: CollectionViews
   readonly router: ShardRouter
@@ -64,22 +79,33 @@ export class ShardCompaction {
 
   /** False: it was not finished, because something else has changed the records or the shard's place. */
   async run(first: number): Promise<boolean> {
-    const { clock, router, pause } = this.#world
+    const { clock, router, pause, disk, isStopped } = this.#world
+    const keys = [HEAD_KEY, MERGES_KEY].map((key) => this.#prefix + key)
+    const found = await this.#read((state) => state.values(keys))
+    if (found === null) return false
+    const [head, merges] = found
+    const horizon = typeof head?.value === 'string' ? parseHead(head.value).next : EMPTY_HEAD.next
+    this.#merges = parseMerges(merges?.value ?? null).count
+    if (!(await this.#feed.reached(horizon, REACH_MS))) return false
+    const readPage: ReadPage = (range) => this.#read((state) => state.page(range))
+    for await (const run of runsOf(readPage, this.#prefix, first, horizon)) {
+      while (disk.isReclaiming && !isStopped()) await pause(RECLAIM_POLL_MS)
+      const beganMs = clock.monotonicMs()
+      if (run === null || !(await this.#merge(run))) return false
+      const factor = disk.isAnyDiskFull ? 0 : PAUSE_FACTOR
+      await pause(Math.max(PAUSE_MS_MIN, factor * (clock.monotonicMs() - beganMs)))
+    }
+    if (this.#isWhole) await router.ask(this.#feed.shard, formatSwept(this.#merges, horizon), true)
+    return true
+  }
+
+  /** Null if the group no longer serves the shard, or the node is stopping. */
+  async #read<Result>(read: (state: FrozenState) => Promise<Result>): Promise<Result | null> {
     const { shard, group } = this.#feed
+    if (this.#world.isStopped()) return null
     const state = await group.store.freeze()
     try {
-      if (!isServed(state.applied.scope, shard)) return false
-      const [head, merges] = await state.values([HEAD_KEY, MERGES_KEY].map((key) => this.#prefix + key))
-      const horizon = typeof head?.value === 'string' ? parseHead(head.value).next : EMPTY_HEAD.next
-      this.#merges = parseMerges(merges?.value ?? null).count
-      if (!(await this.#feed.reached(horizon, REACH_MS))) return false
-      for await (const run of runsOf(state, this.#prefix, first, horizon)) {
-        const beganMs = clock.monotonicMs()
-        if (!(await this.#merge(run))) return false
-        await pause(Math.max(PAUSE_MS_MIN, PAUSE_FACTOR * (clock.monotonicMs() - beganMs)))
-      }
-      if (this.#isWhole) await router.ask(shard, formatSwept(this.#merges, horizon), true)
-      return true
+      return isServed(state.applied.scope, shard) ? await read(state) : null
     } finally {
       await state.close()
     }
@@ -103,6 +129,7 @@ export class ShardCompaction {
     const isAllAlive = keys === null || countBits(living, keys.length) === keys.length
     const hasWaste = !isAllAlive || (this.#isWhole && deletions > 0)
     if (!hasWaste && !canBeJoined(run)) return true
+    if (!this.#world.disk.canRewrite && living.some((bits) => bits !== 0)) return false
     const request = { first: first.sequence, last: last.sequence, keyField: this.#keyField, living }
     const order = { ...request, merges: this.#merges, keepsDeletions: !this.#isWhole }
     if (!hasMerged(await router.ask(shard, formatMerge(order), true))) return false
@@ -118,17 +145,22 @@ function canBeJoined(run: readonly SequencedRecord[]): boolean {
   )
 }
 
+type ReadPage = (range: KeyRange) => Promise<Awaited<ReturnType<FrozenState['page']>> | null>
+
+/** Ends with null if a page is unavailable. */
 async function* runsOf(
-  state: FrozenState,
+  readPage: ReadPage,
   prefix: ByteString,
   first: number,
   horizon: number,
-): AsyncGenerator<readonly SequencedRecord[]> {
+): AsyncGenerator<readonly SequencedRecord[] | null> {
   let run: SequencedRecord[] = []
   let bytes = 0
   for (let from = first, isMore = true; isMore; ) {
-    const range = { from: prefix + pieceKey(from), to: prefix + pieceKey(horizon), limit: PAGE_RECORDS }
-    const { records, isLast } = await state.page(range)
+    const range = { from: prefix + pieceKey(from), to: prefix + pieceKey(horizon), ...PAGE }
+    const page = await readPage(range)
+    if (page === null) return yield null
+    const { records, isLast } = page
     isMore = !isLast
     for (const { key, value } of records) {
       const sequence = sequenceOfPiece(key.slice(prefix.length)) as number

@@ -1,0 +1,85 @@
+/** A client that writes keys until the disks are full, deletes them again, and knows which keys must exist. */
+import assert from 'node:assert/strict'
+import type { ClientReply, RedisClient } from '../cluster/redis-client.ts'
+import type { Story } from '../cluster/story.ts'
+import type { SimRandom } from '../world/random.ts'
+import { isRefusal, isUnknown } from './answers.ts'
+
+const VALUE_BYTES_MAX = 24_000
+const RETRY_MS = 100
+const ATTEMPTS_MAX = 100
+
+export class DiskFiller {
+  readonly #story: Story
+  readonly #random: SimRandom
+  readonly #values = new Map<string, string>()
+  #client: RedisClient | null = null
+  #next = 0
+
+  constructor(story: Story, random: SimRandom) {
+    this.#story = story
+    this.#random = random
+  }
+
+  get storedBytes(): number {
+    return [...this.#values.values()].reduce((sum, value) => sum + value.length, 0)
+  }
+
+  /** False when refused with `diskFull`. */
+  async write(): Promise<boolean> {
+    const key = `fill:${this.#next++}`
+    const value = key.padEnd(this.#random.between(VALUE_BYTES_MAX / 4, VALUE_BYTES_MAX), '.')
+    const isStored = !isDiskFull(await this.#call('SET', key, value))
+    if (isStored) this.#values.set(key, value)
+    // An earlier attempt with an unknown outcome may have been applied.
+    else await this.#mustSucceed('DEL', key)
+    return isStored
+  }
+
+  async delete(share: number): Promise<void> {
+    const [command, ...rest] = this.#random.pick([['DEL'], ['PEXPIRE', '1']] as const)
+    const isFlush = share === 1 && this.#random.chance(0.5)
+    if (isFlush) await this.#mustSucceed('FLUSHALL')
+    for (const key of this.#values.keys()) {
+      if (share < 1 && !this.#random.chance(share)) continue
+      if (!isFlush) await this.#mustSucceed(command, key, ...rest)
+      this.#values.delete(key)
+    }
+  }
+
+  async verify(): Promise<void> {
+    const reply = await this.#mustSucceed('KEYS', '*')
+    assert(reply.kind === 'array')
+    const keys = reply.items.map((item) => (item.kind === 'bulk' ? item.text : item.kind))
+    assert.deepEqual(new Set(keys), new Set(this.#values.keys()))
+    for (const [key, text] of this.#values)
+      if (this.#random.chance(0.1))
+        assert.deepEqual(await this.#mustSucceed('GET', key), { kind: 'bulk', text })
+  }
+
+  async #mustSucceed(...words: string[]): Promise<ClientReply> {
+    const reply = await this.#call(...words)
+    if (reply.kind === 'error') assert.fail(`${words.join(' ')}: ${reply.text}`)
+    return reply
+  }
+
+  /** Retries across elections and restarts. */
+  async #call(...words: string[]): Promise<ClientReply> {
+    const { cluster, client, settle } = this.#story
+    const what = words.slice(0, 2).join(' ')
+    for (let attempt = 1; ; attempt++) {
+      if (this.#client?.isConnected !== true) this.#client = await client(this.#random.pick(cluster.nodes))
+      const reply = await settle(what, this.#client.call(...words))
+      if (isDiskFull(reply) || (reply.kind !== 'error' && reply.kind !== 'lost')) return reply
+      assert(
+        attempt < ATTEMPTS_MAX && (isRefusal(reply) || isUnknown(reply)),
+        `${what}: ${JSON.stringify(reply)}`,
+      )
+      await cluster.run(RETRY_MS)
+    }
+  }
+}
+
+function isDiskFull(reply: ClientReply): boolean {
+  return reply.kind === 'error' && reply.text.startsWith('MISCONF 2002 ')
+}

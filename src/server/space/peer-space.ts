@@ -1,0 +1,184 @@
+/**
+ * What the members of a group do when their disks fill at different times (docs/disk-space.md). A follower stores whatever its
+ * leader accepts, so a local budget alone would not protect it.
+ *
+ * A node whose disk is full sends a report to its peers, and each replies with its own. Nothing is sent while no disk is full.
+ *
+ * Failure model: reports are advisory and expire. They only reject or delay writes, so a lost or stale one is safe.
+ */
+import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
+import type { ByteWriter } from '../../base/byte-writer.ts'
+import { type StorageError, storageError } from '../../base/errors.ts'
+import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
+import type { Clock } from '../../env/clock.ts'
+import { allMembers, type Membership } from '../../raft/membership.ts'
+import type { AnyGroup } from '../../replica/group-factory.ts'
+import { groupEngineName } from '../../replica/open-group.ts'
+import { RequestKind } from '../../replica/request-kinds.ts'
+import { readGroupId } from '../../replica/transport/read-group-id.ts'
+import type { Transport } from '../../replica/transport/transport.ts'
+import type { DiskBudget } from './disk-budget.ts'
+
+const CLUSTER_VERSION_MIN = 2
+const REPORT_TTL_MS = 5_000
+/** `exhausted`: full, and the slack of the budget is used up as well. Part of the wire format. */
+const Level = { available: 0, full: 1, exhausted: 2 } as const
+
+type Report = {
+  readonly level: number
+  readonly dataBytes: ReadonlyMap<GroupId, number>
+  readonly expiresMs: number
+}
+
+export type PeerSpaceSources = {
+  readonly clock: Clock
+  readonly transport: Transport
+  readonly budget: Pick<DiskBudget, 'latest' | 'shortage'>
+  readonly groups: () => readonly AnyGroup[]
+  readonly clusterVersion: () => number
+}
+
+export class PeerSpace {
+  readonly #sources: PeerSpaceSources
+  readonly #reports = new Map<ReplicaId, Report>()
+  /** When the unanswered request to a peer was sent. */
+  readonly #askedMs = new Map<ReplicaId, number>()
+  readonly #quorumShortages = new Map<GroupId, StorageError>()
+  readonly #paused = new Set<GroupId>()
+  #sentLevel: number = Level.available
+
+  constructor(sources: PeerSpaceSources) {
+    this.#sources = sources
+    sources.transport.handle(RequestKind.diskSpace, (from, body, respond) => {
+      if (from === null) return respond(null)
+      this.#receive(from, body)
+      respond((writer) => this.#writeReport(writer))
+    })
+  }
+
+  /** This node or a peer. */
+  get isAnyFull(): boolean {
+    return (
+      this.#level > Level.available ||
+      [...this.#reports.values()].some(({ level }) => level > Level.available)
+    )
+  }
+
+  /** The data groups in which no majority has space. */
+  get quorumShortages(): ReadonlyMap<GroupId, StorageError> {
+    return this.#quorumShortages
+  }
+
+  /** The groups whose local replica takes no entries. */
+  get paused(): ReadonlySet<GroupId> {
+    return this.#paused
+  }
+
+  /** A snapshot is staged beside the old state. */
+  acceptsSnapshot(group: AnyGroup): boolean {
+    if (this.#level === Level.available) return true
+    return !this.#paused.has(group.id) && this.#leaderBytes(group) <= this.#freeBytes
+  }
+
+  /** Call after every measurement. */
+  update(): void {
+    const { clock, transport, groups, clusterVersion } = this.#sources
+    const nowMs = clock.monotonicMs()
+    for (const [peer, { expiresMs }] of this.#reports) if (expiresMs <= nowMs) this.#reports.delete(peer)
+    this.#decide()
+    const hasChanged = this.#level !== this.#sentLevel
+    if ((!hasChanged && this.#level === Level.available) || clusterVersion() < CLUSTER_VERSION_MIN) return
+    this.#sentLevel = this.#level
+    const peers = groups().flatMap((group) =>
+      allMembers(membershipOf(group)).filter((id) => id !== group.raft.id),
+    )
+    for (const peer of new Set(peers)) {
+      const isWaiting = nowMs - (this.#askedMs.get(peer) ?? Number.NEGATIVE_INFINITY) < REPORT_TTL_MS
+      if (isWaiting && !hasChanged) continue
+      this.#askedMs.set(peer, nowMs)
+      transport.request(
+        RequestKind.diskSpace,
+        peer,
+        (writer) => this.#writeReport(writer),
+        (body) => {
+          this.#askedMs.delete(peer)
+          if (body !== null) this.#receive(peer, body)
+        },
+      )
+    }
+  }
+
+  get #level(): number {
+    const { shortage, latest } = this.#sources.budget
+    if (shortage === null || latest === null) return Level.available
+    return latest.availableBytes < -latest.slackBytes ? Level.exhausted : Level.full
+  }
+
+  get #freeBytes(): number {
+    return this.#sources.budget.latest?.space.freeBytes ?? 0
+  }
+
+  #decide(): void {
+    this.#quorumShortages.clear()
+    this.#paused.clear()
+    if (!this.isAnyFull) return
+    for (const group of this.#sources.groups()) {
+      if (group.id === CONTROL_GROUP) continue
+      const { voters } = membershipOf(group)
+      const levels = voters.flatMap((id) => {
+        if (id === group.raft.id) return [this.#level]
+        return this.#sources.transport.isConnected(id)
+          ? [this.#reports.get(id)?.level ?? Level.available]
+          : []
+      })
+      const isMajorityBelow = (limit: number): boolean =>
+        2 * levels.filter((level) => level < limit).length > voters.length
+      const full = levels.filter((level) => level > Level.available).length
+      if (full > 0 && !isMajorityBelow(Level.full))
+        this.#quorumShortages.set(group.id, quorumFull(group.id, full, voters.length))
+      // It catches up once a snapshot, and the compaction after it, would fit. A replica that the quorum needs never pauses.
+      const fits = 2 * this.#leaderBytes(group) <= this.#freeBytes
+      if (this.#level === Level.exhausted && isMajorityBelow(Level.exhausted) && !fits)
+        this.#paused.add(group.id)
+    }
+  }
+
+  /** Between leaders, the largest replica stands in. Zero on the leader itself, and without reports. */
+  #leaderBytes({ id, raft }: AnyGroup): number {
+    const reports = raft.leader === null ? [...this.#reports.values()] : [this.#reports.get(raft.leader)]
+    return Math.max(0, ...reports.map((report) => report?.dataBytes.get(id) ?? 0))
+  }
+
+  #writeReport(writer: ByteWriter): void {
+    const { budget, groups } = this.#sources
+    writer.u8(this.#level)
+    for (const { id } of groups()) {
+      writer.varint(id)
+      writer.u64(budget.latest?.engines.get(groupEngineName(id))?.dataBytes ?? 0)
+    }
+  }
+
+  #receive(from: ReplicaId, body: ByteReader): void {
+    const level = body.u8()
+    if (level > Level.exhausted) throw new MalformedBytes(`unknown disk space level ${level}`)
+    const dataBytes = new Map<GroupId, number>()
+    while (body.remaining > 0) dataBytes.set(readGroupId(body), body.u64())
+    this.#reports.set(from, {
+      level,
+      dataBytes,
+      expiresMs: this.#sources.clock.monotonicMs() + REPORT_TTL_MS,
+    })
+    this.#decide()
+  }
+}
+
+function membershipOf({ raft }: AnyGroup): Membership {
+  return raft.membershipAt(raft.lastIndex)
+}
+
+function quorumFull(group: GroupId, full: number, voters: number): StorageError {
+  return storageError('diskFull', {
+    message: `the disk is full on ${full} of the ${voters} voters of group ${group}, so no majority can store more data`,
+    hint: 'Reads and deletes go on. Delete data or add disk space on those nodes; writes then resume automatically.',
+  })
+}
