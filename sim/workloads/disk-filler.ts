@@ -6,8 +6,10 @@ import type { SimRandom } from '../world/random.ts'
 import { isRefusal, isUnknown } from './answers.ts'
 
 const VALUE_BYTES_MAX = 24_000
+/** Half of the gateway's request timeout: a refusal must not wait for that. */
+const REFUSAL_MS_MAX = 5_000
 const RETRY_MS = 100
-const ATTEMPTS_MAX = 100
+const ATTEMPTS_MAX = 10
 
 export class DiskFiller {
   readonly #story: Story
@@ -69,7 +71,12 @@ export class DiskFiller {
     const what = words.slice(0, 2).join(' ')
     for (let attempt = 1; ; attempt++) {
       if (this.#client?.isConnected !== true) this.#client = await client(this.#random.pick(cluster.nodes))
+      const startMs = cluster.scheduler.nowMs
       const reply = await settle(what, this.#client.call(...words))
+      assert(
+        !isDiskFull(reply) || cluster.scheduler.nowMs - startMs < REFUSAL_MS_MAX,
+        `${what} was refused late`,
+      )
       if (isDiskFull(reply) || (reply.kind !== 'error' && reply.kind !== 'lost')) return reply
       assert(
         attempt < ATTEMPTS_MAX && (isRefusal(reply) || isUnknown(reply)),

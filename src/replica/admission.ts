@@ -42,6 +42,8 @@ export type AdmissionFacts = {
   readonly logFailure: () => Error | null
   /** Charges a write that adds data to the space budget, or returns why it is rejected. */
   readonly admitGrowth: (bytes: number) => StorageError | null
+  /** This node is short of disk or memory, and another leader may accept the write. */
+  readonly isHandingOver: () => boolean
 }
 
 /** Where `true` is answered, the command was taken and the group must be scheduled. */
@@ -136,7 +138,8 @@ export class Admission<Command, Reply> {
   #growthRefusal(command: Command, bytes: number): Failure | null {
     const error = this.#parts.makesStateGrow(command) ? this.#facts.admitGrowth(bytes) : null
     if (error === null) return null
-    return { kind: 'unhealthy', reason: error.message, error }
+    const isFinal = error.name === 'diskFull' && !this.#facts.isHandingOver()
+    return { kind: 'unhealthy', reason: error.message, error, ...(isFinal ? { isFinal } : {}) }
   }
 
   #refuse(responder: Responder<Reply>, failure: Failure): false {

@@ -2,6 +2,7 @@
  * What one replica of a group is given and what it tells: its world, its parts when it is opened, and
  * the callbacks to its host.
  */
+
 import type { StorageError } from '../base/errors.ts'
 import type { GroupId } from '../base/ids.ts'
 import type { LogIndex } from '../base/log-entry.ts'
@@ -13,20 +14,10 @@ import type { Logger } from '../env/logger.ts'
 import type { Random } from '../env/random.ts'
 import type { Raft } from '../raft/raft.ts'
 import type { SharedLog } from '../storage/log/shared-log.ts'
+import type { SpaceGate } from './space-gate.ts'
 import type { StateStore } from './state/state-store.ts'
 import type { Transport } from './transport/transport.ts'
 import type { Trouble } from './trouble.ts'
-
-/** The node's disk space budget, as a replica sees it (docs/disk-space.md). */
-export interface SpaceGate {
-  /** Charges a write that adds data to the budget, or returns why it does not fit. */
-  admit(group: GroupId, bytes: number): StorageError | null
-  /** No majority of the group has space, so another leader would reject writes too. */
-  isQuorumFull(group: GroupId): boolean
-  /** The replica has no space for more entries, and the group can commit without it. */
-  isPaused(group: GroupId): boolean
-  acceptsSnapshot(group: GroupId): boolean
-}
 
 export type GroupWorld = {
   readonly clock: Clock

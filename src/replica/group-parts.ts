@@ -2,6 +2,7 @@
  * The parts of one replica and how they are wired. `group.ts` decides when each gets its turn,
  * `failure-handler.ts` what a failure of one means for the others.
  */
+
 import type { ReplicaId } from '../base/ids.ts'
 import type { LogIndex } from '../base/log-entry.ts'
 import { decodeMembership } from '../raft/membership-codec.ts'
@@ -18,6 +19,7 @@ import { Reader } from './read/reader.ts'
 import { ReadyRunner } from './ready-runner.ts'
 import { SnapshotDispatch } from './snapshot/snapshot-dispatch.ts'
 import { SnapshotReceiver } from './snapshot/snapshot-receiver.ts'
+import { isShortAlone } from './space-gate.ts'
 import type { StateStore } from './state/state-store.ts'
 import { StateCheck } from './state-check.ts'
 
@@ -117,6 +119,7 @@ export function makeGroupParts<Command, Reply>(
       servesReads: hooks.servesReads,
       logFailure: () => persister.failure,
       admitGrowth: (bytes) => world.shortage() ?? world.space?.admit(id, bytes) ?? null,
+      isHandingOver: () => isShortAlone(world, id),
     },
   )
   const receiver = makeReceiver(opened, store, world, hooks)

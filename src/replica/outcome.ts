@@ -12,7 +12,13 @@ export type Failure =
   /** Too much is waiting; not executed. */
   | { readonly kind: 'overloaded' }
   /** The replica can't apply or log any more; not executed unless it had been logged before. */
-  | { readonly kind: 'unhealthy'; readonly reason: string; readonly error?: StorageError }
+  | {
+      readonly kind: 'unhealthy'
+      readonly reason: string
+      readonly error?: StorageError
+      /** The disk is full, and a retry or another leader would not help. */
+      readonly isFinal?: true
+    }
 
 /** Exactly one of the two is called, exactly once, never inside the call that hands the responder over. */
 export interface Responder<Reply> {

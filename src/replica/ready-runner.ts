@@ -6,6 +6,7 @@
  * Failure model: a failed snapshot install triggers replica recovery (`onError`). The WAL and the engine
  * report their own failures to the group.
  */
+
 import type { GroupId } from '../base/ids.ts'
 import type { Logger } from '../env/logger.ts'
 import type { Message } from '../raft/message.ts'
@@ -18,6 +19,7 @@ import type { Reader } from './read/reader.ts'
 import { sendMessages } from './send-messages.ts'
 import type { SnapshotDispatch } from './snapshot/snapshot-dispatch.ts'
 import type { SnapshotReceiver } from './snapshot/snapshot-receiver.ts'
+import { type SpaceGate, withoutPausedAppends } from './space-gate.ts'
 import type { StateStore } from './state/state-store.ts'
 import type { Transport } from './transport/transport.ts'
 
@@ -46,7 +48,7 @@ export type ReadyRunnerCallbacks = {
 export class ReadyRunner<Command, Reply> {
   readonly #group: GroupId
   readonly #raft: Raft
-  readonly #world: { readonly logger: Logger; readonly transport: Transport }
+  readonly #world: { readonly logger: Logger; readonly transport: Transport; readonly space?: SpaceGate }
   readonly #callbacks: ReadyRunnerCallbacks
   readonly #store: StateStore
   readonly #persister: Persister
@@ -138,6 +140,10 @@ export class ReadyRunner<Command, Reply> {
   }
 
   #send(messages: readonly Message[]): void {
-    sendMessages(this.#world.transport, this.#group, messages)
+    sendMessages(
+      this.#world.transport,
+      this.#group,
+      withoutPausedAppends(this.#world.space, this.#group, messages),
+    )
   }
 }

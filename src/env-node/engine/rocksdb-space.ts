@@ -15,6 +15,8 @@ import { readRange } from './rocksdb-reader.ts'
 const MIB = 1024 * 1024
 /** `max_compaction_bytes`. A compaction keeps all its input until all its output is written. */
 const COMPACTION_BYTES_MAX = 1_600 * MIB
+/** RocksDB preallocates this much for each output file of a large compaction, however little is left to write. */
+const TABLE_PREALLOCATION_BYTES = 71 * MIB
 /** RocksDB preallocates each of its WAL files at this multiple of the write buffer. */
 const WAL_PREALLOCATION_FACTOR = 1.1
 /** One below `level0_slowdown_writes_trigger`: from here on a flush blocks its thread until a compaction succeeds. */
@@ -64,7 +66,9 @@ export async function measureUsage(
   return {
     dataBytes,
     flushBytes: memtableBytes + Math.ceil(writeBufferBytes * WAL_PREALLOCATION_FACTOR) - walBytes,
-    compactionBytes: Math.min(dataBytes, COMPACTION_BYTES_MAX),
+    compactionBytes:
+      Math.min(dataBytes, COMPACTION_BYTES_MAX) +
+      Math.min(Math.ceil(dataBytes / 3), TABLE_PREALLOCATION_BYTES),
     temporaryBytes,
   }
 }

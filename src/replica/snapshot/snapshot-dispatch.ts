@@ -5,6 +5,7 @@
  * Failure model: a snapshot that fails is reported as such, and consensus asks again. An engine that can't be read to the end
  * is the replica's trouble: somebody else has to send it, and to lead.
  */
+
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { LogIndex } from '../../base/log-entry.ts'
 import { type OperationLatencies, type OperationStatus, statusOf } from '../../base/operation-latencies.ts'
@@ -13,6 +14,7 @@ import { EngineFault } from '../../env/engine.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Random } from '../../env/random.ts'
 import type { Raft } from '../../raft/raft.ts'
+import type { SpaceGate } from '../space-gate.ts'
 import type { StateStore } from '../state/state-store.ts'
 import type { Transport } from '../transport/transport.ts'
 import { sendSnapshot } from './snapshot-sender.ts'
@@ -22,6 +24,7 @@ export type SnapshotDispatchWorld = {
   readonly random: Random
   readonly logger: Logger
   readonly transport: Transport
+  readonly space?: SpaceGate
   readonly latencies?: OperationLatencies
 }
 
@@ -82,7 +85,8 @@ export class SnapshotDispatch {
 
   /** To a peer that is too far behind for the log. */
   send(to: ReplicaId): void {
-    if (this.#maySend()) this.#send(to, true)
+    const hasSpace = this.#world.space?.peerAcceptsSnapshot(this.#group, to) ?? true
+    if (this.#maySend() && hasSpace) this.#send(to, true)
     else this.#onEnd(to, null)
   }
 

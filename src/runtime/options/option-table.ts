@@ -244,10 +244,10 @@ export const OPTIONS = {
   'min-free-space': option({
     kind: sizeKind(0, 1_024 * 1_024 * MIB),
     default: 256 * MIB,
-    summary: 'Minimum free disk space; below it, writes that add data are rejected',
+    summary: 'Disk space to keep free beyond what the WAL, flushes and compaction need',
     detail:
-      'Reads and deletes continue, and the WAL uses the reserved space. The threshold is capped at 5% of ' +
-      'the file system. Writes resume when free space reaches 1.5 times the threshold.',
+      'With less, writes that add data are rejected; reads and deletes continue. Capped at 5% of the ' +
+      'file system. docs/disk-space.md describes the whole budget.',
     section: 'Limits',
   }),
   'resume-interval': option({

@@ -43,7 +43,7 @@ async function fixture(totalMib = 60) {
     { clock, random: createSimRandom(2), disk, engineSpace, logger: recordingLogger([]) },
     {
       minFreeBytes: 256 * MIB,
-      walBytes: () => 0,
+      wal: () => ({ bytesOnDisk: 0, appendedBytes: 0 }),
       backlogBytes: () => 0,
       availableMemoryBytes: () => now.memoryMib * MIB,
       minFreeMemoryBytes: 64 * MIB,

@@ -88,8 +88,7 @@ export class StorageMonitor {
   /** Called for every applied entry. */
   onApplied(): void {
     if (!this.budget.isTight || this.#checking !== null) return
-    const isStale = this.#shortage === null && this.budget.isStale
-    const intervalMs = isStale ? BUSY_INTERVAL_MS / 10 : BUSY_INTERVAL_MS
+    const intervalMs = this.budget.isStale ? 0 : BUSY_INTERVAL_MS
     if (this.#world.clock.monotonicMs() - this.#checkedMs >= intervalMs) void this.#begin()
   }
 

@@ -8,12 +8,16 @@
  *   outcome  = 0, reply in the machine's encoding | 1 not leader | 2 not committed | 3 unknown
  *            | 4 overloaded | 5 unhealthy, reason bytes | 6 reply too large
  *
+ * A reason that starts with `diskFull: ` or `diskFull (final): ` carries that error. The first release shows it as text.
+ *
  * A response holds about `RESPONSE_BYTES_MAX`: what no longer fits is answered `unknown`, and its
  * sender asks again.
  */
+
 import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import { bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
+import { storageError } from '../../base/errors.ts'
 import { type GroupId, makeGroupId, makeReplicaId, type ReplicaId } from '../../base/ids.ts'
 import { unreachable } from '../../base/unreachable.ts'
 import type { Failure } from '../../replica/outcome.ts'
@@ -40,6 +44,8 @@ export type Answers<Reply> = {
 export const RESPONSE_BYTES_MAX = 16 * 1024 * 1024
 /** One reply may be larger, up to what a frame takes. */
 const REPLY_BYTES_MAX = FRAME_BYTES_MAX - RESPONSE_BYTES_MAX - 1024 * 1024
+
+const DISK_FULL = /^diskFull( \(final\))?: (.*)$/s
 
 const REPLY = 0
 const NOT_LEADER = 1
@@ -80,7 +86,7 @@ export function writeAnswers<Reply>(
     const isFull = writer.length - start > RESPONSE_BYTES_MAX
     if (answer.kind === 'reply' && !isFull) writeReply(writer, answer.reply, encodeReply)
     else writer.u8(answer.kind === 'reply' ? UNKNOWN : codeOf(answer))
-    if (answer.kind === 'unhealthy') writer.byteString(utf8ToBytes(answer.reason))
+    if (answer.kind === 'unhealthy') writer.byteString(utf8ToBytes(formatReason(answer)))
   }
 }
 
@@ -149,10 +155,21 @@ function readAnswer<Reply>(
     case OVERLOADED:
       return { kind: 'overloaded' }
     case UNHEALTHY:
-      return { kind: 'unhealthy', reason: bytesToUtf8(reader.byteString()) }
+      return parseReason(bytesToUtf8(reader.byteString()))
     case REPLY_TOO_LARGE:
       return { kind: 'replyTooLarge' }
     default:
       throw new MalformedBytes(`unknown outcome ${code}`)
   }
+}
+
+function formatReason({ reason, error, isFinal }: Failure & { readonly kind: 'unhealthy' }): string {
+  return error?.name === 'diskFull' ? `diskFull${isFinal === true ? ' (final)' : ''}: ${reason}` : reason
+}
+
+function parseReason(text: string): Failure {
+  const [, final, reason] = DISK_FULL.exec(text) ?? []
+  if (reason === undefined) return { kind: 'unhealthy', reason: text }
+  const error = storageError('diskFull', { message: `on the leader: ${reason}` })
+  return { kind: 'unhealthy', reason, error, ...(final === undefined ? {} : { isFinal: true }) }
 }

@@ -3,12 +3,14 @@
  *
  * Failure model: a measurement that fails rejects and leaves the previous one in force.
  */
+
 import { type StorageError, storageError } from '../../base/errors.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { Disk, FreeSpace } from '../../env/disk.ts'
 import type { EngineSpace, EngineUsage } from '../../env/engine-space.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Random } from '../../env/random.ts'
+import type { LogMetrics } from '../../storage/log/shared-log.ts'
 import { ReserveFile } from '../../storage/space/reserve-file.ts'
 import {
   computeBudget,
@@ -38,7 +40,7 @@ export type DiskBudgetWorld = {
 
 export type DiskBudgetSources = {
   readonly minFreeBytes: number
-  readonly walBytes: () => number
+  readonly wal: () => Pick<LogMetrics, 'bytesOnDisk' | 'appendedBytes'>
   /** Accepted writes that have not reached an engine. */
   readonly backlogBytes: () => number
 }
@@ -49,6 +51,8 @@ export type Measurement = SpaceBudget & {
   readonly reserveBytes: number
   /** The running total of admitted bytes that this measurement covers. */
   readonly admittedBytes: number
+  /** The same for bytes appended to the WAL, which include what a follower replicates. */
+  readonly appendedBytes: number
 }
 
 export class DiskBudget {
@@ -81,9 +85,12 @@ export class DiskBudget {
     return this.#latest !== null && this.#latest.availableBytes < AMPLE_BYTES
   }
 
-  /** The writes admitted since the latest measurement may have used up half of what was available. */
+  /** The writes since the latest measurement may have used up half of what was available. */
   get isStale(): boolean {
-    return this.#latest !== null && 2 * this.#unmeasuredBytes(this.#latest) > this.#latest.availableBytes
+    if (this.#latest === null) return false
+    const { appendedBytes, availableBytes, slackBytes } = this.#latest
+    const usedBytes = STORED_COST_FACTOR * (this.#sources.wal().appendedBytes - appendedBytes)
+    return 2 * usedBytes > Math.max(availableBytes, slackBytes / 4)
   }
 
   /** Charges a write to the budget, or returns why it does not fit. */
@@ -128,7 +135,7 @@ export class DiskBudget {
     const backlogBytes = this.#sources.backlogBytes()
     const engines = (await engineSpace?.usage()) ?? new Map<string, EngineUsage>()
     const space = await disk.freeSpace()
-    const walBytes = this.#sources.walBytes()
+    const { bytesOnDisk: walBytes, appendedBytes } = this.#sources.wal()
     const reserveBytes = planSpace(space.totalBytes).reserveBytes === 0 ? 0 : await this.#reserve.size()
     const usage = { space, engines: [...engines.values()], walBytes, reserveBytes, backlogBytes }
     return {
@@ -137,6 +144,7 @@ export class DiskBudget {
       engines,
       reserveBytes,
       admittedBytes,
+      appendedBytes,
     }
   }
 

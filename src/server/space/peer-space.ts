@@ -24,9 +24,15 @@ const REPORT_TTL_MS = 5_000
 /** `exhausted`: full, and the slack of the budget is used up as well. Part of the wire format. */
 const Level = { available: 0, full: 1, exhausted: 2 } as const
 
+type ReplicaReport = {
+  readonly dataBytes: number
+  readonly isPaused: boolean
+  readonly acceptsSnapshot: boolean
+}
+
 type Report = {
   readonly level: number
-  readonly dataBytes: ReadonlyMap<GroupId, number>
+  readonly replicas: ReadonlyMap<GroupId, ReplicaReport>
   readonly expiresMs: number
 }
 
@@ -64,7 +70,7 @@ export class PeerSpace {
     )
   }
 
-  /** The data groups in which no majority has space. */
+  /** The groups in which no majority has space. */
   get quorumShortages(): ReadonlyMap<GroupId, StorageError> {
     return this.#quorumShortages
   }
@@ -74,10 +80,15 @@ export class PeerSpace {
     return this.#paused
   }
 
-  /** A snapshot is staged beside the old state. */
+  /** As the peer last reported it. */
+  replicaOf(group: GroupId, peer: ReplicaId): ReplicaReport | undefined {
+    return this.#reports.get(peer)?.replicas.get(group)
+  }
+
+  /** A snapshot is staged beside the old state, and the compaction that removes the old state may copy it once more. */
   acceptsSnapshot(group: AnyGroup): boolean {
-    if (this.#level === Level.available) return true
-    return !this.#paused.has(group.id) && this.#leaderBytes(group) <= this.#freeBytes
+    if (this.#level === Level.available || group.id === CONTROL_GROUP) return true
+    return 2 * this.#leaderBytes(group) <= this.#freeBytes
   }
 
   /** Call after every measurement. */
@@ -123,7 +134,6 @@ export class PeerSpace {
     this.#paused.clear()
     if (!this.isAnyFull) return
     for (const group of this.#sources.groups()) {
-      if (group.id === CONTROL_GROUP) continue
       const { voters } = membershipOf(group)
       const levels = voters.flatMap((id) => {
         if (id === group.raft.id) return [this.#level]
@@ -131,41 +141,47 @@ export class PeerSpace {
           ? [this.#reports.get(id)?.level ?? Level.available]
           : []
       })
-      const isMajorityBelow = (limit: number): boolean =>
-        2 * levels.filter((level) => level < limit).length > voters.length
       const full = levels.filter((level) => level > Level.available).length
-      if (full > 0 && !isMajorityBelow(Level.full))
-        this.#quorumShortages.set(group.id, quorumFull(group.id, full, voters.length))
-      // It catches up once a snapshot, and the compaction after it, would fit. A replica that the quorum needs never pauses.
-      const fits = 2 * this.#leaderBytes(group) <= this.#freeBytes
-      if (this.#level === Level.exhausted && isMajorityBelow(Level.exhausted) && !fits)
-        this.#paused.add(group.id)
+      if (2 * (levels.length - full) > voters.length) {
+        if (this.#level === Level.exhausted && !this.acceptsSnapshot(group)) this.#paused.add(group.id)
+      } else if (full > 0) this.#quorumShortages.set(group.id, quorumFull(group.id, full, voters.length))
     }
   }
 
-  /** Between leaders, the largest replica stands in. Zero on the leader itself, and without reports. */
+  /** The size of the leader's replica. Until the leader has reported it, nothing is assumed to fit. */
   #leaderBytes({ id, raft }: AnyGroup): number {
-    const reports = raft.leader === null ? [...this.#reports.values()] : [this.#reports.get(raft.leader)]
-    return Math.max(0, ...reports.map((report) => report?.dataBytes.get(id) ?? 0))
+    if (raft.leader === raft.id || this.#sources.clusterVersion() < CLUSTER_VERSION_MIN) return 0
+    const report = raft.leader === null ? undefined : this.replicaOf(id, raft.leader)
+    return report?.dataBytes ?? Number.POSITIVE_INFINITY
   }
 
   #writeReport(writer: ByteWriter): void {
     const { budget, groups } = this.#sources
     writer.u8(this.#level)
-    for (const { id } of groups()) {
+    for (const group of groups()) {
+      const { id } = group
       writer.varint(id)
       writer.u64(budget.latest?.engines.get(groupEngineName(id))?.dataBytes ?? 0)
+      writer.u8(Number(this.#paused.has(id)))
+      writer.u8(Number(this.acceptsSnapshot(group)))
     }
   }
 
   #receive(from: ReplicaId, body: ByteReader): void {
     const level = body.u8()
     if (level > Level.exhausted) throw new MalformedBytes(`unknown disk space level ${level}`)
-    const dataBytes = new Map<GroupId, number>()
-    while (body.remaining > 0) dataBytes.set(readGroupId(body), body.u64())
+    const replicas = new Map<GroupId, ReplicaReport>()
+    while (body.remaining > 0) {
+      const group = readGroupId(body)
+      replicas.set(group, {
+        dataBytes: body.u64(),
+        isPaused: body.u8() === 1,
+        acceptsSnapshot: body.u8() === 1,
+      })
+    }
     this.#reports.set(from, {
       level,
-      dataBytes,
+      replicas,
       expiresMs: this.#sources.clock.monotonicMs() + REPORT_TTL_MS,
     })
     this.#decide()

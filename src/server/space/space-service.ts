@@ -1,11 +1,12 @@
 /** Connects the storage monitor, WAL trimming, peer reports and space reclamation to a node's replicas (docs/disk-space.md). */
 
 import type { StorageError } from '../../base/errors.ts'
-import type { GroupId } from '../../base/ids.ts'
+import type { GroupId, ReplicaId } from '../../base/ids.ts'
+import { CONTROL_GROUP } from '../../base/ids.ts'
 import type { Timer } from '../../env/clock.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
-import type { SpaceGate } from '../../replica/group-contract.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
+import type { SpaceGate } from '../../replica/space-gate.ts'
 import { planSpace } from '../../storage/space/space-budget.ts'
 import type { DiskPressure } from '../collections/compaction/shard-compaction.ts'
 import { StorageMonitor } from '../monitoring/storage-monitor.ts'
@@ -30,7 +31,7 @@ export class SpaceService implements SpaceGate, DiskPressure {
     this.#node = node
     this.monitor = new StorageMonitor(world, {
       minFreeBytes: options.minFreeBytes,
-      walBytes: () => log.metrics().bytesOnDisk,
+      wal: () => log.metrics(),
       backlogBytes: () => groups().reduce((sum, group) => sum + group.backlogBytes, 0),
       availableMemoryBytes: () => node.availableMemoryBytes(),
       minFreeMemoryBytes: options.minFreeMemoryBytes ?? 0,
@@ -59,7 +60,8 @@ export class SpaceService implements SpaceGate, DiskPressure {
 
   /** Why writes through this node are rejected: its own shortage, or that of a group's majority. */
   get shortage(): StorageError | null {
-    return this.monitor.shortage ?? this.#peers.quorumShortages.values().next().value ?? null
+    const ofDataGroup = [...this.#peers.quorumShortages].find(([group]) => group !== CONTROL_GROUP)
+    return this.monitor.shortage ?? ofDataGroup?.[1] ?? null
   }
 
   /** What is left of the budget; zero while the disk is full. */
@@ -91,6 +93,14 @@ export class SpaceService implements SpaceGate, DiskPressure {
 
   isPaused(group: GroupId): boolean {
     return this.#peers.paused.has(group)
+  }
+
+  isPeerPaused(group: GroupId, peer: ReplicaId): boolean {
+    return this.#peers.replicaOf(group, peer)?.isPaused ?? false
+  }
+
+  peerAcceptsSnapshot(group: GroupId, peer: ReplicaId): boolean {
+    return this.#peers.replicaOf(group, peer)?.acceptsSnapshot ?? true
   }
 
   acceptsSnapshot(id: GroupId): boolean {

@@ -1,0 +1,38 @@
+/** The disk space of this node and its peers, as a replica sees it (docs/disk-space.md). */
+import type { StorageError } from '../base/errors.ts'
+import type { GroupId, ReplicaId } from '../base/ids.ts'
+import type { Message } from '../raft/message.ts'
+
+export interface SpaceGate {
+  /** Charges a write that adds data to the budget, or returns why it does not fit. */
+  admit(group: GroupId, bytes: number): StorageError | null
+  /** On this node or a peer. */
+  readonly isAnyDiskFull: boolean
+  /** No majority of the group has space, so another leader would reject writes too. */
+  isQuorumFull(group: GroupId): boolean
+  /** The local replica has no space for more entries, and the group can commit without it. */
+  isPaused(group: GroupId): boolean
+  acceptsSnapshot(group: GroupId): boolean
+  isPeerPaused(group: GroupId, peer: ReplicaId): boolean
+  peerAcceptsSnapshot(group: GroupId, peer: ReplicaId): boolean
+}
+
+/** This node is short of disk or memory, and another leader of the group may not be. */
+export function isShortAlone(
+  world: { readonly shortage: () => StorageError | null; readonly space?: SpaceGate },
+  group: GroupId,
+): boolean {
+  return world.shortage() !== null && world.space?.isQuorumFull(group) !== true
+}
+
+/** A paused follower would drop these entries, and Raft would resend them with every heartbeat. */
+export function withoutPausedAppends(
+  space: SpaceGate | undefined,
+  group: GroupId,
+  messages: readonly Message[],
+): readonly Message[] {
+  if (space?.isAnyDiskFull !== true) return messages
+  return messages.filter(
+    (one) => one.kind !== 'append' || one.entries.length === 0 || !space.isPeerPaused(group, one.to),
+  )
+}

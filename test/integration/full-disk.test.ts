@@ -1,0 +1,100 @@
+/** A real node on a small tmpfs. test/full-disk/matrix.ts runs the same cycles at full size. */
+
+import assert from 'node:assert/strict'
+import { closeSync, existsSync, openSync, readFileSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { type TestContext, test } from 'node:test'
+import { droppedLogLines } from '../../src/env-node/log-sink.ts'
+import { createNodeLogger } from '../../src/env-node/node-logger.ts'
+import { RESERVE_FILE } from '../../src/storage/space/reserve-file.ts'
+import { FullDiskRun } from '../full-disk/cycles.ts'
+import { createKeyWorkload } from '../full-disk/key-workload.ts'
+import { SmallNode, until } from '../full-disk/small-node.ts'
+import { createVectorWorkload } from '../full-disk/vector-workload.ts'
+import type { Deletion } from '../full-disk/workload.ts'
+
+const skip = process.platform === 'linux' && process.getuid?.() === 0 ? false : 'needs root to mount a tmpfs'
+
+async function begin(t: TestContext, { workload = createKeyWorkload(), mib = 200, items = 0 } = {}) {
+  const node = new SmallNode(mib)
+  t.after(() => workload.close())
+  t.after(() => node.remove())
+  const start = (): Promise<void> => node.start().then(() => workload.connect(node))
+  await start()
+  const run = new FullDiskRun([node], workload)
+  for (let item = 0; item < items; item++) assert(await run.tryWrite())
+  return { node, run, start, workload, deleteAll: () => run.delete(workload.deletions.at(-1) as Deletion) }
+}
+
+for (const [name, create] of [
+  ['keys', createKeyWorkload],
+  ['vectors', createVectorWorkload],
+] as const) {
+  test(`a disk filled with ${name} is a pause, also across SIGTERM and SIGKILL`, { skip }, async (t) => {
+    const { run, workload } = await begin(t, { workload: create() })
+    for (const [at, restart] of ([null, 'SIGTERM', 'SIGKILL'] as const).entries())
+      t.diagnostic(await run.cycle(workload.deletions[at] as Deletion, restart))
+    await run.verify()
+  })
+}
+
+test('FLUSHALL returns space on a disk that is not full', { skip }, async (t) => {
+  const { node, deleteAll } = await begin(t, { mib: 512, items: 600 })
+  await deleteAll()
+  await until('less space is used than the data took', () => 512 - node.freeMib < 110)
+})
+
+test('a node starts with 0 bytes free, serves reads, and recovers by deleting', { skip }, async (t) => {
+  const { node, run, start, deleteAll } = await begin(t, { mib: 512, items: 600 })
+  await node.stop('SIGKILL')
+  node.takeFreeSpace()
+  await start()
+  assert.equal((await node.get('/healthz')).status, 503)
+  assert.equal(await run.tryWrite(), false)
+  await run.verify()
+  await deleteAll()
+  await until('a write succeeds', () => run.tryWrite())
+})
+
+test('a node starts with 0 bytes free and no reserve file', { skip }, async (t) => {
+  const { node, run, start } = await begin(t, { items: 5 })
+  await node.stop('SIGTERM')
+  rmSync(join(node.directory, RESERVE_FILE))
+  node.takeFreeSpace()
+  await start()
+  await run.verify()
+})
+
+test('a log file that fills drops lines, and reports them when it is writable again', { skip }, async (t) => {
+  const disk = new SmallNode(1)
+  const path = join(disk.directory, '..', 'node.log')
+  const target = openSync(path, 'a')
+  t.after(() => {
+    closeSync(target)
+    return disk.remove()
+  })
+  const logger = createNodeLogger({ level: 'info', target })
+  logger.info('first')
+  await until('the first line is written', () => readFileSync(path).length > 0)
+  disk.takeFreeSpace()
+  logger.info('torn'.repeat(50_000))
+  logger.info('dropped')
+  await until('both lines are dropped', () => droppedLogLines() === 2)
+  disk.returnFreeSpace()
+  logger.info('writable')
+  await until('the loss is reported', () => readFileSync(path, 'utf8').includes('"lostLines":2'))
+  assert.match(readFileSync(path, 'utf8').split('\n')[2] ?? '', /^\{.*"writable"\}$/)
+})
+
+test('a node whose output is /dev/full serves, and exits on SIGTERM', {
+  skip: skip || !existsSync('/dev/full'),
+}, async (t) => {
+  const { node, run, start } = await begin(t, { items: 5 })
+  await node.stop('SIGTERM')
+  node.logPath = '/dev/full'
+  node.takeFreeSpace()
+  await start()
+  await run.verify()
+  assert.match((await node.get('/metrics')).text, /^holdfast_log_lines_dropped_total [1-9]/m)
+  await node.stop('SIGTERM')
+})
