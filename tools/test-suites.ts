@@ -43,6 +43,7 @@ const SCENARIOS = [
   'test/integration/cli-demo.test.ts',
   'test/integration/cli-export.test.ts',
   'test/integration/cli-snapshot.test.ts',
+  'test/integration/cli-target.test.ts',
   'test/integration/client-reconnect.test.ts',
   'test/integration/doctor.test.ts',
   'test/integration/eraft.test.ts',

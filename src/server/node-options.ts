@@ -72,6 +72,8 @@ export type NodeOptions = {
   readonly httpAddress: Address | null
   /** Where the caller already answers eRaft's clients, by `RunningNode.eraft`; absent: nowhere. */
   readonly eraftAddress?: Address
+  /** Reported in the status; absent if the node has no Milvus listener. */
+  readonly milvusAddress?: Address
   /** What INFO and CONFIG GET say of the machine; absent: nothing. */
   readonly operatingSystem?: string
   readonly dataDirectory?: string

@@ -225,6 +225,8 @@ export class NodeParts implements RunningNode {
       shortage: this.#space.shortage,
       availableBytes: this.#space.availableBytes,
       scrub: this.#scrubber.status,
+      collections: this.#collections.catalog.known.collections,
+      milvusAddress: this.#node.options.milvusAddress ?? null,
       clients: this.#clientStatus(),
       alerts: this.#monitor.alerts(),
       upgrade: this.upgrade.status(),

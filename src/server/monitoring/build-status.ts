@@ -2,9 +2,12 @@
 import { CONTROL_GROUP, type NodeId, type ReplicaId } from '../../base/ids.ts'
 import type { Catalog, NodeRecord } from '../../cluster/catalog.ts'
 import { pendingChanges } from '../../cluster/pending-changes.ts'
+import type { Address } from '../../env/network.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
+import type { Collection } from '../../vector/catalog/collections.ts'
 import type { BackupStatus } from '../backup/backup-status.ts'
+import { countKeys } from '../redis/count-keys.ts'
 import type { Role } from '../roles.ts'
 import type { UpgradeStatus } from '../upgrade/upgrade-status.ts'
 import type {
@@ -27,6 +30,8 @@ export type StatusSources = StorageSources & {
   readonly uptimeMs: number
   readonly state: NodeState
   readonly catalog: Catalog | null
+  readonly collections: readonly Collection[]
+  readonly milvusAddress: Address | null
   readonly transport: Transport
   readonly clients: ClientStatus
   readonly alerts: NodeStatus['alerts']
@@ -35,7 +40,7 @@ export type StatusSources = StorageSources & {
 }
 
 export function buildStatus(sources: StatusSources): NodeStatus {
-  const { version, clusterId, nodeId, uptimeMs, catalog, groups } = sources
+  const { version, clusterId, nodeId, uptimeMs, catalog, groups, collections } = sources
   return {
     version,
     clusterId,
@@ -48,6 +53,10 @@ export function buildStatus(sources: StatusSources): NodeStatus {
     groupsElsewhere: (catalog?.groups ?? []).map(({ group }) => group).filter((id) => !groups.has(id)),
     moves: catalog?.moves.length ?? 0,
     changes: catalog === null ? [] : pendingChanges(catalog),
+    collections: {
+      total: collections.length,
+      loaded: collections.filter(({ loaded }) => loaded !== null).length,
+    },
     storage: storageStatus(sources),
     clients: sources.clients,
     alerts: sources.alerts,
@@ -68,6 +77,7 @@ function summary(node: NodeRecord, sources: StatusSources): NodeSummary {
     pid: node.processId,
     address: node.peer,
     redis: node.redis,
+    milvus: isSelf ? sources.milvusAddress : null,
     http: node.http,
     roles: isSelf ? sources.roles : ['control', 'data', 'gateway'],
     state,
@@ -95,6 +105,7 @@ function groupStatus(group: AnyGroup, catalog: Catalog | null): GroupStatus {
     leader: status.leader === null ? null : nameOf(status.leader),
     replicas: [...voters.map((id) => replica(id, 'voter')), ...learners.map((id) => replica(id, 'learner'))],
     commit: status.commit,
+    keys: group.id === CONTROL_GROUP ? null : countKeys([group]),
     slots: group.id === CONTROL_GROUP ? [] : slots,
     local: localStatus(group),
   }
