@@ -1,8 +1,8 @@
 /**
- * gRPC services whose calls are one request and one reply. Loaded only by nodes that have clients for them.
+ * Serves unary gRPC methods. Loaded only when a gRPC port is enabled.
  *
- * Failure model: what a service wants its clients to know of is in its replies. A handler that throws a temporary error of ours is
- * answered with UNAVAILABLE, which clients take as a reason to try again; anything else is logged, and answered with INTERNAL.
+ * Failure model: services report application errors in their replies. A thrown temporary error becomes
+ * UNAVAILABLE, which clients retry. Any other exception is logged and becomes INTERNAL.
  */
 import { randomUUID } from 'node:crypto'
 import type { Socket } from 'node:net'

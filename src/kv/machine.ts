@@ -1,8 +1,8 @@
 /**
- * The key machine: Redis' data model as a replicated state machine (`base/machine.ts`).
+ * The key-value state machine: the Redis data model behind the contract in `base/machine.ts`.
  *
- * Pure. What a client can get wrong is an error reply, the same on every replica. What only damage
- * or a bug can bring about fails an assertion and stops the process.
+ * Pure. A client mistake produces the same error reply on every replica. A condition that only corruption or
+ * a bug can cause fails an assertion.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'

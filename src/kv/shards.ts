@@ -1,6 +1,6 @@
 /**
- * Commands on shards (base/shard.ts): here they have a slot, a session and their own part of the records; what they do is
- * for the executor to know.
+ * Adapts shard commands (base/shard.ts) to the key-value state machine, which gives them a slot, a session
+ * and a record range. An injected executor implements them, so `kv` does not import `vector`.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'

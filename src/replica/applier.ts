@@ -1,13 +1,12 @@
 /**
- * Applies committed entries in log order, and answers whoever proposed them here.
+ * Applies committed entries in log order, one command at a time, and replies to local proposers.
  *
- * One entry at a time, one command at a time. When a command needs data that is not in memory the
- * applier fetches, for the commands behind it as well (look-ahead.ts), and runs it again; meanwhile
- * nothing else is applied, and reads of older state go on. It yields the main loop after `SLICE_MS` of work.
+ * On a cache miss the applier fetches the data for that command and the following ones (look-ahead.ts), then
+ * executes it again. Apply pauses meanwhile; reads continue. It yields to the event loop every `SLICE_MS`.
  *
- * Failure model: an entry that can't be decoded, a machine that throws and an engine that fails all
- * stop the applier for good (`onFailure`): a local failure never becomes the result of a command.
- * Whoever waits for the rest of an entry that is not going to be finished here is told so.
+ * Failure model: an undecodable entry, a state machine exception or an engine failure stops the applier
+ * permanently (`onFailure`), so a local failure never becomes a command's result. Callers waiting for the
+ * rest of an unfinished entry are notified.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'

@@ -1,12 +1,11 @@
 /**
- * One replica of one group at work: drives the consensus core over log, transport and engine.
+ * One running replica of a group: connects the Raft core to the WAL, the peer transport and the engine.
  *
- * Everything happens in `#pump`, once per turn: what came in during the turn (messages, proposals,
- * reads, durable writes) is stepped first, then all that the core wants is carried out
- * (ready-runner.ts).
+ * `#pump` runs once per event loop iteration. It feeds the core that iteration's messages, proposals, reads
+ * and completed syncs, then performs the core's output (ready-runner.ts).
  *
- * Failure model: failure-handler.ts. Where nothing fails, but the log (and not everybody's), or the applying, or an
- * engine that a full log waits for, stands still, leadership is offered to another voter.
+ * Failure model: see failure-handler.ts. A leader also transfers leadership when its WAL stalls while others
+ * progress, when apply stalls, or when a full log is waiting for a stalled engine.
  */
 import assert from 'node:assert/strict'
 import type { StorageError } from '../base/errors.ts'

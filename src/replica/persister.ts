@@ -1,9 +1,8 @@
 /**
- * Writes what consensus wants durable to the shared log, in order, and says when it is.
+ * Appends Raft's hard state and entries to the WAL in order, and reports when they are durable.
  *
- * Failure model: when the log fails, what was not yet durable is kept; after the log was reopened
- * it is appended again from memory (never synced again in the abandoned file). Until then nothing
- * that depends on it is acknowledged.
+ * Failure model: after a WAL failure, unsynced records stay in memory and are appended to a new segment once
+ * the WAL is reopened. Nothing that depends on them is acknowledged until then.
  */
 import assert from 'node:assert/strict'
 import type { GroupId } from '../base/ids.ts'

@@ -1,11 +1,9 @@
 /**
- * Turns commands into log entries and remembers who waits for them.
+ * Batches the commands proposed in one event loop iteration into a log entry and tracks their callers.
  *
- * Everything proposed in one turn of the event loop travels in one entry. What was appended is
- * remembered by index AND term: when the log reaches that index with the same term the waiting
- * commands are answered by their own replies. When another entry is applied there, or an entry of a
- * later term before it (terms never fall along a log), they are known not to have happened. So
- * losing leadership never makes a command's outcome doubtful as long as this replica goes on applying.
+ * Proposals are tracked by index AND term. If the entry applied at that index has the same term, the callers
+ * get their replies. If it has another term, or an earlier entry has a later term, the commands did not
+ * execute. Losing leadership therefore leaves no outcome unknown while this replica keeps applying.
  */
 import assert from 'node:assert/strict'
 import type { LogIndex, LogPosition } from '../base/log-entry.ts'

@@ -1,11 +1,10 @@
 /**
- * Rows of collections in a thread of their own, so that a search never holds up the node. The thread begins with the first
- * collection that is loaded.
+ * Main-thread proxy for the worker that holds collection views, so that searches never block the event loop.
+ * The worker starts when the first collection is loaded. Requests and replies are batched per event loop
+ * iteration, because waking the other thread is a significant part of a search's cost.
  *
- * What is asked in one turn of the event loop travels together, and so do the answers: waking the other side costs as much as a fifth of
- * a search.
- *
- * Failure model: when the thread dies, requests on their way reject as temporary, and whoever fed it is told to do so again.
+ * Failure model: if the worker dies, pending requests fail with a temporary error and the shard feeds reload
+ * their views.
  */
 import { existsSync } from 'node:fs'
 import { readdir, rm } from 'node:fs/promises'

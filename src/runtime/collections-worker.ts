@@ -1,9 +1,9 @@
 /**
- * The thread that keeps the rows of collections and searches them (server/collections/view/view-host.ts): one message after the
- * other, so a request sees all that was applied before it.
+ * The worker thread that holds and searches collection views (server/collections/view/view-host.ts). It
+ * handles messages in order, so a read sees every batch sent before it.
  *
- * Failure model: a question that fails is answered so, since it changes nothing. What else is thrown here ends the thread; its owner
- * begins a new one, and fills it again.
+ * Failure model: a failed read gets an error reply. Any other exception ends the thread; its owner starts
+ * another and reloads the views.
  */
 import { mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'

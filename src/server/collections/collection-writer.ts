@@ -1,7 +1,8 @@
 /**
- * Writes rows of collections: each to its shard, all rows of one shard in one entry of the log.
+ * Splits a row write by shard and sends each shard its record batches (`Piece`) as one atomic command.
  *
- * Failure model: rejects with a `StorageError`. All but `outcomeUnknown` and `partlyWritten` mean that nothing was written.
+ * Failure model: rejects with a `StorageError`. Nothing was written unless it is `outcomeUnknown` or
+ * `partlyWritten`.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'

@@ -1,10 +1,10 @@
 /**
- * Brings the pieces of one shard from this node's replica of its group into memory: those that are there, then each new one
- * the moment it is applied, as it was first written. Records that were merged (docs/internals/formats/collections.md) are only read at the beginning, all
- * from one frozen state: what is in memory stays the same when they change.
+ * Feeds one shard's record batches from the local replica to its in-memory view: first the stored records,
+ * from one frozen state, then each new batch as it is applied. Later compactions do not change the view and
+ * are ignored (docs/internals/formats/collections.md, "Concurrent readers").
  *
- * Failure model: a state that can't be read is tried again after a while. When another state takes the place of the replica's, or the
- * shard leaves the group, all begins anew: it may come back with records that were merged elsewhere.
+ * Failure model: a failed read is retried after a delay. The view is reloaded when the replica's state is
+ * replaced or the shard leaves the group, because its records may have been compacted elsewhere.
  */
 import assert from 'node:assert/strict'
 import { isDeepStrictEqual } from 'node:util'

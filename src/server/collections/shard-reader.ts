@@ -1,8 +1,8 @@
 /**
- * Asks the rows of a shard, here where this node has them, or else on a node that does.
+ * Runs a query or search on a shard's view, locally if it is loaded here and otherwise on another replica.
  *
- * A fresh read first learns from the group how many pieces there are, and then waits until they are in memory: so it sees every
- * write that was acknowledged before it began, whichever node answers.
+ * A strong (`isFresh`) read first gets the shard's next sequence number through ReadIndex, then waits for the
+ * view to reach it. It therefore sees every previously acknowledged write on any node.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors.ts'

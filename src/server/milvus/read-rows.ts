@@ -1,4 +1,4 @@
-/** Asks all shards of a collection, and makes one answer of theirs. */
+/** Resolves the collection for a read, sends the read to all its shards, and merges their replies. */
 import assert from 'node:assert/strict'
 import { ConsistencyLevel, type ConsistencyMessage, decodeConsistency } from '../../milvus/consistency.ts'
 import { MilvusError } from '../../milvus/status.ts'

@@ -1,17 +1,16 @@
 /**
- * Brings every command to a replica that can carry it out, and keeps at it until the caller's
- * deadline: through elections, lost connections and slow nodes.
+ * Routes each command to a replica that can execute it, and retries through elections, lost connections and
+ * slow nodes until the caller's deadline.
  *
- * - Here if this node can: writes where it leads, reads wherever it has a healthy replica.
- * - Otherwise to the leader, as far as it is known. Writes name the leader's term, so that those of one lane
- *   can't overtake each other (write-lane.ts). Where a replica here follows that leader, its log will tell what
- *   became of them (proposal-sender.ts). Elsewhere they travel under the gateway's session, so that an attempt
- *   whose fate is unknown can be repeated without executing twice.
- * - A read that may be stale is answered from the state here, whoever leads.
- * - While there is no leader, operations wait and go on the moment one is known.
+ * Writes run locally on the leader, and reads on any healthy replica. Stale reads use the local state without
+ * a leader. Other commands are forwarded to the leader, or wait until one is known.
  *
- * One retry layer: nothing below repeats anything. What was proposed here without a mark is never
- * repeated unless it is known that it did not happen.
+ * Forwarded writes carry the leader's term, which keeps each lane in order (write-lane.ts). If a local
+ * replica follows that leader, its log reveals their outcome (proposal-sender.ts). Otherwise they use the
+ * gateway's session, so that a retry cannot execute twice.
+ *
+ * This is the only retry layer. An unmarked local proposal is retried only if it is known not to have
+ * executed.
  */
 
 import assert from 'node:assert/strict'

@@ -1,8 +1,8 @@
 /**
- * The steps of a shard (docs/internals/formats/collections.md): the part of collections that every replica carries out. It orders
- * writes and keeps them; what they amount to is computed by whoever reads (view/shard-view.ts).
+ * The replicated commands of a shard (docs/internals/formats/collections.md). They order and store record
+ * batches; the view (view/shard-view.ts) derives the live rows from them.
  *
- * Pure. A step on a dropped shard is answered with no bytes.
+ * Pure. A command on a dropped shard returns an empty reply.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'

@@ -1,9 +1,9 @@
 /**
- * The shards whose rows are in memory here, and whoever asks about them: one call after the other. Runs in a thread of its own
- * (cli/start/collections-worker.ts), or where it is called (the simulator).
+ * Holds the in-memory views of loaded shards and serves requests on them. Runs in a worker thread
+ * (runtime/collections-worker.ts), or inline in the simulator.
  *
- * Failure model: a request that is wrong is answered so. Anything else that is thrown is a bug, or damage that passed a
- * checksum: where rows were being taken in, the shard can't be trusted any more.
+ * Failure model: an invalid request gets an error reply. Any other exception is a bug or undetected
+ * corruption; if it occurs while rows are being applied, the view is no longer valid.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
