@@ -48,7 +48,7 @@ test('all machines are replaced, one of them after its death, and groups are add
   ] as const) {
     await holdfast('remove-node', name, '--wait')
     const { code } = await node.process.exited
-    assert.notEqual(code, 0)
+    assert.equal(code, 78)
     assert.match(node.process.err(), /does not belong to the cluster any more/)
   }
   await holdfast('add-group', '--wait')

@@ -1,19 +1,24 @@
 /**
  * The process of `holdfast start`: runs a node until a signal or a fatal error, and chooses the exit code.
  *
- * A graceful shutdown exits with 0, a failed start or a fatal error with 1, a second signal with 130. No exit
- * loses an acknowledged write: a graceful one only saves the peers an election and the next start a recovery.
+ * A graceful shutdown exits with 0, a failed start or a fatal error with 1, a removed node with 78, a second signal
+ * with 130. No exit loses an acknowledged write: a graceful one only avoids an election and a recovery.
  */
 
-import assert from 'node:assert/strict'
-import { storageError } from '../../base/errors.ts'
+import { storageError, toStorageError } from '../../base/errors.ts'
 import { createNodeLogger, type NodeLogger } from '../../env-node/node-logger.ts'
 import { explainFailure } from '../../runtime/explain-failure.ts'
 import { loadOptions } from '../../runtime/options/load-options.ts'
 import type { OptionName } from '../../runtime/options/option-table.ts'
 import type { ResolvedOptions } from '../../runtime/options/resolved-options.ts'
 import { type Runtime, startRuntime } from '../../runtime/start-runtime.ts'
-import { type CommandContext, EXIT_FAILED, EXIT_INTERRUPTED, EXIT_OK } from '../command-context.ts'
+import {
+  type CommandContext,
+  EXIT_FAILED,
+  EXIT_INTERRUPTED,
+  EXIT_OK,
+  EXIT_REMOVED,
+} from '../command-context.ts'
 import { reportError } from '../report-error.ts'
 import { readyLine } from './ready-line.ts'
 import { watchStopSignals } from './stop-signals.ts'
@@ -52,9 +57,8 @@ export async function runNode(
   // A start that takes longer than a stop may: recovery begins again next time.
   if (started === null) return EXIT_OK
   if ('failure' in started) {
-    const error = reportError(context, "can't start", started.failure)
-    assert(error.code > 0)
-    return EXIT_FAILED
+    reportError(context, "can't start", started.failure)
+    return exitCodeOf(started.failure)
   }
   context.write(readyLine(started.endpoints, values['data-dir']))
   const ended = await Promise.race([
@@ -66,7 +70,12 @@ export async function runNode(
     reportError(context, 'the node can not go on', explainFailure(ended.failure, resolved))
   } else logger.info('stopping', { because: ended.signal })
   const isStopped = await stopAll(started, logger, stopMs, context)
-  return isStopped && 'signal' in ended ? EXIT_OK : EXIT_FAILED
+  if ('failure' in ended) return exitCodeOf(ended.failure)
+  return isStopped ? EXIT_OK : EXIT_FAILED
+}
+
+function exitCodeOf(failure: unknown): number {
+  return toStorageError(failure).context['isRemoved'] === true ? EXIT_REMOVED : EXIT_FAILED
 }
 
 /** False when it took too long, or failed; then the process ends without an orderly end. */

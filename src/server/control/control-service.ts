@@ -346,6 +346,7 @@ function isSameAddress(left: Address, right: Address): boolean {
 function expulsion(reason: string): StorageError {
   return storageError('joinRefused', {
     message: reason,
-    hint: 'Its data directory is of no use any more. To bring the machine back, start the node with --join and an empty data directory: it comes back as a new replica.',
+    context: { isRemoved: true },
+    hint: 'Its data directory is obsolete. To add the host again, start the node with --join and an empty data directory.',
   })
 }
