@@ -1,4 +1,4 @@
-/** Bugs of a program that meets the state of a later release. This one had both. */
+/** Bugs in rolling upgrades, and in a node that meets the state of a later release. */
 import { edit, type Mutant } from './mutant.ts'
 
 const BUGS: readonly Mutant[] = [
@@ -22,6 +22,40 @@ const BUGS: readonly Mutant[] = [
         '        this.#dependencies.requireVersion(sent.machineVersion)\n',
         '',
       ),
+    ],
+  },
+  {
+    name: 'version-ignores-unreachable',
+    source: 'an unreachable member may still run the previous release',
+    edits: [
+      edit(
+        'src/server/upgrade/upgrade-status.ts',
+        'supported === null ? clusterVersion :',
+        'supported === null ? Number.POSITIVE_INFINITY :',
+      ),
+    ],
+  },
+  {
+    name: 'version-entry-skipped',
+    source: 'a leader must log the version entry before a command that requires it',
+    edits: [
+      edit(
+        'src/replica/proposer.ts',
+        '    if (!this.proposeVersion(this.#requiredVersion(batch))) return false\n',
+        '',
+      ),
+    ],
+  },
+  {
+    name: 'value-limit-of-replica',
+    source: 'ours: each replica applied writes under its own max-value-size',
+    edits: [edit('src/kv/machine.ts', ': valueLimitOf(command)', ': limits.maxValueBytes')],
+  },
+  {
+    name: 'v1-value-limit-forgotten',
+    source: 'ours: a restart with another max-value-size changed the replay',
+    edits: [
+      edit('src/server/upgrade/v1-value-limit.ts', 'known ?? options.maxValueBytes', 'options.maxValueBytes'),
     ],
   },
 ]
