@@ -53,6 +53,7 @@ const SCENARIOS = [
   'test/integration/moving-slots.test.ts',
   'test/integration/power-cut.test.ts',
   'test/integration/storage-rots.test.ts',
+  'test/integration/wiped-node.test.ts',
 ]
 
 export function findTestSuites(): TestSuites {

@@ -8,6 +8,7 @@
  */
 import assert from 'node:assert/strict'
 import { toStorageError } from '../../src/base/errors.ts'
+import type { Address } from '../../src/env/network.ts'
 import { isBug } from '../checkers/broken-assertions.ts'
 import { NEWEST_RELEASE } from '../cluster/releases.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'
@@ -37,6 +38,8 @@ const CORE_ENOUGH_SHARE = 0.25
 const REFUSED_PAUSE_MS = 1_000
 /** A request to join travels and waits no longer than that. */
 const LATE_JOIN_MS = 20_000
+/** Outlasts every partition: without a member list, a wiped node is protected only if a peer reaches it in time. */
+const FORMER_PEER_WAIT_MS = 3_600_000
 
 const PERFORMERS: Performers = {
   ...PROCESS_FAULTS,
@@ -64,6 +67,7 @@ export class Nemesis implements Harm {
   readonly #facts = new Map<SimNode, MachineFacts>()
   #strikes = 0
   #isActive = false
+  #wasFirstWiped = false
   /** While only a majority is healed: these stay as they are. */
   #abandoned: ReadonlySet<SimNode> = new Set()
   #phase: 'harming' | 'partly healed' | 'healed' = 'harming'
@@ -177,6 +181,10 @@ export class Nemesis implements Harm {
   /** Somebody asks the cluster to let go of the machine. */
   expectRemoval(node: SimNode): void {
     this.factsOf(node).mayBeRemoved = true
+    if (node.changes.formerPeerWaitMs !== FORMER_PEER_WAIT_MS) return
+    // No peer dials a removed node.
+    this.#giveMemberList(node)
+    if (node.isUp && node.running === null) this.crash(node, false, 0)
   }
 
   freeze(node: SimNode, forMs: number): void {
@@ -216,10 +224,27 @@ export class Nemesis implements Harm {
   rejoin(node: SimNode): void {
     this.#count('rejoin')
     this.note(node, 'loses its disk and joins again')
-    const others = this.cluster.nodes.filter((other) => other !== node)
-    node.wipe(others.map((other) => ({ host: other.host, port: PEER_PORT })))
+    const facts = this.factsOf(node)
+    const isFirst = node === this.cluster.nodes[0]
+    if (isFirst && !this.#wasFirstWiped && !facts.mayBeRemoved) {
+      // Its unchanged config names no peer.
+      node.wipe([])
+      node.changes = { ...node.changes, formerPeerWaitMs: FORMER_PEER_WAIT_MS }
+    } else if (isFirst || node === this.cluster.nodes[1]) {
+      node.wipe([])
+      this.#giveMemberList(node)
+    } else node.wipe(this.#addresses.filter(({ host }) => host !== node.host))
+    this.#wasFirstWiped ||= isFirst
     this.atlas.replaced(node)
-    this.factsOf(node).mayBeDisplacedUntilMs = this.#nowMs + LATE_JOIN_MS
+    facts.mayBeDisplacedUntilMs = this.#nowMs + LATE_JOIN_MS
+  }
+
+  get #addresses(): readonly Address[] {
+    return this.cluster.nodes.map(({ host }) => ({ host, port: PEER_PORT }))
+  }
+
+  #giveMemberList(node: SimNode): void {
+    node.changes = { ...node.changes, members: this.#addresses, formerPeerWaitMs: 0 }
   }
 
   durationMs(): number {

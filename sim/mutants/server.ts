@@ -31,6 +31,17 @@ export const SERVER_MUTANTS: readonly Mutant[] = [
     ],
   },
   {
+    name: 'wiped-first-node-bootstraps',
+    source: 'a first node that lost its disk is restarted with its unchanged config',
+    edits: [
+      edit(
+        'src/server/discovery/discover-cluster.ts',
+        'members.length === 0 && formerPeerWaitMs === 0',
+        'members.length === 0',
+      ),
+    ],
+  },
+  {
     name: 'retry-without-session',
     source: 'Jepsen TiDB 2.1.7: automatic retry',
     edits: [

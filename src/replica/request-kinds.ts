@@ -12,6 +12,7 @@ export const RequestKind = {
   versions: 15,
   cancelShardRead: 16,
   diskSpace: 24,
+  discover: 20,
 } as const
 
 export const NoticeKind = {

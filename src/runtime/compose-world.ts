@@ -5,6 +5,7 @@ import type { Logger } from '../env/logger.ts'
 import { createRocksEngineStore } from '../env-node/engine/rocksdb-store.ts'
 import type { EventLoopMonitor } from '../env-node/event-loop-monitor.ts'
 import { createHttpClient } from '../env-node/http-client.ts'
+import { createNodeKeepalive } from '../env-node/keepalive/node-keepalive.ts'
 import { createNodeClock } from '../env-node/node-clock.ts'
 import { createNodeCompression } from '../env-node/node-compression.ts'
 import { createNodeDisk } from '../env-node/node-disk.ts'
@@ -17,7 +18,7 @@ import type { Measurements } from '../server/monitoring/measurements.ts'
 import { timedDisk, timedEngines } from '../server/monitoring/timed-world.ts'
 import type { World } from '../server/node-options.ts'
 import { ThreadViews } from './collections-thread.ts'
-import { createPeerNetwork } from './peer-network.ts'
+import { createPeerNetwork, loadPeerCertificates } from './peer-network.ts'
 
 /** Beyond what the node answers, so that it, and not the socket, says that there are too many. */
 const CONNECTIONS_HEADROOM = 1_000
@@ -34,6 +35,7 @@ export type WorldParts = {
   readonly logger: Logger
   readonly measurements: Measurements
   readonly maxConnections: number
+  readonly electionTimeoutMs: number
   readonly watchdog: Watchdog | null
   readonly loop: EventLoopMonitor
   /** Null: nodes trust whoever reaches them. */
@@ -44,13 +46,20 @@ export type WorldParts = {
 
 export function composeWorld(parts: WorldParts): ComposedWorld {
   const { directory, logger, measurements, maxConnections, watchdog, loop, peerCertificates } = parts
-  const clock = createNodeClock((lateMs) => loop.timerFired(lateMs))
+  const certificates = peerCertificates === null ? null : loadPeerCertificates(peerCertificates, logger)
+  const keepalive = createNodeKeepalive(parts.electionTimeoutMs, certificates, (update) =>
+    watchdog?.updateKeepalives(update),
+  )
+  const clock = createNodeClock((lateMs) => {
+    loop.timerFired(lateMs)
+    keepalive.recordTurn()
+  })
   const disk = createNodeDisk({ directory, ...(watchdog === null ? {} : { dedicatedProgress: watchdog }) })
   const network = createNodeNetwork({
     maxConnections: maxConnections + CONNECTIONS_HEADROOM,
     onAcceptFault: (fault) => logger.warning('a connection could not be accepted', { error: fault }),
   })
-  const peerNetwork = peerCertificates === null ? null : createPeerNetwork(peerCertificates, logger)
+  const peerNetwork = certificates === null ? null : createPeerNetwork(certificates, logger)
   const engines = createRocksEngineStore({ directory: join(directory, 'engines'), log: logger })
   const random = createNodeRandom()
   const onEvent = (event: GuardEvent): void => {
@@ -66,6 +75,7 @@ export function composeWorld(parts: WorldParts): ComposedWorld {
     disk: timedDisk(disk, measurements.openCalls),
     network,
     ...(peerNetwork === null ? {} : { peerNetwork }),
+    keepalive,
     engines: timedEngines(engines, measurements.openCalls),
     engineSpace: engines,
     onDiskAvailable: (bytes) => views.setDiskAvailable(bytes),

@@ -1,5 +1,5 @@
 /** From options as an operator writes them to those a node takes. */
-import { arch, hostname, release, type } from 'node:os'
+import { arch, release, type } from 'node:os'
 import { resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import type { Address } from '../env/network.ts'
@@ -9,7 +9,14 @@ import { processMemory } from '../env-node/process-memory.ts'
 import type { Metric } from '../server/monitoring/metrics-text.ts'
 import type { NodeOptions } from '../server/node-options.ts'
 import type { BackupKey } from '../storage/objects/backup-key.ts'
+import { findOwnHost, nodeIdOfAddress } from './member-defaults.ts'
 import type { OptionValues } from './options/option-table.ts'
+import { isLoopback } from './options/validate-options.ts'
+
+/** Peers redial a member at least every 500 ms. */
+const REDIAL_WAIT_MS = 600
+/** A connection attempt that began while this host was down arrives with TCP's next SYN. */
+const SYN_RETRANSMISSION_MS = 1_000
 
 export type Bound = {
   readonly httpAddress: Address
@@ -22,7 +29,9 @@ export type Bound = {
 }
 
 export function nodeOptionsFrom(values: OptionValues, bound: Bound): NodeOptions {
-  const advertiseHost = values['advertise-host'] ?? (isWildcard(values.host) ? hostname() : values.host)
+  const members = values.members ?? []
+  const advertiseHost =
+    values['advertise-host'] ?? (isWildcard(values.host) ? findOwnHost(members) : values.host)
   return {
     nodeId: values['node-id'],
     host: values.host,
@@ -43,6 +52,11 @@ export function nodeOptionsFrom(values: OptionValues, bound: Bound): NodeOptions
     processMetrics: bound.processMetrics,
     alertWebhook: values['alert-webhook'],
     join: values.join ?? [],
+    members,
+    formerPeerWaitMs: formerPeerWaitMs(values),
+    ...(members.length === 0 || values['peer-port'] === 0
+      ? {}
+      : { defaultNodeId: nodeIdOfAddress({ host: advertiseHost, port: values['peer-port'] }) }),
     roles: values.roles,
     dataGroups: values.groups,
     password: bound.password,
@@ -75,6 +89,12 @@ export function nodeOptionsFrom(values: OptionValues, bound: Bound): NodeOptions
       key: bound.backupKey,
     },
   }
+}
+
+function formerPeerWaitMs(values: OptionValues): number {
+  // No peer knows a port that the operating system has just picked.
+  if (values['peer-port'] === 0) return 0
+  return REDIAL_WAIT_MS + (isLoopback(values.host) ? 0 : SYN_RETRANSMISSION_MS)
 }
 
 /** The servers of object stores that the operator has named. */

@@ -8,11 +8,14 @@ import { PeerCertificates } from '../env-node/peer-certificates.ts'
 const TELL_EVERY_MS = 60_000
 
 /** Throws where the certificates can't be used. */
-export function createPeerNetwork(directory: string, logger: Logger): Network {
-  let toldMs = Number.NEGATIVE_INFINITY
-  const certificates = new PeerCertificates(directory, (error) =>
+export function loadPeerCertificates(directory: string, logger: Logger): PeerCertificates {
+  return new PeerCertificates(directory, (error) =>
     logger.error('the new certificates can not be used; the last good ones go on', { error }),
   )
+}
+
+export function createPeerNetwork(certificates: PeerCertificates, logger: Logger): Network {
+  let toldMs = Number.NEGATIVE_INFINITY
   return createNodeNetwork({
     certificates,
     onAcceptFault: (error) => {

@@ -104,6 +104,7 @@ async function start(
     directory,
     logger,
     measurements,
+    electionTimeoutMs: values['election-timeout'],
     maxConnections: values['max-connections'],
     watchdog,
     loop,

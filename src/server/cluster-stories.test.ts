@@ -401,9 +401,8 @@ async function joinLate(story: Story, nodeId: string, joinToken: string): Promis
   }
   const joined = joinCluster(
     { transport, clock, logger: log.logger(address.host) },
-    [{ host: 'n1', port: PEER_PORT }],
-    node,
-    () => false,
+    { facts: node, isStopping: false },
+    { addresses: () => [{ host: 'n1', port: PEER_PORT }], findObstacle: async () => 'no answer' },
   )
   await story.settle('the late request is carried out', joined)
   await transport.stop()

@@ -12,6 +12,7 @@ import type { Disk } from '../env/disk.ts'
 import type { EngineStore } from '../env/engine.ts'
 import type { EngineSpace } from '../env/engine-space.ts'
 import type { HttpClient } from '../env/http.ts'
+import type { Keepalive } from '../env/keepalive.ts'
 import type { Logger } from '../env/logger.ts'
 import type { Address, Network } from '../env/network.ts'
 import type { Random } from '../env/random.ts'
@@ -38,6 +39,8 @@ export type World = {
   readonly network: Network
   /** Between the nodes. Absent: as everywhere. */
   readonly peerNetwork?: Network
+  /** Absent: peers hear nothing from this node while its event loop is busy. */
+  readonly keepalive?: Keepalive
   readonly engines: EngineStore
   /** Absent when the engines use no disk space. */
   readonly engineSpace?: EngineSpace
@@ -87,6 +90,12 @@ export type NodeOptions = {
   readonly alertWebhook?: string | null
   /** Peer addresses of the cluster to join at the first start; empty: create a cluster, or go on with the one on disk. */
   readonly join: readonly Address[]
+  /** Instead of `join`: peer addresses that all nodes share. An empty node joins them, unless all are empty. */
+  readonly members?: readonly Address[]
+  /** How long an empty node listens for former peers before it bootstraps; absent: not at all. */
+  readonly formerPeerWaitMs?: number
+  /** Used instead of a random ID at the first start when `nodeId` is null. */
+  readonly defaultNodeId?: NodeId
   /** The node has no peer listener, so it refuses the data directory of a cluster member. */
   readonly isStandalone?: boolean
   readonly roles: readonly Role[]

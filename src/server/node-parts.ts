@@ -10,6 +10,7 @@ import { CONTROL_GROUP } from '../base/ids.ts'
 import { HOLDFAST_VERSION } from '../base/version.ts'
 import type { Catalog, NodeFacts } from '../cluster/catalog.ts'
 import { groupsOf } from '../cluster/replicas.ts'
+import type { Timer } from '../env/clock.ts'
 import type { Address } from '../env/network.ts'
 import type { Membership } from '../raft/membership.ts'
 import type { Transport } from '../replica/transport/transport.ts'
@@ -21,6 +22,7 @@ import type { CollectionService } from './collections/collection-service.ts'
 import type { SnapshotApi } from './collections/snapshots/snapshot-api.ts'
 import { foreseeFrom } from './control/foresee-catalog.ts'
 import { requireSoleMember } from './control/sole-member.ts'
+import { startMemberProbe } from './discovery/member-list.ts'
 import type { EraftServices } from './eraft/eraft-services.ts'
 import { lostLog } from './lost-log.ts'
 import { Maintenance } from './maintenance.ts'
@@ -61,6 +63,7 @@ export class NodeParts implements RunningNode {
   readonly #redis: RedisGateway
   readonly #monitor: NodeMonitor
   #peerAddress: Address | null = null
+  #memberProbe: Timer | null = null
   #maintenance: Maintenance | null = null
   readonly eraft: EraftServices
   readonly milvus: MilvusService
@@ -149,6 +152,17 @@ export class NodeParts implements RunningNode {
     this.transport.identify(this.#node.transportIdentity(this.#advertised(this.#peerAddress)))
   }
 
+  get identity(): Identity {
+    return this.#node.identity
+  }
+
+  /** Only before `begin`. */
+  replaceIdentity(identity: Identity): void {
+    this.#node.identity = identity
+    this.#node.clusterId = identity.clusterId
+    this.transport.identify(this.#node.transportIdentity(this.endpoints.peer))
+  }
+
   /** From here on this node is replica `self` of the cluster. */
   async begin(
     clusterId: string,
@@ -190,6 +204,7 @@ export class NodeParts implements RunningNode {
     this.#maintenance = new Maintenance(this.#node.world.clock, () => this.#node.dataGroups())
     this.#maintenance.start()
     this.#node.moves = wireMoves(this.#node)
+    this.#memberProbe = startMemberProbe(this.#node)
     this.#collections.start()
     this.#node.snapshots?.start()
     this.#backups?.start()
@@ -260,6 +275,7 @@ export class NodeParts implements RunningNode {
     this.#monitor.stop()
     this.upgrade.stop()
     this.#maintenance?.stop()
+    this.#memberProbe?.cancel()
     this.#node.moves?.stop()
     this.#collections.stop()
     await this.#node.snapshots?.stop()

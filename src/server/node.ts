@@ -1,7 +1,7 @@
 /**
  * A node: everything of a process but its sockets, disks and clocks, which come in as `World`.
  *
- * Start: take the identity, open log and ports, found or join or recover, serve. Stop: hand over
+ * Start: take the identity, open log and ports, bootstrap, join or recover, serve. Stop: hand over
  * every leadership, answer what was asked, flush, close. The simulator runs the same code.
  */
 
@@ -11,17 +11,18 @@ import { CONTROL_GROUP, makeGroupId, makeReplicaId } from '../base/ids.ts'
 import { sleep } from '../env/clock.ts'
 import { NO_MEMBERSHIP } from '../replica/open-group.ts'
 import { ClusterClock } from '../replica/transport/cluster-clock.ts'
-import { assignReplica, type Identity, openIdentity } from '../storage/identity.ts'
+import { assignReplica, openIdentity } from '../storage/identity.ts'
 import { openSharedLog } from '../storage/log/open-shared-log.ts'
 import { prepareStart } from '../storage/space/prepare-start.ts'
-import { joinCluster } from './control/join-request.ts'
+import type { Joined } from './control/join-request.ts'
+import { discoverCluster } from './discovery/discover-cluster.ts'
 import { refuseLostLog } from './lost-log.ts'
 import { countingLogger, createMeasurements } from './monitoring/measurements.ts'
 import type { NodeOptions, RunningNode, World } from './node-options.ts'
 import { NodeParts } from './node-parts.ts'
 import { resolveV1Limit, writeV1Limit } from './upgrade/v1-value-limit.ts'
 
-const FOUNDER = makeReplicaId(1)
+const FIRST_REPLICA = makeReplicaId(1)
 const READY_POLL_MS = 5
 const WAITING_WARNING_MS = 5_000
 
@@ -29,6 +30,7 @@ export async function startNode(world: World, options: NodeOptions): Promise<Run
   const { segmentBytes } = await prepareStart(world.disk, world.logger)
   const identity = await openIdentity(world.disk, world.random, {
     nodeId: options.nodeId,
+    defaultNodeId: options.defaultNodeId,
     joins: options.join.length > 0,
   })
   const measurements = world.measurements ?? createMeasurements(world.clock)
@@ -53,7 +55,7 @@ export async function startNode(world: World, options: NodeOptions): Promise<Run
   )
   try {
     await parts.openPorts()
-    await enterCluster(parts, world, options, identity)
+    await enterCluster(parts, world, options)
     await untilServing(parts, world)
     await parts.upgrade.start()
   } catch (error) {
@@ -64,46 +66,27 @@ export async function startNode(world: World, options: NodeOptions): Promise<Run
   return parts
 }
 
-async function enterCluster(
-  parts: NodeParts,
-  world: World,
-  options: NodeOptions,
-  identity: Identity,
-): Promise<void> {
-  if (identity.replicaId !== null && identity.clusterId !== null) {
-    await parts.begin(identity.clusterId, identity.replicaId, null)
-  } else if (identity.origin === 'created') await found(parts, world, options, identity)
-  else await join(parts, world, options, identity)
+async function enterCluster(parts: NodeParts, world: World, options: NodeOptions): Promise<void> {
+  const { clusterId, replicaId } = parts.identity
+  if (replicaId !== null && clusterId !== null) return parts.begin(clusterId, replicaId, null)
+  const joined = await discoverCluster(parts, world, options)
+  return joined === null ? bootstrap(parts, world, options) : join(parts, world, joined)
 }
 
-/** The founder's groups are in its log before its number is in its identity: a crash in between founds again. */
-async function found(
-  parts: NodeParts,
-  world: World,
-  options: NodeOptions,
-  identity: Identity,
-): Promise<void> {
+/** The groups are in the WAL before the replica ID is in the identity: after a crash in between, bootstrap resumes. */
+async function bootstrap(parts: NodeParts, world: World, options: NodeOptions): Promise<void> {
+  const { identity } = parts
   assert(identity.clusterId !== null)
-  const founding = { voters: [FOUNDER], votersOutgoing: [], learners: [], learnersNext: [] }
+  const founding = { voters: [FIRST_REPLICA], votersOutgoing: [], learners: [], learnersNext: [] }
   const dataGroups = Array.from({ length: options.dataGroups }, (_, at) => makeGroupId(at + 1))
-  await parts.begin(identity.clusterId, FOUNDER, { groups: [CONTROL_GROUP, ...dataGroups], founding })
-  await assignReplica(world.disk, identity, { clusterId: identity.clusterId, replicaId: FOUNDER })
+  await parts.begin(identity.clusterId, FIRST_REPLICA, { groups: [CONTROL_GROUP, ...dataGroups], founding })
+  await assignReplica(world.disk, identity, { clusterId: identity.clusterId, replicaId: FIRST_REPLICA })
 }
 
 /** The log knows the control group before the identity has a number: a member whose log does not has lost it. */
-async function join(parts: NodeParts, world: World, options: NodeOptions, identity: Identity): Promise<void> {
-  if (options.join.length === 0) {
-    throw storageError('invalidConfiguration', {
-      message: `node ${identity.nodeId} was told to join a cluster and never got an answer, and now it is not told which`,
-      hint: 'Start it with --join and the peer address of any member, or on an empty data directory without --join to found a new cluster.',
-    })
-  }
-  const { replicaId, catalog, ...inherited } = await joinCluster(
-    { ...world, transport: parts.transport },
-    options.join,
-    parts.facts,
-    () => parts.isStopping,
-  )
+async function join(parts: NodeParts, world: World, joined: Joined): Promise<void> {
+  const { identity } = parts
+  const { replicaId, catalog, ...inherited } = joined
   parts.upgrade.inherit(inherited)
   await writeV1Limit(world.disk, parts.upgrade.v1MaxValueBytes)
   const founding = { groups: [CONTROL_GROUP], founding: NO_MEMBERSHIP }

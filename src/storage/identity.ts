@@ -53,6 +53,8 @@ export type Identity = {
 export type IdentityRequest = {
   /** What the operator asked for; null: whatever is there, or a drawn one. */
   readonly nodeId: NodeId | null
+  /** Used instead of a random ID when `nodeId` is null and the directory has no ID yet. */
+  readonly defaultNodeId?: NodeId | undefined
   /** Whether the node was told to join a cluster that exists. */
   readonly joins: boolean
 }
@@ -75,7 +77,8 @@ export async function openIdentity(disk: Disk, random: Random, request: Identity
   }
   if (request.joins && found.origin === 'created')
     throw identityError.alreadyInCluster(found.clusterId ?? '?')
-  const next = { ...found, nodeId: request.nodeId ?? found.nodeId, incarnation: found.incarnation + 1 }
+  const nodeId = (hasProvisionalId(found) ? (request.nodeId ?? request.defaultNodeId) : null) ?? found.nodeId
+  const next = { ...found, nodeId, incarnation: found.incarnation + 1 }
   await writeIdentity(disk, next)
   return next
 }
@@ -88,6 +91,19 @@ export function provisionalNodeId(directoryId: string): NodeId {
 /** Only until the first start: no peer knows the node yet. */
 function hasProvisionalId({ nodeId, directoryId, incarnation }: Identity): boolean {
   return incarnation === 1 && nodeId === provisionalNodeId(directoryId)
+}
+
+/** Records whether a node without data will bootstrap a cluster or join one. Durable on return. */
+export async function changeOrigin(
+  disk: Disk,
+  random: Random,
+  identity: Identity,
+  origin: Identity['origin'],
+): Promise<Identity> {
+  assert(identity.replicaId === null, 'a member changes its origin')
+  const next = { ...identity, origin, clusterId: origin === 'created' ? drawClusterId(random) : null }
+  await writeIdentity(disk, next)
+  return next
 }
 
 /** Records what the cluster assigned; both are given once and never change. Durable on return. */
@@ -220,7 +236,7 @@ export async function refuseUnlessEmpty(disk: Disk): Promise<void> {
 }
 
 export function makeFirst(random: Random, request: IdentityRequest): Identity {
-  const nodeId = request.nodeId ?? `node-${randomHex(random, 6)}`
+  const nodeId = request.nodeId ?? request.defaultNodeId ?? `node-${randomHex(random, 6)}`
   assert(isNodeId(nodeId))
   const clusterId = request.joins ? null : drawClusterId(random)
   const origin = request.joins ? 'joined' : 'created'

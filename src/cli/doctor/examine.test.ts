@@ -106,3 +106,16 @@ test('slots that nobody has, too few replicas, storage in trouble, alerts, versi
   closed[0] = { ...(closed[0] as Examined), closedPorts: ['the port for Redis clients (h:1)'] }
   assert.match(only(examine(closed)), /warning node n1: cannot connect to the port for Redis clients/)
 })
+
+test('a member that bootstrapped its own cluster is a cluster ID mismatch, not a partition', () => {
+  const nodes = NODES.map((node) => (node.id === 'n3' ? { ...node, state: 'unreachable' as const } : node))
+  assert.equal(
+    only(examine(cluster(0, { clusterId: 'other', nodes }))),
+    `critical cluster: cluster ID mismatch: cluster other has n1; cluster ${WHOLE.clusterId} has n2, n3`,
+  )
+})
+
+test('a peer of another cluster that dials a member is a cluster ID mismatch', () => {
+  const foreignPeers = [{ nodeId: makeNodeId('n9'), clusterId: 'other', address: { host: 'h', port: 7400 } }]
+  assert.match(only(examine(cluster(0, { foreignPeers }))), /mismatch: .*cluster other has n9 \(h:7400\)/)
+})

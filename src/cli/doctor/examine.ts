@@ -38,6 +38,7 @@ const VOTERS_WANTED = 3
 
 export function examine(nodes: readonly Examined[]): readonly Finding[] {
   const found = [
+    ...clusterIdMismatch(nodes),
     ...nodes.flatMap(silent),
     ...unheard(nodes),
     ...groupsOf(nodes).flatMap((group) => examineGroup(group, nodes.length)),
@@ -52,6 +53,35 @@ export function examine(nodes: readonly Examined[]): readonly Finding[] {
 
 function isCritical({ severity }: Finding): boolean {
   return severity === 'critical'
+}
+
+function clusterIdMismatch(nodes: readonly Examined[]): readonly Finding[] {
+  const statuses = nodes.flatMap(({ answer }) => (answer === null ? [] : [answer.status]))
+  const members = statuses.map(({ nodeId, clusterId }) => ({ clusterId, name: String(nodeId) }))
+  const callers = statuses
+    .flatMap(({ foreignPeers = [] }) => foreignPeers)
+    .filter(
+      (peer) => !members.some(({ name, clusterId }) => name === peer.nodeId && clusterId === peer.clusterId),
+    )
+    .map(({ nodeId, clusterId, address }) => ({
+      clusterId,
+      name: `${nodeId} (${address.host}:${address.port})`,
+    }))
+  const clusters = Map.groupBy([...members, ...callers], ({ clusterId }) => clusterId)
+  clusters.delete(null)
+  if (clusters.size < 2) return []
+  const sides = [...clusters].map(
+    ([id, side]) => `cluster ${id} has ${[...new Set(side.map(({ name }) => name))].join(', ')}`,
+  )
+  return [
+    {
+      severity: 'critical',
+      about: 'cluster',
+      what: `cluster ID mismatch: ${sides.join('; ')}`,
+      action:
+        'These clusters hold different data. Stop the nodes of the unwanted one, move their data directories aside, and start them with --members or --join. Their writes are not merged.',
+    },
+  ]
 }
 
 function silent({ node, answer, silence, closedPorts }: Examined): readonly Finding[] {
@@ -77,10 +107,10 @@ function silent({ node, answer, silence, closedPorts }: Examined): readonly Find
 
 /** Both run, and one does not hear the other. */
 function unheard(nodes: readonly Examined[]): readonly Finding[] {
-  const running = new Set(nodes.filter(({ answer }) => answer !== null).map(({ node }) => node.id))
+  const clusterOf = new Map(nodes.map(({ node, answer }) => [node.id, answer?.status.clusterId]))
   return nodes.flatMap(({ node, answer }) =>
     (answer?.status.nodes ?? [])
-      .filter(({ id, state }) => state === 'unreachable' && running.has(id))
+      .filter(({ id, state }) => state === 'unreachable' && clusterOf.get(id) === answer?.status.clusterId)
       .map(({ id, address }) => ({
         severity: 'critical',
         about: `node ${node.id}`,

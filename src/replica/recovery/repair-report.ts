@@ -3,7 +3,8 @@
  * seconds, and in the node's status. A replica that has no vote looks idle from outside; an operator must not
  * have to guess which of the machines is missing.
  */
-import type { GroupId } from '../../base/ids.ts'
+import { type StorageError, storageError } from '../../base/errors.ts'
+import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import { allVoters } from '../../raft/membership.ts'
@@ -39,6 +40,24 @@ export function reportRepair(status: RaftStatus): RepairReport | null {
     )
   }
   return { text: parts.join('; '), needsOperator }
+}
+
+/**
+ * The error for clients of a replica whose WAL is corrupt and that has no peer to repair it from.
+ * `knownReplicas` is checked too, because the WAL may have lost the entries that added the peers.
+ */
+export function unrepairableWal(
+  { id, raft }: { readonly id: GroupId; readonly raft: Raft },
+  knownReplicas: readonly ReplicaId[],
+): StorageError | null {
+  if (!raft.isRepairing) return null
+  const replicas = new Set([...knownReplicas, ...allVoters(raft.membershipAt(raft.lastIndex))])
+  if (replicas.size !== 1 || !replicas.has(raft.id)) return null
+  return storageError('logDamaged', {
+    message: `the WAL of group ${id} is corrupt, and this node knows no other replica to repair it from`,
+    healsByItself: false,
+    hint: 'Restore a backup into an empty data directory with holdfast backup restore. The node log names the corrupt file.',
+  })
 }
 
 function list(replicas: readonly number[]): string {

@@ -134,13 +134,24 @@ export const OPTIONS = {
     summary: 'Node ID, stored in the data directory; generated at the first start if not set',
     section: 'Cluster',
   }),
+  members: option({
+    kind: addressesKind,
+    default: null,
+    summary: 'Peer addresses of the initial members; the same list on every node',
+    detail:
+      'A node with an empty data directory joins the cluster that these members belong to. A new cluster ' +
+      'is bootstrapped only when all of them are running and empty. With this option, `node-id` defaults ' +
+      'to a name derived from the peer address, and a node bound to all interfaces advertises the listed ' +
+      'host that matches its IP address or host name.',
+    section: 'Cluster',
+  }),
   join: option({
     kind: addressesKind,
     default: null,
     summary: 'Peer addresses of a cluster to join at the first start',
     detail:
-      'Without it, a node with an empty data directory bootstraps a single-node cluster. The option may ' +
-      'stay set after the node has joined.',
+      'Without it or `members`, a node with an empty data directory bootstraps a single-node cluster, ' +
+      'unless former peers are dialling it. The option may stay set after the node has joined.',
     section: 'Cluster',
   }),
   'hold-cluster-version': option({
@@ -402,6 +413,7 @@ type OptionWithoutDefault =
   | 'advertise-host'
   | 'node-id'
   | 'join'
+  | 'members'
   | 'password'
   | 'password-file'
   | 'alert-webhook'

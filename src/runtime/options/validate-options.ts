@@ -16,6 +16,7 @@ export function validateOptions(resolved: ResolvedOptions): readonly OptionProbl
     checkLimits,
     checkPorts,
     checkReach,
+    checkMembers,
   ]
   return checks.flatMap((check) => check(resolved))
 }
@@ -115,12 +116,19 @@ function checkPorts(resolved: ResolvedOptions): readonly OptionProblem[] {
 
 /** The others would call themselves when they call this node. */
 function checkReach(resolved: ResolvedOptions): readonly OptionProblem[] {
-  const { host, join } = resolved.values
-  const far = join?.find((address) => !isLoopback(address.host))
+  const { host, join, members } = resolved.values
+  const far = [...(join ?? []), ...(members ?? [])].find((address) => !isLoopback(address.host))
   if (far === undefined || !isLoopback(host) || resolved.values['advertise-host'] !== null) return []
   const message = `option host: peers (${far.host}) cannot reach this node at ${host}`
   const allowed = 'set host to an address that peers can reach, and set a password'
   return [problem(resolved, 'host', message, allowed)]
+}
+
+function checkMembers(resolved: ResolvedOptions): readonly OptionProblem[] {
+  const { join, members } = resolved.values
+  if ((join ?? []).length === 0 || (members ?? []).length === 0) return []
+  const message = `option members: conflicts with join (${describe(resolved, 'join')})`
+  return [problem(resolved, 'members', message, 'remove join: members also joins an existing cluster')]
 }
 
 function describe(resolved: ResolvedOptions, name: OptionName): string {

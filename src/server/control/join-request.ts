@@ -4,6 +4,7 @@
  */
 import { backoff } from '../../base/backoff.ts'
 import type { ByteReader } from '../../base/byte-reader.ts'
+import type { ByteWriter } from '../../base/byte-writer.ts'
 import { storageError } from '../../base/errors.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Catalog, NodeFacts } from '../../cluster/catalog.ts'
@@ -28,20 +29,33 @@ const ASK_TIMEOUT_MS = 3_000
 
 export type Joined = { readonly replicaId: ReplicaId; readonly catalog: Catalog } & Partial<InheritedVersions>
 
-/** Asks the addresses in turn until one answers; ends only with membership, a refusal or cancellation. */
+export type JoinWorld = { readonly transport: Transport; readonly clock: Clock; readonly logger: Logger }
+
+export type JoinPlan = {
+  readonly addresses: () => readonly Address[]
+  /** Called when no cluster has answered: why the node keeps waiting, or null if it may bootstrap instead. */
+  readonly findObstacle: () => Promise<string | null>
+}
+
+/** Asks the addresses in turn until the node is admitted, rejected or stopped. Null: see `findObstacle`. */
 export async function joinCluster(
-  world: { readonly transport: Transport; readonly clock: Clock; readonly logger: Logger },
-  addresses: readonly Address[],
-  node: NodeFacts,
-  isCancelled: () => boolean,
-): Promise<Joined> {
+  world: JoinWorld,
+  node: { readonly facts: NodeFacts; readonly isStopping: boolean },
+  plan: JoinPlan,
+): Promise<Joined | null> {
+  // A repeated request is harmless: the join token identifies this data directory.
+  const request: PeerRequest<ClusterReply> = {
+    kind: RequestKind.join,
+    write: (writer) => writeJson(writer, node.facts),
+    read: (body) => readJson(body) as ClusterReply,
+  }
   let refusedSinceMs: number | null = null
-  for (let round = 0; !isCancelled(); round++) {
-    let reason =
-      'no node of the cluster to join answers (the first node of a new cluster is started without join)'
+  for (let round = 0; !node.isStopping; round++) {
+    const addresses = plan.addresses()
+    let reason: string | null = null
     for (const address of addresses) {
-      if (isCancelled()) break
-      const reply = await ask(world, address, node)
+      if (node.isStopping) break
+      const reply = await requestWithTimeout(world, address, request)
       if (reply?.kind === 'joined') return reply
       if (reply?.kind !== 'refused') continue
       reason = `the cluster at ${address.host}:${address.port} refused this node: ${reply.reason}`
@@ -49,29 +63,37 @@ export async function joinCluster(
       const isFinal = world.clock.monotonicMs() - refusedSinceMs >= REFUSED_MS_MAX
       if (reply.mayPass !== true || isFinal) throw storageError('joinRefused', { message: reason })
     }
+    reason ??= await plan.findObstacle()
+    if (reason === null) return null
     if (round % ROUNDS_PER_WARNING === FIRST_WARNING_ROUND)
-      world.logger.warning(`${reason}; asking again`, { addresses, rounds: round + 1 })
+      world.logger.warning(`${reason}; retrying`, { addresses, rounds: round + 1 })
     await sleep(world.clock, backoff(PAUSE_MS_MIN, PAUSE_MS_MAX, round))
   }
   throw storageError('cancelled', { message: 'the node was stopped before it could join' })
 }
 
-/** null: no answer, or none yet. Asking again is harmless: the join token names this directory. */
-function ask(
-  { transport, clock }: { readonly transport: Transport; readonly clock: Clock },
+type PeerRequest<Reply> = {
+  readonly kind: number
+  readonly write: (writer: ByteWriter) => void
+  readonly read: (body: ByteReader) => Reply
+}
+
+/** Null: the peer is unreachable, rejected the request or timed out. */
+export function requestWithTimeout<Reply>(
+  { transport, clock }: JoinWorld,
   address: Address,
-  node: NodeFacts,
-): Promise<ClusterReply | null> {
+  { kind, write, read }: PeerRequest<Reply>,
+): Promise<Reply | null> {
   return new Promise((resolve) => {
-    const giveUp = transport.requestAt(
-      RequestKind.join,
-      address,
-      (writer) => writeJson(writer, node),
-      (body: ByteReader | null) => {
-        patience.cancel()
-        resolve(body === null ? null : (readJson(body) as ClusterReply))
-      },
-    )
-    const patience = clock.setTimer(ASK_TIMEOUT_MS, giveUp)
+    const cancel = transport.requestAt(kind, address, write, (body) => {
+      timeout.cancel()
+      try {
+        if (body !== null) resolve(read(body))
+      } finally {
+        // Also after a malformed reply, which the transport logs.
+        resolve(null)
+      }
+    })
+    const timeout = clock.setTimer(ASK_TIMEOUT_MS, cancel)
   })
 }

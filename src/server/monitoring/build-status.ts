@@ -47,6 +47,7 @@ export function buildStatus(sources: StatusSources): NodeStatus {
     nodeId,
     uptimeMs,
     nodes: (catalog?.nodes ?? []).map((node) => summary(node, sources)),
+    foreignPeers: sources.transport.foreignPeers,
     groups: [...groups.values()]
       .sort((left, right) => left.id - right.id)
       .map((group) => groupStatus(group, catalog)),

@@ -7,6 +7,7 @@ import type { ErrorName } from '../../base/error-catalogue.ts'
 import type { GroupId, NodeId, ReplicaId } from '../../base/ids.ts'
 import type { LogIndex, Term } from '../../base/log-entry.ts'
 import type { Address } from '../../env/network.ts'
+import type { ForeignPeer } from '../../replica/transport/foreign-peers.ts'
 import type { AlertStatus } from '../alerts/alert-monitor.ts'
 import type { BackupStatus } from '../backup/backup-status.ts'
 import type { Role } from '../roles.ts'
@@ -47,6 +48,8 @@ export type NodeStatus = {
   readonly nodeId: NodeId
   readonly uptimeMs: number
   readonly nodes: readonly NodeSummary[]
+  /** Members of other clusters that this node met recently. Absent in the status of an older release. */
+  readonly foreignPeers?: readonly ForeignPeer[]
   /** Those that this node has a replica of. */
   readonly groups: readonly GroupStatus[]
   /** The others: their nodes tell of them. */

@@ -38,6 +38,8 @@ export type RedisServiceOptions = {
   readonly router: () => GroupRouter<KvCommand, Reply> | null
   /** null: it is not known yet. */
   readonly catalog: () => Catalog | null
+  /** Why the node will not finish loading without an operator; null while it may. */
+  readonly loadingFailure: () => StorageError | null
   readonly random: Random
   /** Hears of every error that a client is told. */
   readonly onError: (error: StorageError) => void
@@ -286,7 +288,8 @@ export class RedisService {
   }
 
   #refuseParked({ command, to: { marked } }: Parked): void {
-    if (marked === undefined) command.refuse(LOADING)
+    const failure = this.#options.loadingFailure()
+    if (marked === undefined) command.refuse(failure === null ? LOADING : this.#tell(failure))
     else {
       this.#options.router()?.giveUp(marked)
       command.fail({ kind: 'unknown' })
@@ -298,11 +301,12 @@ export class RedisService {
     clock.setTimer(PARKED_POLL_MS, () => {
       const isServing = router() !== null && !facts.isLoading()
       const nowMs = clock.monotonicMs()
+      const isFinal = this.#isDraining || this.#options.loadingFailure() !== null
       const parked = this.#parked
       this.#parked = []
       for (const entry of parked) {
         if (isServing) this.#submit(entry.command, entry.lanes, entry.to)
-        else if (this.#isDraining || entry.untilMs <= nowMs) this.#refuseParked(entry)
+        else if (isFinal || entry.untilMs <= nowMs) this.#refuseParked(entry)
         else this.#parked.push(entry)
       }
       if (this.#parked.length > 0) this.#watchParked()

@@ -28,7 +28,7 @@ export type NodeWorld = World & TransportWorld & { readonly measurements: Measur
 export class NodeContext {
   readonly world: NodeWorld
   readonly options: NodeOptions
-  readonly identity: Identity
+  identity: Identity
   readonly log: SharedLog
   readonly machines: Machines
   readonly transport: Transport

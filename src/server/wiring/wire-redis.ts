@@ -2,12 +2,14 @@
 import { utf8ToBytes } from '../../base/bytes.ts'
 import type { StorageError } from '../../base/errors.ts'
 import type { ReplicaId } from '../../base/ids.ts'
+import { CONTROL_GROUP } from '../../base/ids.ts'
 import { HOLDFAST_VERSION } from '../../base/version.ts'
 import { randomHex } from '../../env/random.ts'
 import type { ClusterView } from '../../redis/cluster-view.ts'
 import { REDIS_COMMANDS } from '../../redis/redis-commands.ts'
 import { createRedisConfiguration } from '../../redis/redis-configuration.ts'
 import type { ServerFacts } from '../../redis/server-facts.ts'
+import { unrepairableWal } from '../../replica/recovery/repair-report.ts'
 import { backupControl } from '../backup/backup-control.ts'
 import type { BackupService } from '../backup/backup-service.ts'
 import type { SnapshotApi } from '../collections/snapshots/snapshot-api.ts'
@@ -42,6 +44,10 @@ export function wireRedis(node: NodeContext, admin: RedisAdmin): RedisGateway {
     router: () => node.routers?.keys ?? null,
     catalog: () => node.cluster.catalog,
     random: node.world.random,
+    loadingFailure: () => {
+      const control = node.control === null ? null : node.groupHere(CONTROL_GROUP)
+      return control === null ? null : unrepairableWal(control, node.cluster.members)
+    },
     onError: (error) => node.world.measurements.errors.answered(error),
   })
   return { service, facts }

@@ -1,0 +1,113 @@
+/**
+ * Decides whether a node without a replica ID joins a cluster or bootstraps one
+ * (docs/internals/design/bootstrap.md).
+ *
+ * Failure model: the decision is durable in the identity before the node acts on it. A node that has seen a former
+ * peer therefore never bootstraps after a restart, even if that peer is down by then.
+ */
+import { storageError } from '../../base/errors.ts'
+import type { NodeFacts } from '../../cluster/catalog.ts'
+import { sleep } from '../../env/clock.ts'
+import type { Address } from '../../env/network.ts'
+import type { Transport } from '../../replica/transport/transport.ts'
+import { changeOrigin, type Identity } from '../../storage/identity.ts'
+import { type Joined, joinCluster } from '../control/join-request.ts'
+import type { NodeOptions, World } from '../node-options.ts'
+import { MemberList } from './member-list.ts'
+
+const POLL_MS = 20
+
+export type StartingNode = {
+  readonly transport: Transport
+  readonly facts: NodeFacts
+  readonly isStopping: boolean
+  readonly identity: Identity
+  replaceIdentity(identity: Identity): void
+}
+
+type Discovery = World & {
+  readonly transport: Transport
+  readonly node: StartingNode
+  /** Monotonic: by then every running former peer has dialled this node. */
+  readonly dialledByMs: number
+}
+
+/** Null: this node bootstraps the cluster that its identity names. */
+export async function discoverCluster(
+  node: StartingNode,
+  world: World,
+  options: NodeOptions,
+): Promise<Joined | null> {
+  const { join, members = [], isStandalone } = options
+  const formerPeerWaitMs = isStandalone === true ? 0 : (options.formerPeerWaitMs ?? 0)
+  const dialledByMs = world.clock.monotonicMs() + formerPeerWaitMs
+  const discovery = { ...world, transport: node.transport, node, dialledByMs }
+  if (join.length > 0) return joinListed(discovery, join)
+  if (node.identity.origin === 'created') {
+    const hasNoPeers = members.length === 0 && formerPeerWaitMs === 0
+    // With data, a crash interrupted the bootstrap.
+    if (hasNoPeers || (await hasData(world))) return null
+  }
+  return members.length > 0 ? joinOrBootstrap(discovery, members) : rejoinIfDialled(discovery)
+}
+
+function joinListed(discovery: Discovery, addresses: readonly Address[]): Promise<Joined | null> {
+  return joinCluster(discovery, discovery.node, {
+    addresses: () => addresses,
+    findObstacle: async () =>
+      'no node of the cluster to join answers (a new cluster needs members on every node, or one node without join)',
+  })
+}
+
+async function joinOrBootstrap(discovery: Discovery, members: readonly Address[]): Promise<Joined | null> {
+  const { node, clock, logger, dialledByMs } = discovery
+  await setOrigin(discovery, 'joined')
+  const list = new MemberList(discovery, members, node.identity.directoryId, !(await hasData(discovery)))
+  const joined = await joinCluster(discovery, node, {
+    addresses: () => members,
+    findObstacle: async () => {
+      // The cluster may have grown beyond the list.
+      await sleep(clock, Math.max(0, dialledByMs - clock.monotonicMs()))
+      return list.findObstacle()
+    },
+  })
+  list.close()
+  if (joined !== null) return joined
+  await setOrigin(discovery, 'created')
+  logger.info('all listed members are empty; bootstrapping a new cluster', { members })
+  return null
+}
+
+/** A cluster keeps dialling the addresses of its members, so a call to an empty node means that it lost its data. */
+async function rejoinIfDialled(discovery: Discovery): Promise<Joined | null> {
+  const { node, transport, clock, logger, dialledByMs } = discovery
+  while (transport.foreignPeers.length === 0 && clock.monotonicMs() < dialledByMs) await sleep(clock, POLL_MS)
+  const [caller] = transport.foreignPeers
+  if (caller === undefined) {
+    if (node.identity.origin === 'created') return null
+    throw storageError('invalidConfiguration', {
+      message: `node ${node.identity.nodeId} has not finished joining a cluster, and has no address of a member`,
+      hint: 'Start it with --members, or with --join and the peer address of any member. To bootstrap a new cluster, empty the data directory.',
+    })
+  }
+  const { clusterId } = caller
+  await setOrigin(discovery, 'joined')
+  logger.warning('the data directory is empty, but a cluster has a member at this address; rejoining it', {
+    caller,
+  })
+  return joinCluster(discovery, node, {
+    addresses: () => transport.foreignPeers.map(({ address }) => address),
+    findObstacle: async () =>
+      `cluster ${clusterId} has a member at this address, but needs a quorum to readmit it (a new cluster needs another peer-port and an empty data directory)`,
+  })
+}
+
+/** A replica creates its engine before it writes to the WAL. */
+async function hasData({ engines }: World): Promise<boolean> {
+  return (await engines.list()).length > 0
+}
+
+async function setOrigin({ node, disk, random }: Discovery, origin: Identity['origin']): Promise<void> {
+  if (node.identity.origin !== origin)
+    node.replaceIdentity(await changeOrigin(disk, random, node.identity, origin))
+}
