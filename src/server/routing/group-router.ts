@@ -23,6 +23,7 @@ import type { Group } from '../../replica/group.ts'
 import { errorOf } from '../../replica/group-contract.ts'
 import type { Failure, Responder } from '../../replica/outcome.ts'
 import type { ImmediateReads } from '../../replica/read/immediate-reads.ts'
+import { unrepairableWal } from '../../replica/recovery/repair-report.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 import type { VersionGate } from '../upgrade/version-gate.ts'
 import type { Forwarder } from './forwarder.ts'
@@ -34,6 +35,7 @@ import {
   type OperationResponder,
 } from './operation.ts'
 import type { ProposalSender } from './proposal-sender.ts'
+import { transferAllowanceMs } from './transfer-allowance.ts'
 import type { WriteLane } from './write-lane.ts'
 
 export type RouterOptions<Command, Reply> = {
@@ -369,7 +371,7 @@ export class GroupRouter<Command, Reply> {
     const { clock, operationTimeoutMs, attemptTimeoutMs } = this.#options
     const nowMs = clock.monotonicMs()
     const ageMs = nowMs - (operation.deadlineMs - operationTimeoutMs)
-    const untilMs = nowMs + attemptTimeoutMs + ageMs
+    const untilMs = nowMs + attemptTimeoutMs + ageMs + transferAllowanceMs(operation.bytes)
     this.#sent.push({ operation, attempt: operation.attempt, untilMs })
   }
 
@@ -402,7 +404,10 @@ export class GroupRouter<Command, Reply> {
     operation: Operation<Command, Reply>,
     group: Group<Command, Reply> | null,
   ): OperationFailure | null {
-    if (group === null || operation.mayHaveHappened || !group.isSoleVoter) return null
+    if (group === null || operation.mayHaveHappened) return null
+    const corruption = unrepairableWal(group, this.#options.candidates(operation.group))
+    if (corruption !== null) return { kind: 'storage', error: corruption }
+    if (!group.isSoleVoter) return null
     const { health } = group
     const error = errorOf(health) ?? (operation.isWrite ? this.#options.logFailure() : null)
     if (error !== null) return { kind: 'storage', error }

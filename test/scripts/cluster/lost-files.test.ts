@@ -6,8 +6,9 @@
  */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
+import { RedisClient } from '../../../sim/cluster/redis-client.ts'
 import { createSimCluster, formCluster, type SimCluster } from '../../../sim/cluster/sim-cluster.ts'
-import type { SimNode } from '../../../sim/cluster/sim-node.ts'
+import { REDIS_PORT, type SimNode } from '../../../sim/cluster/sim-node.ts'
 import { createSimDisk } from '../../../sim/disk/disk.ts'
 import { segmentsOf, usedBytes } from '../../../sim/log/segment-files.ts'
 import { missingAt, NumberedWriter } from '../../../sim/workloads/numbered-writer.ts'
@@ -304,6 +305,30 @@ describe('a log that is rotten', () => {
     }
   })
 })
+
+for (const hasEngines of [true, false]) {
+  test(`a single node with a corrupt WAL, ${hasEngines ? 'with' : 'without'} a stored catalog, tells clients at once`, async () => {
+    const lost = await formed({
+      nodes: 1,
+      victim: 0,
+      writes: 60,
+      beforeCrash: async (node) => node.running?.stop(),
+    })
+    const { cluster, victim } = lost
+    flipFrameHeader(lost)
+    if (!hasEngines) victim.loseEngines()
+    victim.start()
+    await cluster.run(1_000)
+    const client = new RedisClient(cluster.network.attach('client', createSimClock(cluster.scheduler)))
+    const replies: unknown[] = []
+    void client.connect(victim.host, REDIS_PORT).then(async () => {
+      replies.push(await client.call('GET', 'k'), await client.call('SET', 'k', 'v'))
+    })
+    await cluster.runUntil('both replies', () => replies.length === 2, 100)
+    for (const reply of replies)
+      assert.match(JSON.stringify(reply), /MISCONF 1005 .*is corrupt.*backup restore/)
+  })
+}
 
 function isData({ group }: { readonly group: GroupId }): boolean {
   return group === DATA_GROUP
