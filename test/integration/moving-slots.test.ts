@@ -65,8 +65,8 @@ test('what makes no sense is refused, and changes nothing', async (t) => {
   for (const [words, expected] of [
     [['move', '0-16384', '2'], /numbered from 0 to 16383/],
     [['move', '5-3', '2'], /no range of slots/],
-    [['move', 'some', '2'], /neither a slot nor a range/],
-    [['move', '1-2-3', '2'], /neither a slot nor a range/],
+    [['move', 'some', '2'], /Expected a slot or a range/],
+    [['move', '1-2-3', '2'], /Expected a slot or a range/],
     [['move', '5', '99999999999'], /requestRefused: there is no group 99999999999\n.*Nothing was changed/],
     [['move', '5', '9'], /there is no group 9 for keys; there are 1, 2/],
     [['cancel', '7'], /move 7 is not under way/],
