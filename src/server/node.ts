@@ -39,13 +39,18 @@ export async function startNode(world: World, options: NodeOptions): Promise<Run
     world.measurements === undefined ? countingLogger(world.logger, measurements.errors) : world.logger
   const logger = counting.with({ node: identity.nodeId })
   if (identity.replicaId !== null) await refuseLostLog(world.disk, identity)
-  const v1MaxValueBytes = await resolveV1Limit({ ...world, logger }, options, identity.replicaId !== null)
+  const logSegmentBytes = options.logSegmentBytes ?? segmentBytes
+  const v1MaxValueBytes = await resolveV1Limit(
+    { ...world, logger },
+    { ...options, logSegmentBytes },
+    identity.replicaId !== null,
+  )
   const log = await openSharedLog({
     disk: world.disk,
     clock: world.clock,
     random: world.random,
     logger,
-    segmentBytes: options.logSegmentBytes ?? segmentBytes,
+    segmentBytes: logSegmentBytes,
   })
   const parts = new NodeParts(
     { ...world, clock: new ClusterClock(world.clock, logger), logger, measurements },

@@ -3,7 +3,7 @@
  * drop an acknowledged write or apply a refused one. So a data directory records the limit at its first start, and a joining
  * node inherits it.
  *
- * Failure model: the record is durable before the node applies an entry. A torn or corrupt record counts as missing, as in a
+ * Failure model: the record is replaced atomically before the node applies an entry. A corrupt record counts as missing, as in a
  * directory of the first release.
  */
 import { crc32 } from 'node:zlib'
@@ -29,7 +29,7 @@ export const V1_LIMIT_FILE = 'v1-value-limit.json'
 
 /** Call before the WAL is opened. `isMember`: the directory may hold entries already. */
 export async function resolveV1Limit(world: World, options: NodeOptions, isMember: boolean): Promise<number> {
-  const recorded = isMember ? await readV1Limit(world.disk) : null
+  const recorded = await readV1Limit(world.disk)
   const known = options.v1MaxValueBytes ?? recorded
   const limit = known ?? options.maxValueBytes
   if (known === null && isMember && limit < VALUE_BYTES_MAX) await refuseAmbiguousTail(world, options)
@@ -37,8 +37,11 @@ export async function resolveV1Limit(world: World, options: NodeOptions, isMembe
   return limit
 }
 
-export function writeV1Limit(disk: Disk, bytes: number): Promise<void> {
-  return writeAdvice(disk, V1_LIMIT_FILE, { bytes, crc32: crc32(String(bytes)) })
+export async function writeV1Limit(disk: Disk, bytes: number): Promise<void> {
+  const temporary = `${V1_LIMIT_FILE}.tmp`
+  await writeAdvice(disk, temporary, { bytes, crc32: crc32(String(bytes)) })
+  await disk.rename(temporary, V1_LIMIT_FILE)
+  await disk.syncDirectory('')
 }
 
 async function readV1Limit(disk: Disk): Promise<number | null> {
