@@ -58,20 +58,21 @@ for (const [name, ending, expected] of [
   ['exit', 'process.exit(7)', 7],
   ['kill', 'process.kill(process.pid, 9)', 'SIGKILL'],
 ] as const) {
-  test(`acknowledged writes survive ${ending} without close()`, async () => {
+  test(`acknowledged writes survive ${ending} without close()`, async (t) => {
     const { status, signal, stderr } = runApplication(`
       const db = await open({ dataDir: '${name}' })
       await (await db.collections.create('c', { dimension: 2 })).insert([{ id: 1, vector: [1, 2] }])
       await db.keys.set('k', 'v')
       ${ending}`)
     assert.equal(signal ?? status, expected, stderr)
-    await using db = await open({ dataDir: join(root, name) })
+    const db = await open({ dataDir: join(root, name) })
+    t.after(() => db.close())
     assert.equal((await db.collections.get('c').search([1, 2]))[0]?.id, 1)
     assert.equal(await db.keys.get('k'), 'v')
   })
 }
 
-test('an uncaught error in the node fails the database, not the process, and the directory opens again', async () => {
+test('an uncaught error in the node fails the database, not the process, and the directory opens again', async (t) => {
   const [dataDir, faulty] = [join(root, 'crash'), join(root, 'faulty.mjs')]
   writeFileSync(
     faulty,
@@ -85,7 +86,8 @@ test('an uncaught error in the node fails the database, not the process, and the
   await assert.rejects(thread.call('list'), /planted bug/)
   await assert.rejects(thread.call('command', ['get', 'k']), { code: 'internalError' })
   await thread.close()
-  await using db = await open({ dataDir })
+  const db = await open({ dataDir })
+  t.after(() => db.close())
   assert.equal(await db.keys.get('k'), 'v')
 })
 

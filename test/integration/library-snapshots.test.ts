@@ -11,12 +11,15 @@ const SOURCE = { collection: 'colors', snapshot: 'first' }
 test('a snapshot survives a drop and a restart, and restores into another database', async (t) => {
   const directory = await temporaryDirectory(t)
   {
-    await using db = await open({ dataDir: join(directory, 'a') })
+    const db = await open({ dataDir: join(directory, 'a') })
+    t.after(() => db.close())
     await (await db.collections.create('colors', { dimension: 2 })).insert(ROWS)
     await db.snapshots.create('colors', 'first', { description: 'red' })
     await db.collections.drop('colors')
+    await db.close()
   }
-  await using db = await open({ dataDir: join(directory, 'a'), settings: { 'snapshot-keep-dropped': '7d' } })
+  const db = await open({ dataDir: join(directory, 'a'), settings: { 'snapshot-keep-dropped': '7d' } })
+  t.after(() => db.close())
   const { snapshots } = db
   const progress: number[] = []
   const colors = await snapshots.restore(SOURCE, 'colors', {
@@ -28,7 +31,8 @@ test('a snapshot survives a drop and a restart, and restores into another databa
   await assert.rejects(snapshots.restore('first' as never, 'copy'), { code: 'parameterInvalid' })
   await assert.rejects(snapshots.create('colors', 'a b'), { code: 'parameterInvalid' })
 
-  await using other = await open({ dataDir: join(directory, 'b') })
+  const other = await open({ dataDir: join(directory, 'b') })
+  t.after(() => other.close())
   const { url, description } = await snapshots.describe('colors', 'first')
   assert.deepEqual(
     [await (await other.snapshots.restore({ url }, 'copy')).get([1]), description],
@@ -42,4 +46,5 @@ test('a snapshot survives a drop and a restart, and restores into another databa
     [true, true, []],
   )
   assert.equal((await snapshots.collectGarbage()).referencedObjects, 0)
+  await Promise.all([db.close(), other.close()])
 })
