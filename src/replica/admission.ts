@@ -125,7 +125,7 @@ export class Admission<Command, Reply> {
       return { kind: 'unhealthy', reason: health.reason, ...(error === null ? {} : { error }) }
     }
     const failure = this.#facts.logFailure()
-    const reason = 'the log of this node does not accept writes'
+    const reason = 'the WAL of this node does not accept writes'
     return { kind: 'unhealthy', reason, ...(failure === null ? {} : { error: toStorageError(failure) }) }
   }
 

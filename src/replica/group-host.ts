@@ -271,8 +271,8 @@ export class GroupHost {
     log
       .settleLosses(groups)
       .then(
-        (isSettled) => isSettled && logger.info('what the log has lost hides no group of this node any more'),
-        (error: unknown) => logger.warning('what the log has lost could not be settled yet', { error }),
+        (isSettled) => isSettled && logger.info('all groups affected by the WAL loss are accounted for'),
+        (error: unknown) => logger.warning('clearing the WAL loss marker failed; retrying', { error }),
       )
       .finally(() => {
         this.#isSettling = false
@@ -299,7 +299,7 @@ export class GroupHost {
     const group = this.#groups.get(id) as AnyGroup
     this.#groups.delete(id)
     await group.stop().catch((error: unknown) => {
-      logger.warning('the engine of a removed group was not closed well', { group: id, error })
+      logger.warning('closing the engine of a removed group failed', { group: id, error })
     })
     await dropGroup(this.#world, id, () => this.#isStopped)
     logger.info('a removed group was forgotten', { group: id })
@@ -481,7 +481,7 @@ export class GroupHost {
     for (const group of this.#groups.values()) group.checkState()
     if (this.#hasManySegments) for (const group of this.#groups.values()) group.shortenLog()
     this.#world.log.collectGarbage().catch((error: unknown) => {
-      this.#world.logger.error('old log segments could not be removed', { error })
+      this.#world.logger.error('removing old WAL segments failed', { error })
     })
   }
 }

@@ -153,7 +153,7 @@ test("an engine that can't persist: nothing is cut, and the store has failed", a
   await settled()
   await compactor.stop()
   assert.deepEqual(events, ['store failed'])
-  assert.deepEqual(lines, ['the log could not be cut'])
+  assert.deepEqual(lines, ['log compaction failed'])
 })
 
 test('an entry larger than the log limit is compacted, and the entries after it are retained', async () => {

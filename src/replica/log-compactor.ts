@@ -104,7 +104,7 @@ export class LogCompactor {
     if (!isUrgent && !hasGrown && clock.monotonicMs() - this.#lastEndMs < PAUSE_MS) return
     this.#cuts += 1
     this.#cutting = this.cut(keepBytes)
-      .catch((error: unknown) => logger.error('the log could not be cut', { error }))
+      .catch((error: unknown) => logger.error('log compaction failed', { error }))
       .finally(() => {
         this.#cutting = null
         this.#lastEndMs = clock.monotonicMs()

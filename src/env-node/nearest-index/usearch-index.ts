@@ -96,7 +96,7 @@ function writeGraph(
       }
       if (rows.length === 0) continue
       if (!vectors.every(Number.isFinite))
-        throw storageError('invalidFormat', { message: 'a vector has a number that is none, or infinite' })
+        throw storageError('invalidFormat', { message: 'a vector contains NaN or an infinite value' })
       sample.take(vectors)
       index.add(BigUint64Array.from(rows, BigInt), vectors, 1)
       count += rows.length
@@ -122,7 +122,7 @@ function open(file: string, shape: IndexShape): NearestIndex {
     index.view(file)
   } catch (cause) {
     throw storageError('invalidHeader', {
-      message: `index of vectors ${path.basename(file)}: whole, but usearch cannot read it`,
+      message: `index of vectors ${path.basename(file)}: the checksum is valid, but usearch cannot read it`,
       cause,
       hint: 'Another version of Holdfast wrote it. The index is built again from the vectors.',
     })

@@ -96,7 +96,7 @@ export class LogReopener {
     const reopening = { damageOf, next: null }
     this.#latest.next = reopening
     this.#latest = reopening
-    this.#world.logger.warning('the log writes again, in a new segment')
+    this.#world.logger.warning('the WAL is writable again, in a new segment')
     this.#callbacks.onLogHealth(null)
     this.#callbacks.onReopened(damageOf)
   }
@@ -104,7 +104,7 @@ export class LogReopener {
   #onAttemptFailed(error: unknown, pauseMs: number): void {
     if (this.#isStopped) return
     const againInMs = backoff(pauseMs, this.#pauseMsMax, 1)
-    this.#world.logger.error('the log could not be opened again', { error, againInMs })
+    this.#world.logger.error('reopening the WAL failed; retrying', { error, againInMs })
     this.#retryLater(againInMs)
   }
 

@@ -47,7 +47,7 @@ export async function recoverReplica(context: RecoveryContext, replica: AnyGroup
   const { health, trouble, isSoleVoter } = replica
   if (health.kind === 'healthy') return
   if (context.log.status.kind !== 'running') {
-    throw storageError('storageNeedsOperator', { message: 'the log has to be opened again first' })
+    throw storageError('storageNeedsOperator', { message: 'the WAL must be reopened first' })
   }
   // Whatever became of the replica since: an engine that is known to be bad is never opened again, unless nobody else has
   // what it holds.
@@ -101,7 +101,7 @@ async function makeSuccessor(context: RecoveryContext, replica: AnyGroup): Promi
       unreadable.add(replica)
       throw error
     }
-    logger.warning('the state is made again from the log', { group: id, error })
+    logger.warning('rebuilding the state from the WAL', { group: id, error })
     await fillAnew(context, name, (engine) => engine.persist())
   }
   const successor = successorEngineName(id)
@@ -126,7 +126,10 @@ async function fillAnew(
     await engine.close()
   } catch (error) {
     await discard(engines, engine, name).catch((problem: unknown) =>
-      logger.warning('a part of an engine is left until the next attempt', { engine: name, error: problem }),
+      logger.warning('removing a partial engine failed; retrying at the next attempt', {
+        engine: name,
+        error: problem,
+      }),
     )
     throw error
   }

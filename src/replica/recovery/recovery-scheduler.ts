@@ -137,7 +137,7 @@ export class RecoveryScheduler {
     const { reports } = patient
     try {
       await this.#renew(group)
-      logger.warning('a replica began anew', { group, attempts: patient.attempts + 1 })
+      logger.warning('replica recovered', { group, attempts: patient.attempts + 1 })
       // Trouble that came meanwhile may be that of the new one.
       if (patient.reports === reports) this.#patients.delete(group)
       else this.#schedule(group, patient)
@@ -147,7 +147,7 @@ export class RecoveryScheduler {
       patient.error = toStorageError(thrown)
       const isOver = this.#isExhausted(patient)
       const againInMs = isOver ? null : patient.pauseMs
-      logger.error('a replica could not begin anew', { group, error: patient.error, againInMs })
+      logger.error('replica recovery failed; retrying', { group, error: patient.error, againInMs })
       if (!isOver) this.#schedule(group, patient)
     }
   }

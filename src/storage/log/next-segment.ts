@@ -28,10 +28,7 @@ export class NextSegment {
       .then(() => this.#files.create(number))
       .catch((error: unknown) => {
         const fields = { number, error }
-        this.#logger.warning(
-          'the next log segment could not be prepared; tried again when it is needed',
-          fields,
-        )
+        this.#logger.warning('preallocating the next WAL segment failed; retrying when it is needed', fields)
         return null
       })
   }

@@ -43,7 +43,7 @@ export async function closeSegment(segment: FreshSegment, logger: Logger): Promi
     await segment.file.close()
   } catch (error) {
     // Everything that counts was synced, or is given up.
-    logger.warning('closing a log segment failed', { path: segment.file.path, error })
+    logger.warning('closing a WAL segment failed', { path: segment.file.path, error })
   }
 }
 
@@ -140,7 +140,7 @@ export class SegmentFiles {
     try {
       await this.remove(number)
     } catch (error) {
-      logger.warning('an unused log segment could not be removed', {
+      logger.warning('removing an unused WAL segment failed', {
         path: this.path(number),
         error,
       })
@@ -165,7 +165,7 @@ export class SegmentFiles {
       }
       segment.sizeBytes = usedBytes
     } catch (error) {
-      logger.warning('the unused rest of a log segment could not be cut off', { path, error })
+      logger.warning('truncating the unused tail of a WAL segment failed', { path, error })
     }
   }
 

@@ -322,7 +322,7 @@ export class SegmentedLog implements SharedLog {
     }
     this.#isClosing = true
     await this.#garbage?.catch((error: unknown) => {
-      this.#options.logger.info('garbage collection of the log ended by its closing', {
+      this.#options.logger.info('WAL garbage collection was interrupted by shutdown', {
         error,
       })
     })
@@ -452,14 +452,11 @@ export class SegmentedLog implements SharedLog {
     this.#status = { kind: 'failed', error: cause }
     const frames = this.#queue
     this.#queue = []
-    this.#options.logger.error(
-      'the log failed: its file is abandoned, nothing is appended until it is reopened',
-      {
-        error: cause,
-        segment: this.#segments.at(-1)?.number,
-        syncedBytes: this.#offset,
-      },
-    )
+    this.#options.logger.error('a WAL write failed; appends are rejected until the WAL is reopened', {
+      error: cause,
+      segment: this.#segments.at(-1)?.number,
+      syncedBytes: this.#offset,
+    })
     for (const frame of frames) for (const onDurable of frame.callbacks) onDurable(cause)
     this.#idle()
   }
@@ -512,7 +509,7 @@ export class SegmentedLog implements SharedLog {
     const finished = [...contents.groups.values()].map((replay) => replay.finish())
     const recovered = finished.map((one) => one.recovered)
     for (const { group, damage } of recovered)
-      if (damage !== null) logger.error('log records of a group are damaged', { group, ...damage })
+      if (damage !== null) logger.error('WAL records of a group are corrupt', { group, ...damage })
     const fresh =
       contents.reusable === null
         ? await this.#files.create(contents.nextNumber)
