@@ -7,6 +7,7 @@
  * Failure model: see failure-handler.ts. A leader also transfers leadership when its WAL stalls while others
  * progress, when apply stalls, or when a full log is waiting for a stalled engine.
  */
+
 import assert from 'node:assert/strict'
 import type { StorageError } from '../base/errors.ts'
 import type { GroupId, ReplicaId } from '../base/ids.ts'
@@ -47,6 +48,7 @@ import { copyEngine } from './recovery/copy-engine.ts'
 import { LogRepair } from './recovery/log-repair.ts'
 import type { SnapshotDispatch } from './snapshot/snapshot-dispatch.ts'
 import type { SnapshotReceiver } from './snapshot/snapshot-receiver.ts'
+import { isShortAlone } from './space-gate.ts'
 import { Stalls } from './stall.ts'
 import type { StateStore } from './state/state-store.ts'
 import type { StateCheck } from './state-check.ts'
@@ -126,7 +128,7 @@ export class Group<Command, Reply> {
     this.#runner = parts.runner
     this.#snapshots = parts.snapshots
     const isUnfit = (): boolean => this.health.kind === 'unfit'
-    const isShort = (): boolean => world.shortage() !== null && world.space?.isQuorumFull(id) !== true
+    const isShort = (): boolean => isShortAlone(world, id)
     const watched = { ...parts, isOvertaken: () => isOvertaken(raft), isUnfit, isShort }
     this.#stalls = new Stalls(watched, options.tickMs, (what) => this.#offerLeadership(what))
     this.#failures = new FailureHandler(this, {
@@ -457,7 +459,7 @@ export class Group<Command, Reply> {
     this.#admission.failAll({ kind: 'notLeader', leader: null })
     this.#callbacks.onChange()
     await this.#close().catch((error: unknown) =>
-      this.#world.logger.warning('an engine was not closed well', { group: this.id, error }),
+      this.#world.logger.warning('closing an engine failed', { group: this.id, error }),
     )
   }
 
@@ -481,7 +483,7 @@ export class Group<Command, Reply> {
       await this.#compactor.stop()
       await this.receiver.stop()
     } catch (error) {
-      this.#world.logger.error('the state could not be flushed; the log has what is missing', {
+      this.#world.logger.error('flushing the state failed; the next start replays the WAL', {
         group: this.id,
         error,
       })

@@ -18,7 +18,10 @@ const skip = process.platform === 'linux' && process.getuid?.() === 0 ? false : 
 async function begin(t: TestContext, { workload = createKeyWorkload(), mib = 200, items = 0 } = {}) {
   const node = new SmallNode(mib)
   t.after(() => workload.close())
-  t.after(() => node.remove())
+  t.after(() => {
+    if (!t.passed) t.diagnostic(node.log)
+    return node.remove()
+  })
   const start = (): Promise<void> => node.start().then(() => workload.connect(node))
   await start()
   const run = new FullDiskRun([node], workload)

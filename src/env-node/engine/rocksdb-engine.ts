@@ -46,8 +46,10 @@ import { readMany, readRange } from './rocksdb-reader.ts'
 import {
   compactionFits,
   compactionSlices,
+  lacksHeadroom,
   measureUsage,
   readCounter,
+  waitForBackgroundCompaction,
   wouldFlushStall,
 } from './rocksdb-space.ts'
 
@@ -87,6 +89,8 @@ export class RocksEngine implements Engine {
   #rangeDeletedBytes = 0
   /** Level 0 may have enough files to stop writes. */
   #mayStall = true
+  /** A flush without compaction headroom, which writes wait for. Never rejects. */
+  #exclusiveFlush: Promise<void> | null = null
   #watching: NodeJS.Timeout | undefined
   #watchPauseMs = WATCH_MS_MIN
 
@@ -284,6 +288,7 @@ export class RocksEngine implements Engine {
     deletedRanges: readonly Pick<KeyRange, 'from' | 'to'>[],
   ): Promise<void> {
     if (before !== null) await before
+    if (this.#exclusiveFlush !== null) await this.#exclusiveFlush
     if (this.#mayStall) {
       const isStopped = async (): Promise<boolean> =>
         (await readCounter(this.#database, 'is-write-stopped')) > 0
@@ -326,7 +331,7 @@ export class RocksEngine implements Engine {
         throw this.#stallFault(FlushDeferred)
       this.#unflushedBytes = 0
       try {
-        await this.#database.flush()
+        await this.#flush()
         await this.#testify()
         this.#watchPauseMs = WATCH_MS_MIN
         this.#watchTables()
@@ -336,6 +341,16 @@ export class RocksEngine implements Engine {
     })
     this.#persistDone = turn.catch(ignore)
     return turn
+  }
+
+  async #flush(): Promise<void> {
+    const { folder } = this.#options
+    if (!(await lacksHeadroom(this.#database, folder))) return this.#database.flush()
+    const flushed = this.#database.flush().then(() => waitForBackgroundCompaction(this.#database, folder))
+    this.#exclusiveFlush = flushed.catch(ignore)
+    await flushed.finally(() => {
+      this.#exclusiveFlush = null
+    })
   }
 
   async #testify(): Promise<void> {

@@ -10,6 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type RocksDB from 'rocksdb-native'
 import type { FreeSpace } from '../../env/disk.ts'
 import type { EngineUsage } from '../../env/engine-space.ts'
+import { readFreeSpace } from '../free-space.ts'
 import { readRange } from './rocksdb-reader.ts'
 
 const MIB = 1024 * 1024
@@ -94,16 +95,19 @@ export async function compactionFits(
   return false
 }
 
+/** The budget's compaction headroom is missing, because another process has taken it. */
+export async function lacksHeadroom(database: RocksDB, folder: string): Promise<boolean> {
+  const { freeBytes } = await readFreeSpace(folder)
+  if (freeBytes >= COMPACTION_BYTES_MAX + TABLE_PREALLOCATION_BYTES) return false
+  const { compactionBytes, temporaryBytes } = await measureUsage(database, folder, 0)
+  return freeBytes + temporaryBytes < compactionBytes
+}
+
 /**
- * RocksDB starts a pending compaction as it opens. One that does not fit takes all free space for about a second, which would
- * fail the rest of the start. This waits until it has ended; after one ENOSPC, RocksDB starts only compactions that fit.
+ * RocksDB may start a compaction as it opens and after every flush. One that does not fit takes all free space for about a
+ * second, which would fail any other write. This waits until it has ended; after one ENOSPC, RocksDB starts only those that fit.
  */
-export async function waitForOpeningCompaction(
-  database: RocksDB,
-  folder: string,
-  freeBytes: number,
-): Promise<void> {
-  if (await worstCaseFits(database, freeBytes)) return
+export async function waitForBackgroundCompaction(database: RocksDB, folder: string): Promise<void> {
   for (let waitedMs = 0; waitedMs < SETTLE_TIMEOUT_MS; waitedMs += SETTLE_POLL_MS) {
     const pending = await readCounter(database, 'compaction-pending')
     if (pending + (await readCounter(database, 'num-running-compactions')) === 0) return

@@ -19,7 +19,7 @@ import { checkIdentity, readWitness, removeLeftovers, sumManifest, writeWitness 
 import { sumTables } from './engine-verify.ts'
 import { RocksEngine } from './rocksdb-engine.ts'
 import { faultOf } from './rocksdb-fault.ts'
-import { waitForOpeningCompaction, writeBufferBytesFor } from './rocksdb-space.ts'
+import { lacksHeadroom, waitForBackgroundCompaction, writeBufferBytesFor } from './rocksdb-space.ts'
 
 const TABLE_BLOCK_BYTES = 4096
 const FLUSH_BYTES_DEFAULT = 16 * 1024 * 1024
@@ -162,7 +162,7 @@ class RocksStore implements EngineStore, EngineSpace {
     })
     await database.ready()
     try {
-      await waitForOpeningCompaction(database, folder, space.freeBytes / 2)
+      if (await lacksHeadroom(database, folder)) await waitForBackgroundCompaction(database, folder)
       const tables = await sumTables({ folder, name }, witness?.tables ?? new Map())
       const present = { ...(await sumManifest(folder)), tables }
       await writeWitness(folder, present)

@@ -26,8 +26,8 @@ const CUT_GAIN_SHARE = 8
 const ZERO_CHUNK_BYTES = 1024 * 1024
 /** Zeros are synced in steps, so that the log's own syncs never wait behind all of them. */
 const ZERO_SYNC_BYTES = 4 * ZERO_CHUNK_BYTES
-/** With free space for fewer segments than this, a segment is created sparse and leaves the space to the engines. */
-const PREALLOCATION_SEGMENTS_MIN = 4
+/** A segment preallocates at most this share of the free space. The rest of it is sparse, which leaves space to the engines. */
+const PREALLOCATION_SHARE_MAX = 1 / 8
 const ZERO_CHUNK = Buffer.alloc(ZERO_CHUNK_BYTES)
 
 /** Ready for its first frame. */
@@ -87,12 +87,12 @@ export class SegmentFiles {
   }
 
   async #allocate(file: DiskFile): Promise<void> {
-    const bytes = this.#segmentBytes
-    if (
-      bytes >= ZERO_CHUNK_BYTES &&
-      (await this.#disk.freeSpace()).freeBytes < PREALLOCATION_SEGMENTS_MIN * bytes
-    )
-      return file.truncate(bytes)
+    let bytes = this.#segmentBytes
+    if (bytes >= ZERO_CHUNK_BYTES) {
+      const { freeBytes } = await this.#disk.freeSpace()
+      bytes = Math.min(bytes, Math.floor(freeBytes * PREALLOCATION_SHARE_MAX))
+    }
+    if (bytes < this.#segmentBytes) await file.truncate(this.#segmentBytes)
     for (let at = 0; at < bytes; at += ZERO_CHUNK_BYTES) {
       const length = Math.min(ZERO_CHUNK_BYTES, bytes - at)
       await file.write([ZERO_CHUNK.subarray(0, length)], at)
