@@ -30,6 +30,7 @@ const REAL_TIME =
 const SWEEPS = [
   'sim/faults/damage-log.test.ts',
   'sim/seeds/fault-matrix.test.ts',
+  'sim/seeds/full-disk-seed.test.ts',
   'sim/seeds/start-crashes.test.ts',
   'sim/snapshots/crash-sweep.test.ts',
   'src/env-node/engine/rocksdb-damage.test.ts',
@@ -47,6 +48,7 @@ const SCENARIOS = [
   'test/integration/client-reconnect.test.ts',
   'test/integration/doctor.test.ts',
   'test/integration/eraft.test.ts',
+  'test/integration/full-disk.test.ts',
   'test/integration/history-checker.test.ts',
   'test/integration/library-lifecycle.test.ts',
   'test/integration/milvus-failover.test.ts',

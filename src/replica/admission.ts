@@ -2,7 +2,8 @@
  * Decides which commands a replica takes, and says why not: it does not lead, its log or its state is not
  * fit, too much is waiting. Who is refused is told in a later turn, never inside his own call.
  */
-import { type StorageError, toStorageError } from '../base/errors.ts'
+
+import { toStorageError } from '../base/errors.ts'
 import type { Clock } from '../env/clock.ts'
 import type { Raft } from '../raft/raft.ts'
 import {
@@ -17,6 +18,7 @@ import { errorOf, type GroupHealth } from './group-contract.ts'
 import type { Failure, Responder } from './outcome.ts'
 import type { Proposer } from './proposer.ts'
 import type { Reader } from './read/reader.ts'
+import type { SpaceFacts } from './space-gate.ts'
 
 /** What a command that only moves logical time takes in the log, roughly. */
 const ADVANCE_TIME_BYTES = 16
@@ -35,15 +37,11 @@ export type AdmissionParts<Command, Reply> = {
 }
 
 /** What the replica is fit for at the moment. */
-export type AdmissionFacts = {
+export type AdmissionFacts = SpaceFacts & {
   readonly health: () => GroupHealth
   readonly servesReads: () => boolean
   /** Why the log takes nothing; null: it does. */
   readonly logFailure: () => Error | null
-  /** Charges a write that adds data to the space budget, or returns why it is rejected. */
-  readonly admitGrowth: (bytes: number) => StorageError | null
-  /** This node is short of disk or memory, and another leader may accept the write. */
-  readonly isHandingOver: () => boolean
 }
 
 /** Where `true` is answered, the command was taken and the group must be scheduled. */
@@ -136,7 +134,13 @@ export class Admission<Command, Reply> {
   }
 
   #growthRefusal(command: Command, bytes: number): Failure | null {
-    const error = this.#parts.makesStateGrow(command) ? this.#facts.admitGrowth(bytes) : null
+    if (!this.#parts.makesStateGrow(command)) {
+      const delay = this.#facts.admitRewrite(command)
+      return delay === null
+        ? null
+        : { kind: 'unhealthy', reason: delay.message, error: delay, isFinal: false }
+    }
+    const error = this.#facts.admitGrowth(bytes)
     if (error === null) return null
     const isFinal = error.name === 'diskFull' && !this.#facts.isHandingOver()
     return { kind: 'unhealthy', reason: error.message, error, ...(isFinal ? { isFinal } : {}) }

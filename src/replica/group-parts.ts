@@ -19,7 +19,7 @@ import { Reader } from './read/reader.ts'
 import { ReadyRunner } from './ready-runner.ts'
 import { SnapshotDispatch } from './snapshot/snapshot-dispatch.ts'
 import { SnapshotReceiver } from './snapshot/snapshot-receiver.ts'
-import { isShortAlone } from './space-gate.ts'
+import { spaceFacts } from './space-gate.ts'
 import type { StateStore } from './state/state-store.ts'
 import { StateCheck } from './state-check.ts'
 
@@ -118,8 +118,7 @@ export function makeGroupParts<Command, Reply>(
       health: hooks.health,
       servesReads: hooks.servesReads,
       logFailure: () => persister.failure,
-      admitGrowth: (bytes) => world.shortage() ?? world.space?.admit(id, bytes) ?? null,
-      isHandingOver: () => isShortAlone(world, id),
+      ...spaceFacts(world, id),
     },
   )
   const receiver = makeReceiver(opened, store, world, hooks)

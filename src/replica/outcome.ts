@@ -16,8 +16,8 @@ export type Failure =
       readonly kind: 'unhealthy'
       readonly reason: string
       readonly error?: StorageError
-      /** The disk is full, and a retry or another leader would not help. */
-      readonly isFinal?: true
+      /** On a full disk: true if no retry would help, false if one soon will. Absent: only another leader may. */
+      readonly isFinal?: boolean
     }
 
 /** Exactly one of the two is called, exactly once, never inside the call that hands the responder over. */

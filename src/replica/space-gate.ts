@@ -1,4 +1,5 @@
 /** The disk space of this node and its peers, as a replica sees it (docs/disk-space.md). */
+
 import type { StorageError } from '../base/errors.ts'
 import type { GroupId, ReplicaId } from '../base/ids.ts'
 import type { Message } from '../raft/message.ts'
@@ -6,6 +7,8 @@ import type { Message } from '../raft/message.ts'
 export interface SpaceGate {
   /** Charges a write that adds data to the budget, or returns why it does not fit. */
   admit(group: GroupId, bytes: number): StorageError | null
+  /** Returns why a command that rewrites values must wait for a compaction; null for any other command. */
+  admitRewrite(group: GroupId, command: unknown): StorageError | null
   /** On this node or a peer. */
   readonly isAnyDiskFull: boolean
   /** No majority of the group has space, so another leader would reject writes too. */
@@ -17,12 +20,28 @@ export interface SpaceGate {
   peerAcceptsSnapshot(group: GroupId, peer: ReplicaId): boolean
 }
 
+type SpaceWorld = { readonly shortage: () => StorageError | null; readonly space?: SpaceGate }
+
 /** This node is short of disk or memory, and another leader of the group may not be. */
-export function isShortAlone(
-  world: { readonly shortage: () => StorageError | null; readonly space?: SpaceGate },
-  group: GroupId,
-): boolean {
+export function isShortAlone(world: SpaceWorld, group: GroupId): boolean {
   return world.shortage() !== null && world.space?.isQuorumFull(group) !== true
+}
+
+/** What a replica's admission control asks about space. */
+export type SpaceFacts = {
+  /** Charges a write that adds data to the space budget, or returns why it is rejected. */
+  readonly admitGrowth: (bytes: number) => StorageError | null
+  readonly admitRewrite: (command: unknown) => StorageError | null
+  /** This node is short of disk or memory, and another leader may accept the write. */
+  readonly isHandingOver: () => boolean
+}
+
+export function spaceFacts(world: SpaceWorld, group: GroupId): SpaceFacts {
+  return {
+    admitGrowth: (bytes) => world.shortage() ?? world.space?.admit(group, bytes) ?? null,
+    admitRewrite: (command) => world.space?.admitRewrite(group, command) ?? null,
+    isHandingOver: () => isShortAlone(world, group),
+  }
 }
 
 /** A paused follower would drop these entries, and Raft would resend them with every heartbeat. */

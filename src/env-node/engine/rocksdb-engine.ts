@@ -49,6 +49,7 @@ import {
   lacksHeadroom,
   measureUsage,
   readCounter,
+  requireNoCompactionError,
   waitForBackgroundCompaction,
   wouldFlushStall,
 } from './rocksdb-space.ts'
@@ -186,6 +187,7 @@ export class RocksEngine implements Engine {
     })
     for (const [from, to] of await compactionSlices(this.#database)) {
       checkOpen()
+      await requireNoCompactionError(this.#database, this.#options)
       await this.#database.compactRange(from, to, { exclusive: false })
     }
     await this.#inPersistTurn(() => this.#testify())

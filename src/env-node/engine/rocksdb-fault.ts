@@ -47,9 +47,6 @@ export function faultOf(name: string, error: unknown): EngineFault {
   for (const [text, errno] of ERRNO_OF_TEXT) {
     if (message.trimEnd().endsWith(text)) return new EngineFault('io', path, message, { errno, cause: error })
   }
-  // After one ENOSPC, RocksDB refuses every compaction whose input is larger than the free space.
-  if (/compaction too large/i.test(message))
-    return new EngineFault('io', path, message, { errno: 'ENOSPC', cause: error })
   if (code !== null && code !== 'EIO')
     return new EngineFault('io', path, message, { errno: code, cause: error })
   const kind = DAMAGE.test(message) ? 'corruption' : 'io'

@@ -3,6 +3,8 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
+import { SmallNode } from '../../../test/full-disk/small-node.ts'
+import { FlushDeferred } from '../../env/engine.ts'
 import { createRocksEngineStore } from './rocksdb-store.ts'
 
 const MB = 1_000_000
@@ -13,8 +15,8 @@ test('compaction frees deleted data, unless a snapshot pins it or the live data 
   const engine = await store.open('one')
   t.after(() => engine.close().then(() => rm(directory, { recursive: true })))
   const megabytes = async (): Promise<readonly number[]> => {
-    const { dataBytes, rangeDeletedBytes, temporaryBytes } = (await store.usage()).get('one') ?? assert.fail()
-    return [dataBytes, rangeDeletedBytes, temporaryBytes].map((bytes) => Math.round(bytes / MB))
+    const { dataBytes, rangeDeletedBytes } = (await store.usage()).get('one') ?? assert.fail()
+    return [dataBytes, rangeDeletedBytes].map((bytes) => Math.round(bytes / MB))
   }
   await engine.write('abcde'.split('').map((key) => ({ kind: 'put', key, value: key.repeat(MB) })))
   await engine.persist()
@@ -26,7 +28,7 @@ test('compaction frees deleted data, unless a snapshot pins it or the live data 
   assert.equal(await store.compact('one', 10 * MB), 'pinned')
   await snapshot.close()
   assert.equal(await store.compact('one', MB), 'noSpace')
-  assert.deepEqual(await megabytes(), [5, 2, 0])
+  assert.deepEqual(await megabytes(), [5, 2])
   assert.equal(await store.compact('one', 3 * MB), 'compacted')
   assert.equal((await megabytes())[0], 2)
   assert.deepEqual(
@@ -34,4 +36,33 @@ test('compaction frees deleted data, unless a snapshot pins it or the live data 
     ['c', 'd'],
   )
   assert.deepEqual(await engine.verify(), [])
+})
+
+const skip = process.platform === 'linux' && process.getuid?.() === 0 ? false : 'needs root to mount a tmpfs'
+
+test('after a compaction met ENOSPC, flushes never block, deletes work, and reopening frees the space', {
+  skip,
+}, async (t) => {
+  const disk = new SmallNode(32)
+  const store = createRocksEngineStore({ directory: disk.directory })
+  let engine = await store.open('one')
+  t.after(() => engine.close())
+  t.after(() => disk.remove())
+  const flush = async (key: string, bytes: number): Promise<void> => {
+    await engine.write(
+      ['a', key, 'z'].map((one) => ({ kind: 'put', key: one, value: 'v'.repeat(one === key ? bytes : 1) })),
+    )
+    await engine.persist()
+  }
+  for (let at = 0; at < 4; at++) await flush(`k${at}`, 4 * MB)
+  await assert.rejects(async () => {
+    for (let at = 0; at < 20; at++) await flush('small', 1)
+  }, FlushDeferred)
+  await engine.write([{ kind: 'deleteRange', from: 'k', to: 'l' }])
+  await assert.rejects(store.compact('one', 5 * MB), { errno: 'ENOSPC' })
+  await engine.close()
+  engine = await store.open('one')
+  assert.equal(await store.compact('one', 5 * MB), 'compacted')
+  assert(((await store.usage()).get('one')?.dataBytes ?? MB) < MB)
+  assert.deepEqual(await engine.getMany(['k0', 'small']), [null, 'v'])
 })

@@ -9,8 +9,10 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type RocksDB from 'rocksdb-native'
 import type { FreeSpace } from '../../env/disk.ts'
+import { EngineFault } from '../../env/engine.ts'
 import type { EngineUsage } from '../../env/engine-space.ts'
 import { readFreeSpace } from '../free-space.ts'
+import type { EngineFolder } from './engine-verify.ts'
 import { readRange } from './rocksdb-reader.ts'
 
 const MIB = 1024 * 1024
@@ -26,9 +28,11 @@ const WRITE_BUFFER_BYTES_MIN = MIB
 const WRITE_BUFFER_BYTES_MAX = 64 * MIB
 /** A manual compaction cannot be cancelled, so it runs in slices of about this size. */
 const SLICE_BYTES = 256 * MIB
-const SCAN_PAGE = { limit: 1_000, bytesMax: MIB }
+const SCAN_PAGE = { limit: 1_000, bytesMax: 16 * MIB }
 const SETTLE_POLL_MS = 20
 const SETTLE_TIMEOUT_MS = 30_000
+/** Sequence number, lengths, and a share of the index and filter blocks. */
+const RECORD_OVERHEAD_BYTES = 16
 const STAT_BLOCK_BYTES = 512
 const TABLE_LINE = /^ (\d+):(\d+)\[[^\]]*\]\['([0-9A-F]*)'/gm
 
@@ -83,13 +87,14 @@ export async function compactionFits(
   freeBytes: number,
   checkOpen: () => void,
 ): Promise<boolean> {
-  if (await worstCaseFits(database, freeBytes)) return true
+  if (Math.min(await readCounter(database, 'live-sst-files-size'), COMPACTION_BYTES_MAX) <= freeBytes)
+    return true
   for (let from = '\x00', liveBytes = 0; liveBytes <= freeBytes; ) {
     checkOpen()
     const page = await readRange(database, { from, to: '\xff', ...SCAN_PAGE })
     const last = page.at(-1)
     if (last === undefined) return true
-    for (const { key, value } of page) liveBytes += key.length + value.length
+    for (const { key, value } of page) liveBytes += key.length + value.length + RECORD_OVERHEAD_BYTES
     from = `${last.key}\x00`
   }
   return false
@@ -121,8 +126,19 @@ export async function waitForBackgroundCompaction(database: RocksDB, folder: str
   }
 }
 
-async function worstCaseFits(database: RocksDB, freeBytes: number): Promise<boolean> {
-  return Math.min(await readCounter(database, 'live-sst-files-size'), COMPACTION_BYTES_MAX) <= freeBytes
+/**
+ * Call before `compactRange`. After one ENOSPC, RocksDB refuses a compaction whose input exceeds the free space, with a status
+ * that has no message, and rocksdb-native 3.18 crashes on that status. Only reopening the database clears the error.
+ */
+export async function requireNoCompactionError(
+  database: RocksDB,
+  { folder, name }: EngineFolder,
+): Promise<void> {
+  if (await lacksHeadroom(database, folder)) await waitForBackgroundCompaction(database, folder)
+  if ((await readCounter(database, 'background-errors')) === 0) return
+  throw new EngineFault('io', name, 'an earlier compaction failed; reopening the engine to compact it', {
+    errno: 'ENOSPC',
+  })
 }
 
 /** Key ranges that cover the database; an empty bound is open. */

@@ -50,6 +50,7 @@ export class StateMemory {
   #clearedEpochs: number[] = []
   #deletedBytes = 0
   #replacedBytes = 0
+  #writtenBytes = 0
 
   constructor(found: { readonly applied: AppliedRecord; readonly hash: StoredHash }, cacheBytes: number) {
     const { epochs } = found.applied
@@ -88,6 +89,10 @@ export class StateMemory {
 
   get replacedBytes(): number {
     return this.#replacedBytes
+  }
+
+  get writtenBytes(): number {
+    return this.#writtenBytes
   }
 
   get hasUnflushedClear(): boolean {
@@ -159,6 +164,7 @@ export class StateMemory {
       assert(before !== undefined, 'a write without its old value would spoil the state hash')
       if (before === write.value) continue
       if (before !== null) this.#hash.subtract(write.partition, write.key, before)
+      this.#writtenBytes += write.value?.length ?? 0
       if (before !== null) this.#countGarbage(write, before)
       if (write.value !== null) this.#hash.add(write.partition, write.key, write.value)
       if (write.value !== null) this.#emptyStretches.put(write.key)

@@ -155,6 +155,11 @@ export class StateStore {
     return this.#memory.replacedBytes
   }
 
+  /** Bytes of values written since the store was opened. */
+  get writtenBytes(): number {
+    return this.#memory.writtenBytes
+  }
+
   /** All data was cleared, and the engine has not received the range deletion yet. */
   get hasUnflushedClear(): boolean {
     return this.#memory.hasUnflushedClear

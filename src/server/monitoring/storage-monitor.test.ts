@@ -43,7 +43,8 @@ async function fixture(totalMib = 60) {
     { clock, random: createSimRandom(2), disk, engineSpace, logger: recordingLogger([]) },
     {
       minFreeBytes: 256 * MIB,
-      wal: () => ({ bytesOnDisk: 0, appendedBytes: 0 }),
+      walBytes: () => 0,
+      appliedBytes: () => 0,
       backlogBytes: () => 0,
       availableMemoryBytes: () => now.memoryMib * MIB,
       minFreeMemoryBytes: 64 * MIB,

@@ -242,7 +242,8 @@ export class GroupRouter<Command, Reply> {
     this.#return(operation)
     const { reason, error } = failure
     operation.refusal = error === undefined ? { kind: 'unhealthy', reason } : { kind: 'storage', error }
-    const isFinal = group !== null && group.health.kind !== 'renewing' && group.isSoleVoter
+    const isFinal =
+      failure.isFinal ?? (group !== null && group.health.kind !== 'renewing' && group.isSoleVoter)
     if (!isFinal || operation.mayHaveHappened) this.#wait(operation)
     else operation.giveUp(operation.refusal)
   }
@@ -332,10 +333,12 @@ export class GroupRouter<Command, Reply> {
 
   /** The replica here will tell what became of it; what was sent under a session before stays under it. */
   #isFollowed(
-    { isWrite, isTagged }: Operation<Command, Reply>,
+    { isWrite, isTagged, refusal }: Operation<Command, Reply>,
     group: Group<Command, Reply> | null,
     { leader, term }: Heard,
   ): boolean {
+    // A stream does not say why the leader refused a write; a forwarded retry does.
+    if (refusal?.kind === 'unhealthy') return false
     return isWrite && !isTagged && group !== null && group.follows(leader, term)
   }
 

@@ -10,7 +10,6 @@ import type { Disk, FreeSpace } from '../../env/disk.ts'
 import type { EngineSpace, EngineUsage } from '../../env/engine-space.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Random } from '../../env/random.ts'
-import type { LogMetrics } from '../../storage/log/shared-log.ts'
 import { ReserveFile } from '../../storage/space/reserve-file.ts'
 import {
   computeBudget,
@@ -40,7 +39,9 @@ export type DiskBudgetWorld = {
 
 export type DiskBudgetSources = {
   readonly minFreeBytes: number
-  readonly wal: () => Pick<LogMetrics, 'bytesOnDisk' | 'appendedBytes'>
+  readonly walBytes: () => number
+  /** A running total of the bytes that this node's replicas have applied. */
+  readonly appliedBytes: () => number
   /** Accepted writes that have not reached an engine. */
   readonly backlogBytes: () => number
 }
@@ -51,8 +52,8 @@ export type Measurement = SpaceBudget & {
   readonly reserveBytes: number
   /** The running total of admitted bytes that this measurement covers. */
   readonly admittedBytes: number
-  /** The same for bytes appended to the WAL, which include what a follower replicates. */
-  readonly appendedBytes: number
+  /** The same for applied bytes, which include what a follower replicates. */
+  readonly appliedBytes: number
 }
 
 export class DiskBudget {
@@ -88,8 +89,8 @@ export class DiskBudget {
   /** The writes since the latest measurement may have used up half of what was available. */
   get isStale(): boolean {
     if (this.#latest === null) return false
-    const { appendedBytes, availableBytes, slackBytes } = this.#latest
-    const usedBytes = STORED_COST_FACTOR * (this.#sources.wal().appendedBytes - appendedBytes)
+    const { appliedBytes, availableBytes, slackBytes } = this.#latest
+    const usedBytes = STORED_COST_FACTOR * (this.#sources.appliedBytes() - appliedBytes)
     return 2 * usedBytes > Math.max(availableBytes, slackBytes / 4)
   }
 
@@ -132,10 +133,11 @@ export class DiskBudget {
   async #measure(): Promise<Measurement> {
     const { disk, engineSpace } = this.#world
     const admittedBytes = this.#admittedBytes
+    const appliedBytes = this.#sources.appliedBytes()
     const backlogBytes = this.#sources.backlogBytes()
     const engines = (await engineSpace?.usage()) ?? new Map<string, EngineUsage>()
     const space = await disk.freeSpace()
-    const { bytesOnDisk: walBytes, appendedBytes } = this.#sources.wal()
+    const walBytes = this.#sources.walBytes()
     const reserveBytes = planSpace(space.totalBytes).reserveBytes === 0 ? 0 : await this.#reserve.size()
     const usage = { space, engines: [...engines.values()], walBytes, reserveBytes, backlogBytes }
     return {
@@ -144,7 +146,7 @@ export class DiskBudget {
       engines,
       reserveBytes,
       admittedBytes,
-      appendedBytes,
+      appliedBytes,
     }
   }
 

@@ -47,12 +47,15 @@ type Attempt = {
 export class SpaceReclaimer {
   readonly #sources: ReclaimerSources
   readonly #attempts = new WeakMap<AnyGroup, Attempt>()
+  /** `StateStore.writtenBytes` at the replica's last compaction, or when the disk became full. */
+  readonly #rewriteBaselines = new WeakMap<AnyGroup, number>()
   /** Advances while the disk is not full, so each period of a full disk has its own number. */
   #episode = 1
   #pausedUntilMs = 0
   #retryAtMs = 0
   #failures = 0
   #isCompacting = false
+  #isRunning = false
 
   constructor(sources: ReclaimerSources) {
     this.#sources = sources
@@ -62,12 +65,31 @@ export class SpaceReclaimer {
     return this.#isCompacting
   }
 
-  /** Compacts every engine that is due. Calls must not overlap. */
+  /** On a full disk, writes since the last compaction have taken as much of the compaction headroom as they may. */
+  isBehindRewrites(group: AnyGroup): boolean {
+    const { shortage, latest } = this.#sources.budget
+    if (shortage === null || latest === null) return false
+    const bytes = group.store.writtenBytes - (this.#rewriteBaselines.get(group) ?? 0)
+    return bytes >= planSpace(latest.space.totalBytes).resumeMarginBytes
+  }
+
+  /** Compacts every engine that is due, unless a run is in progress. */
   async run(): Promise<void> {
+    if (this.#isRunning) return
+    this.#isRunning = true
+    try {
+      await this.#compactDue()
+    } finally {
+      this.#isRunning = false
+    }
+  }
+
+  async #compactDue(): Promise<void> {
     const { clock, budget, groups } = this.#sources
     if (budget.shortage === null) this.#episode += 1
     for (const group of groups()) {
       if (!group.isRunning || group.health.kind !== 'healthy') continue
+      if (budget.shortage === null) this.#rewriteBaselines.set(group, group.store.writtenBytes)
       // An idle group would keep FLUSHALL in memory indefinitely.
       if (group.store.hasUnflushedClear) group.store.flush()
       const found = budget.latest
@@ -88,6 +110,7 @@ export class SpaceReclaimer {
     const garbageBytes = this.#garbageOf(group, usage)
     if (space.freeBytes > (last?.lackedAtBytes ?? Number.POSITIVE_INFINITY) + plan.resumeMarginBytes)
       return true
+    if ((last?.lackedAtBytes ?? null) === null && this.isBehindRewrites(group)) return true
     if (last !== undefined) last.dataBytes = Math.min(last.dataBytes, usage.dataBytes)
     // Overwrites, such as those of a shard compaction, must not use up the rest of the budget.
     const overwrittenBytes = Math.min(
@@ -108,16 +131,12 @@ export class SpaceReclaimer {
     const { clock, logger, engineSpace, measure } = this.#sources
     const startMs = clock.monotonicMs()
     const deletedBytes = deletedBytesOf(group, usage)
-    const { replacedBytes } = group.store
+    const { replacedBytes, writtenBytes } = group.store
     const freeBytes = space.freeBytes + usage.temporaryBytes
-    // A large range deletion mostly drops whole files, so it is worth trying even if the live data would not fit.
-    const isForced =
-      Math.min(usage.rangeDeletedBytes, this.#garbageOf(group, usage)) >= usage.dataBytes * GARBAGE_SHARE
     this.#isCompacting = true
     try {
       await group.store.flushAll()
-      const limitBytes = isForced && this.#failures === 0 ? Number.POSITIVE_INFINITY : freeBytes
-      const outcome = await engineSpace.compact(groupEngineName(group.id), limitBytes)
+      const outcome = await engineSpace.compact(groupEngineName(group.id), freeBytes)
       if (outcome === 'pinned') return
       const lackedAtBytes = outcome === 'noSpace' ? freeBytes : null
       this.#attempts.set(group, {
@@ -137,6 +156,7 @@ export class SpaceReclaimer {
         return
       }
       this.#failures = 0
+      this.#rewriteBaselines.set(group, writtenBytes)
       group.shortenLog()
       logger.info('compacted an engine to reclaim disk space', { group: group.id, tookMs })
     } catch (error) {

@@ -1,10 +1,11 @@
 /** Connects the storage monitor, WAL trimming, peer reports and space reclamation to a node's replicas (docs/disk-space.md). */
 
-import type { StorageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import type { Timer } from '../../env/clock.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
+import type { KvCommand } from '../../kv/command.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { SpaceGate } from '../../replica/space-gate.ts'
 import { planSpace } from '../../storage/space/space-budget.ts'
@@ -12,6 +13,7 @@ import type { DiskPressure } from '../collections/compaction/shard-compaction.ts
 import { StorageMonitor } from '../monitoring/storage-monitor.ts'
 import type { NodeContext } from '../wiring/node-context.ts'
 import { PeerSpace } from './peer-space.ts'
+import { rewritesValues } from './rewriting-commands.ts'
 import { SpaceReclaimer } from './space-reclaimer.ts'
 
 const RECLAIM_INTERVAL_MS = 500
@@ -31,7 +33,8 @@ export class SpaceService implements SpaceGate, DiskPressure {
     this.#node = node
     this.monitor = new StorageMonitor(world, {
       minFreeBytes: options.minFreeBytes,
-      wal: () => log.metrics(),
+      walBytes: () => log.metrics().bytesOnDisk,
+      appliedBytes: () => groups().reduce((sum, { store }) => sum + store.writtenBytes, 0),
       backlogBytes: () => groups().reduce((sum, group) => sum + group.backlogBytes, 0),
       availableMemoryBytes: () => node.availableMemoryBytes(),
       minFreeMemoryBytes: options.minFreeMemoryBytes ?? 0,
@@ -87,6 +90,17 @@ export class SpaceService implements SpaceGate, DiskPressure {
     return this.#peers.quorumShortages.get(group) ?? this.monitor.budget.admit(bytes)
   }
 
+  admitRewrite(id: GroupId, command: unknown): StorageError | null {
+    const group = id === CONTROL_GROUP ? null : this.#node.groupHere(id)
+    if (group === null || this.#reclaimer?.isBehindRewrites(group) !== true) return null
+    if (!rewritesValues(command as KvCommand)) return null
+    return storageError('diskFull', {
+      message:
+        'changing the expiry or name of a key rewrites its value, and compaction has not yet freed space for that',
+      hint: 'Retry later, or use DEL.',
+    })
+  }
+
   isQuorumFull(group: GroupId): boolean {
     return this.#peers.quorumShortages.has(group)
   }
@@ -118,6 +132,7 @@ export class SpaceService implements SpaceGate, DiskPressure {
     }
     this.#pausedGroups = groups
     host?.setShortage(shortage)
+    if (this.monitor.budget.shortage !== null) void this.#reclaimer?.run()
     world.onDiskAvailable?.(this.availableBytes)
     this.#trimWal().catch((error: unknown) =>
       world.logger.error('removing old WAL segments failed', { error }),
