@@ -25,8 +25,8 @@ test('three machines, configured as the page says', { skip: process.platform !==
   const passwordFile = join(directory, 'password')
   await writeFile(passwordFile, 'of the page\n')
   const page = await readFile(PAGE, 'utf8')
-  const [all, others, secured] = blocksOf(page, 'yaml')
-  assert.ok(all !== undefined && others !== undefined && secured !== undefined)
+  const [all, secured] = blocksOf(page, 'yaml')
+  assert.ok(all !== undefined && secured !== undefined)
   const [makeAuthority, makeCertificate] = blocksOf(page, 'sh').filter((text) => text.startsWith('openssl'))
   assert.ok(makeAuthority !== undefined && makeCertificate !== undefined)
   await run('sh', ['-ec', makeAuthority], { cwd: directory })
@@ -40,7 +40,7 @@ test('three machines, configured as the page says', { skip: process.platform !==
     await run('sh', ['-ec', makeCertificate.replaceAll(' ca.', ' ../ca.').replace('=n1', `=n${number}`)], {
       cwd: certificates,
     })
-    const text = ((number === 1 ? all : all + others) + secured)
+    const text = (all + secured)
       .replace('/etc/holdfast/peers', certificates)
       .replace('node-id: n1', `node-id: n${number}`)
       .replace('host: 10.0.0.1', `host: 10.0.0.${number}`)
@@ -51,9 +51,8 @@ test('three machines, configured as the page says', { skip: process.platform !==
     await startHoldfast(t, ['start', '--config', file, ...OTHER_PORTS]).waitForOutput(/is serving/)
     return data
   }
-  const first = await start(1)
-  const [, third] = await Promise.all([start(2), start(3)])
-  const flags = ['--data-dir', first]
+  const [, , third] = await Promise.all([start(1), start(2), start(3)])
+  const flags = ['--config', join(directory, 'n1.yaml')]
   const endMs = performance.now() + 30_000
   for (;;) {
     const { code, out, err } = await runHoldfast(t, ['doctor', ...flags])
