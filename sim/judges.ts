@@ -9,8 +9,9 @@ import { runLogScrub } from './log/log-scrub.ts'
 import { runMoves } from './moves/run-moves.ts'
 import { runRaftCluster } from './raft/raft-cluster.ts'
 import { runSeed } from './seeds/run-seed.ts'
+import { runSnapshotSeed } from './snapshots/run-snapshots.ts'
 
-export const JUDGE_NAMES = ['raft', 'log', 'rot', 'scrub', 'moves', 'cluster'] as const
+export const JUDGE_NAMES = ['raft', 'log', 'rot', 'scrub', 'moves', 'snapshots', 'cluster'] as const
 export type JudgeName = (typeof JUDGE_NAMES)[number]
 
 /** What only some seeds draw: see `PlanLimits`. */
@@ -37,6 +38,8 @@ export async function judge(name: JudgeName, seed: number, extra?: Extra): Promi
     case 'moves':
       await runMoves(seed)
       return
+    case 'snapshots':
+      return runSnapshotSeed(seed)
     case 'cluster':
       await runSeed(seed, {
         collections: extra === 'collections',

@@ -4,7 +4,7 @@
  * when a judge merely broke, or when an edit does not fit the sources any more.
  *
  *   --effort  multiplies what each judge may run before a bug counts as alive
- *   --judges  only these: raft, log, rot, scrub, moves, cluster
+ *   --judges  only these: raft, log, rot, scrub, moves, snapshots, cluster
  *   --quick   begins with the seed that sim/mutants/kills.json names: every kill is shown again
  *   --write   keeps what was found in sim/mutants/kills.json
  */
@@ -25,6 +25,7 @@ const BUDGETS: Readonly<Record<JudgeName, Budget>> = {
   rot: { seedsMax: 1_000, cpuSeconds: 30 },
   scrub: { seedsMax: 400, cpuSeconds: 20 },
   moves: { seedsMax: 500, cpuSeconds: 60 },
+  snapshots: { seedsMax: 200, cpuSeconds: 90 },
   cluster: { seedsMax: 600, cpuSeconds: 1_200 },
 }
 /** Another seed tells another story after a change of what seeds draw: a few more are tried then. */

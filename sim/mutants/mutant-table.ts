@@ -11,6 +11,7 @@
  *   hibernation     an idle group that loses its leader and does not notice (tikv#14547)
  */
 import { CLOCK_MUTANTS } from './clocks.ts'
+import { COLLECTION_SNAPSHOT_MUTANTS } from './collection-snapshots.ts'
 import { COLLECTION_MUTANTS } from './collections.ts'
 import { FORWARDING_MUTANTS } from './forwarding.ts'
 import { GROWING_MUTANTS } from './growing.ts'
@@ -42,6 +43,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...GROWING_MUTANTS,
   ...MOVE_MUTANTS,
   ...COLLECTION_MUTANTS,
+  ...COLLECTION_SNAPSHOT_MUTANTS,
   ...UPGRADE_MUTANTS,
   ...CLOCK_MUTANTS,
   ...SECOND_LOSS_MUTANTS,

@@ -26,6 +26,7 @@ import { REDIS_PORT, type SimNode } from '../cluster/sim-node.ts'
 import type { FaultKind } from '../faults/fault-plan.ts'
 import { Nemesis, type NemesisCounts } from '../faults/nemesis.ts'
 import { isUpgraded } from '../faults/rolling-upgrade.ts'
+import { createSimObjectStore, type SimObjectStore } from '../object-store/object-store.ts'
 import { CollectionUsers } from '../workloads/collection-users.ts'
 import {
   KEYS_PER_GROUP,
@@ -37,6 +38,7 @@ import {
 import { KeyHistory } from '../workloads/key-history.ts'
 import { SerialClient, serialKey } from '../workloads/serial-client.ts'
 import { SlotOperator } from '../workloads/slot-operator.ts'
+import { SIM_SNAPSHOTS } from '../workloads/snapshot-user.ts'
 import { ValueLimitClient } from '../workloads/value-limit-client.ts'
 import { createSimClock } from '../world/clock.ts'
 import { createSimRandom, type SimRandom } from '../world/random.ts'
@@ -130,11 +132,14 @@ const LATE = eventTag('late-node')
 export async function runSeed(seed: number, options: SeedOptions = {}): Promise<SeedResult> {
   const random = createSimRandom(seed)
   const plan = drawSeedPlan(random.fork('plan'), options)
+  const bucket = createSimObjectStore()
   const cluster = createSimCluster({
+    bucket,
     seed,
     nodes: plan.nodes,
     node: {
       dataGroups: plan.dataGroups,
+      snapshots: SIM_SNAPSHOTS,
       logSegmentBytes: plan.logSegmentBytes,
       groupOptions: plan.groupOptions,
       heartbeatMs: plan.heartbeatMs,
@@ -147,7 +152,7 @@ export async function runSeed(seed: number, options: SeedOptions = {}): Promise<
     remembersFrames: REPEATING_KINDS.some((kind) => plan.faults.weights.has(kind)),
     ...(options.onLine === undefined ? {} : { onLine: options.onLine }),
   })
-  const run = new SeedRun(seed, plan, cluster)
+  const run = new SeedRun(seed, plan, cluster, bucket)
   try {
     return await failOnUnhandledRejection(cluster.scheduler, () => run.run())
   } catch (error) {
@@ -166,6 +171,7 @@ class SeedRun {
   readonly #seed: number
   readonly #plan: SeedPlan
   readonly #cluster: SimCluster
+  readonly #bucket: SimObjectStore
   readonly #nemesis: Nemesis
   readonly #histories: readonly KeyHistory[]
   readonly #clients: KeyClient[] = []
@@ -179,7 +185,8 @@ class SeedRun {
   #undecided = ''
   #wasMajorityTried = false
 
-  constructor(seed: number, plan: SeedPlan, cluster: SimCluster) {
+  constructor(seed: number, plan: SeedPlan, cluster: SimCluster, bucket: SimObjectStore) {
+    this.#bucket = bucket
     this.#seed = seed
     this.#plan = plan
     this.#cluster = cluster
@@ -258,6 +265,11 @@ class SeedRun {
     const reads = this.#serials.map((client, at) => client.readAll(servers[at % servers.length] as Address))
     await this.#until('every serial number is read', this.#serveMs, Promise.all(reads))
     await this.#until('every node tells all rows', this.#serveMs, this.#collections?.readAll(nodes) ?? null)
+    await this.#until(
+      'the snapshot store is emptied',
+      MOVES_MS,
+      this.#collections?.snapshots.cleanUp(this.#bucket) ?? null,
+    )
     await this.#settle()
     // A removal has ended a moment before the process of its node does, which then joins again (seed 542805).
     if (nodes.some(({ running, failure }) => running === null || failure !== null)) await this.#settle()

@@ -9,6 +9,7 @@ import { CollectionClient, type CollectionWorkload } from './collection-client.t
 import { CollectionKeeper } from './collection-keeper.ts'
 import { RenamingClient } from './renaming-client.ts'
 import { RowRaceClient } from './row-race-client.ts'
+import { SnapshotClient } from './snapshot-client.ts'
 
 export type CollectionUsersWorld = {
   /** Of a new machine. */
@@ -26,6 +27,7 @@ export class CollectionUsers {
   readonly #autoIds: AutoIdClient
   readonly #renaming: RenamingClient
   readonly #races: RowRaceClient
+  readonly snapshots: SnapshotClient
   readonly done: Promise<unknown>
 
   constructor(world: CollectionUsersWorld, workload: CollectionUsersWorkload, random: SimRandom) {
@@ -51,7 +53,8 @@ export class CollectionUsers {
     this.#autoIds = new AutoIdClient(autoIds, workload.autoIds, random.fork('auto-ids'))
     this.#renaming = new RenamingClient({ ...place('renaming'), nodes, onShard }, random.fork('renaming'))
     this.#races = new RowRaceClient({ ...place('races'), nodes, onShard }, random.fork('races'))
-    const all = [this.#races, this.#keeper, this.#autoIds, this.#renaming, ...this.#clients]
+    this.snapshots = new SnapshotClient({ ...place('snapshots'), nodes, onShard }, random.fork('snapshots'))
+    const all = [this.snapshots, this.#races, this.#keeper, this.#autoIds, this.#renaming, ...this.#clients]
     this.done = Promise.all(all.map(({ done }) => done))
   }
 
@@ -64,6 +67,7 @@ export class CollectionUsers {
     this.#keeper.stop()
     this.#autoIds.stop()
     this.#renaming.stop()
+    this.snapshots.stop()
     this.#races.stop()
     for (const client of this.#clients) client.stop()
   }
