@@ -95,18 +95,19 @@ export class SnapshotUser {
     return { ref, rows: new Map(this.#rows) }
   }
 
-  /** Returns the id of the job. */
-  restore({ ref }: ModelSnapshot): Promise<number> {
-    const target = { database: DATABASE, collection: `restored_${++this.#names}` }
-    return this.insist(async (api) => {
-      const started = (await api.jobs()).find(({ collection }) => collection === target.collection)
-      if (started !== undefined) return started.id
-      assert(
-        (await api.list(null)).some(({ name }) => name === ref.name),
-        `the acknowledged ${ref.name} is lost`,
-      )
-      return api.restore({ kind: 'snapshot', ...ref }, target)
-    })
+  /** Returns the id of the job. Each attempt has its own target, because one without a reply may still start a job. */
+  async restore({ ref }: ModelSnapshot): Promise<number> {
+    const listed = await this.insist((api) => api.list(null))
+    assert(
+      listed.some(({ name }) => name === ref.name),
+      `the acknowledged ${ref.name} is lost`,
+    )
+    return this.insist((api) =>
+      api.restore(
+        { kind: 'snapshot', ...ref },
+        { database: DATABASE, collection: `restored_${++this.#names}` },
+      ),
+    )
   }
 
   /** Waits for the job to end. Its target must then be row-exact or absent. */

@@ -23,7 +23,7 @@ export function wireSnapshots(
     collections: collections.catalog,
     router: collections.router,
     cluster: () => node.cluster.catalog,
-    shortage: () => storage.check().then(() => storage.shortage),
+    storage,
     controlRouter: () => node.routers?.cluster ?? null,
     controlGroup: () => node.groupHere(CONTROL_GROUP),
   })

@@ -16,6 +16,8 @@ const MAGIC = `HFB${FORMAT_VERSIONS.backupChunk}`
 const HEADER_BYTES = 9
 /** Whoever can write to the store can't make a reader run out of memory. */
 const PLAIN_BYTES_MAX = 64 * 1024 * 1024
+/** Float vectors shrink by less than a tenth, which is not worth decompressing them on every read. */
+const COMPRESSED_RATIO_MAX = 7 / 8
 const Flag = { compressed: 1, sealed: 2 } as const
 
 /** How the chunks of one backup are packed. */
@@ -30,7 +32,7 @@ export function chunkObject(run: string, hash: string): string {
 
 export async function packChunk({ compression, key }: ChunkCodec, plain: Uint8Array): Promise<Chunk> {
   const compressed = await compression.compress(plain)
-  const isSmaller = compressed.length < plain.length
+  const isSmaller = compressed.length <= plain.length * COMPRESSED_RATIO_MAX
   const payload = isSmaller ? compressed : plain
   const header = Buffer.alloc(HEADER_BYTES)
   header.latin1Write(MAGIC, 0)

@@ -119,7 +119,7 @@ class ExportAttempt {
       ...this.#target,
       id,
       isResumed: false,
-      beforePiece: () => stores.assertWritable(),
+      beforePiece: () => stores.checkWritable(),
       onStored: () => undefined,
       pieceBytes: options.chunkBytes,
     })

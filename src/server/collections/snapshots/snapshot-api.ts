@@ -71,7 +71,7 @@ export class SnapshotApi {
     const collections = await this.#context.collections.read()
     const collection = collectionNamed(collections, ref.database, ref.collection)
     if (collection === null) throw collectionNotFound(collections, ref)
-    await stores.assertWritable()
+    stores.assertWritable()
     const { id: collectionId, shardCount } = collection
     const id = await catalog.allocate({ kind: 'begin', name: ref.name, description, collectionId })
     try {

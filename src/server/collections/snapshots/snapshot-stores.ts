@@ -2,14 +2,18 @@
  * Opens the object stores that snapshots use. Every URL, including a client's, goes through the node's `ObjectStores`, which
  * restricts the endpoints that receive the node's credentials.
  */
-import { type StorageError, storageError } from '../../../base/errors.ts'
+import { storageError } from '../../../base/errors.ts'
 import type { Catalog } from '../../../cluster/catalog.ts'
 import type { Logger } from '../../../env/logger.ts'
 import type { BackupKey } from '../../../storage/objects/backup-key.ts'
 import type { RunSource } from '../../../storage/objects/run-reader.ts'
 import { subStore } from '../../../storage/objects/store-prefix.ts'
 import type { BackupWorld } from '../../backup/backup-options.ts'
+import type { StorageMonitor } from '../../monitoring/storage-monitor.ts'
 import type { SnapshotOptions } from './snapshot-options.ts'
+
+/** A few MiB, which the space budget's slack absorbs. */
+const CHUNKS_PER_SPACE_CHECK = 8
 
 export type StoreSources = {
   readonly logger: Logger
@@ -17,13 +21,13 @@ export type StoreSources = {
   readonly world: BackupWorld | null
   readonly key: BackupKey | null
   readonly cluster: () => Catalog | null
-  /** Measures the free space now. Resolves with why this node rejects writes that add data; null if it accepts them. */
-  readonly shortage: () => Promise<StorageError | null>
+  readonly storage: Pick<StorageMonitor, 'check' | 'shortage'>
 }
 
 export class SnapshotStores {
   readonly #sources: StoreSources
   readonly #closing = new Set<Promise<unknown>>()
+  #chunks = 0
 
   constructor(sources: StoreSources) {
     this.#sources = sources
@@ -50,11 +54,18 @@ export class SnapshotStores {
     })
   }
 
-  /** Rejects if there is no store, or if it is the data directory and that is full. */
-  async assertWritable(): Promise<void> {
+  /** Throws if there is no store, or if it is the data directory and that was full at the last check. */
+  assertWritable(): void {
+    const { options, storage } = this.#sources
     this.requireUrl()
-    const shortage = this.#sources.options.store === null ? await this.#sources.shortage() : null
-    if (shortage !== null) throw shortage
+    if (options.store === null && storage.shortage !== null) throw storage.shortage
+  }
+
+  /** Call before writing a chunk. An export into the data directory could use up the WAL's space between periodic checks. */
+  async checkWritable(): Promise<void> {
+    const { options, storage } = this.#sources
+    if (options.store === null && ++this.#chunks % CHUNKS_PER_SPACE_CHECK === 0) await storage.check()
+    this.assertWritable()
   }
 
   /** The URL from which another cluster can restore the snapshot in `directory`. Empty if there is no store. */
