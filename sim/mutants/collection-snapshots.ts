@@ -39,6 +39,11 @@ export const COLLECTION_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     edit(STEPS, ' || Number(to) <= head.next', ''),
   ),
   bug(
+    'lagging-replica-loads-a-partial-shard',
+    'a replica serves a restored shard only when it has all of it',
+    edit('src/server/collections/shard-feed.ts', 'head.next < this.#restoredNext', 'false'),
+  ),
+  bug(
     'failed-target-is-kept',
     'a failed restore removes its target',
     edit('src/vector/snapshot/change-restores.ts', 'collections: { ...collections, dropped }', 'collections'),

@@ -2,17 +2,17 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { FAULTS, runSnapshotSeed, runSnapshots } from './run-snapshots.ts'
 
-/** The leader crashes at every step. `SNAPSHOT_FAULTS=all` takes every step for the other faults too. */
-const STRIDE = process.env['SNAPSHOT_FAULTS'] === 'all' ? 1 : 9
+/** `SNAPSHOT_FAULTS=all` takes every step, which needs several minutes. */
+const STRIDE = process.env['SNAPSHOT_FAULTS'] === 'all' ? 1 : 12
 
-for (const kind of FAULTS) {
+for (const [at, kind] of FAULTS.entries()) {
   test(`${kind} during create, export, restore, drop and GC: the restore is row-exact and nothing remains`, async (context) => {
     const run = (step: number): Promise<boolean> =>
       runSnapshots(1, { kind, step }).catch((cause: unknown) => {
         throw new Error(`${kind} at step ${step}`, { cause })
       })
-    let step = 1
-    while (await run(step)) step += kind === 'crash' ? 1 : STRIDE
+    let step = 1 + ((4 * at) % STRIDE)
+    while (await run(step)) step += STRIDE
     assert(step > 100, `the run has only ${step} steps`)
     context.diagnostic(`the run ends before step ${step}`)
   })

@@ -33,7 +33,7 @@ const FREEZE_MS = 8_000
 const SLOW_EXPORT_MS = 1_300
 const LIMIT_MS = 120_000
 
-/** A random fault, followed by two restores whose workers resume late. */
+/** A random fault, followed by restores with late workers and lagging replicas. */
 export async function runSnapshotSeed(seed: number): Promise<void> {
   const random = createSimRandom(seed)
   await runSnapshots(seed, { kind: random.pick(FAULTS), step: random.between(1, STEPS) }, true)
@@ -54,6 +54,7 @@ export async function runSnapshots(seed: number, fault: StepFault, hasLateWorker
       const snapshot = await settle('a snapshot of a dropped collection', snapshotThenDrop(world))
       for (const cancels of [false, true])
         await settle('a restore with a late worker', lateWorker(world, snapshot, cancels), LIMIT_MS)
+      await settle('a restore with a lagging replica', laggingReplica(world, snapshot), LIMIT_MS)
       await checkObjects(world)
     }
     operator.close()
@@ -160,6 +161,8 @@ async function snapshotThenDrop(world: SnapshotWorld): Promise<ModelSnapshot> {
   slowDownExport(world)
   const snapshot = await user.snapshot()
   await user.admin.insist('DropCollection', ofCollection(user.collection))
+  await sleep(world.clock, SLOW_EXPORT_MS / 2)
+  await user.insist((api) => api.collectGarbage(false))
   await user.until(async () =>
     (await user.insist((api) => api.list(null))).every(({ state }) => state === 'COMMITTED') ? true : null,
   )
@@ -204,6 +207,20 @@ async function lateWorker(world: SnapshotWorld, snapshot: ModelSnapshot, cancels
     ),
   )
   await user.checkRows(collection, new Map([...snapshot.rows, ...added.map((key) => [key, true] as const)]))
+}
+
+/** One node learns that the target is published and loaded before it has applied the imports. */
+async function laggingReplica(
+  { user, cluster, clock }: SnapshotWorld,
+  snapshot: ModelSnapshot,
+): Promise<void> {
+  for (const node of cluster.nodes) {
+    node.crash('reset', true)
+    const { state, reason } = await user.checkRestore(await user.restore(snapshot), snapshot)
+    assert.equal(state, 'Completed', reason)
+    node.start()
+    await sleep(clock, SLOW_EXPORT_MS)
+  }
 }
 
 /** After one collection, the store holds exactly the bytes of the committed snapshots. */

@@ -10,6 +10,7 @@ import { createRequest, ofCollection, renameRequest } from '../workloads/row-mes
 import { hasEnded, type ModelSnapshot } from '../workloads/snapshot-user.ts'
 import {
   checkNothingRemains,
+  controlLeader,
   createSnapshotWorld,
   leaderMetric,
   type SnapshotWorld,
@@ -232,6 +233,27 @@ story('restored rows expire when the originals would have', async (scene) => {
   await user.checkRows('target', new Map([...snapshot.rows].slice(-4)))
   for (const name of ['target', user.collection])
     await user.admin.insist('DropCollection', ofCollection(name))
+})
+
+test('an export that takes longer than any leader lasts still commits', async () => {
+  const world = await createSnapshotWorld(1, 3)
+  const { user, bucket, clock } = world
+  const play = async (): Promise<number> => {
+    await user.createCollection(1)
+    for (let writes = 0; writes < 12; writes++) await user.insert()
+    bucket.setFaults(() => ({ kind: 'delay', delayMs: 400 }))
+    const { ref } = await user.snapshot()
+    let elections = 0
+    for (; (await user.insist((api) => api.describe(ref))).state === 'PENDING'; elections++) {
+      await sleep(clock, 300)
+      const leader = controlLeader(world)
+      leader?.clock?.freeze()
+      await sleep(clock, 1_000)
+      leader?.clock?.thaw()
+    }
+    return elections
+  }
+  assert((await world.settle('the export', play())) > 2)
 })
 
 test('a cluster without a shared store names the option', async () => {

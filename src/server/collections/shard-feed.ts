@@ -63,6 +63,8 @@ export class ShardFeed {
   readonly loose: SmallRecordCounter = new SmallRecordCounter()
   readonly #world: FeedWorld
   readonly #prefix: ByteString
+  /** The shard is incomplete on this replica until its head has reached this sequence. */
+  readonly #restoredNext: number
   readonly #unwatch: () => void
   #definition: ShardDefinition
   #merges: ShardMerges = NO_MERGES
@@ -87,7 +89,14 @@ export class ShardFeed {
   #timer: Timer | null = null
   #isStopped = false
 
-  constructor(world: FeedWorld, shard: ByteString, group: AnyGroup, definition: ShardDefinition) {
+  constructor(
+    world: FeedWorld,
+    shard: ByteString,
+    group: AnyGroup,
+    definition: ShardDefinition,
+    restoredNext = 0,
+  ) {
+    this.#restoredNext = restoredNext
     this.#world = world
     this.shard = shard
     this.group = group
@@ -217,6 +226,11 @@ export class ShardFeed {
       )
       if (run !== this.#run) return
       if (typeof stored?.value === 'string') head = parseHead(stored.value)
+      // The restore is published, but this replica has yet to apply some of its imports.
+      if (head.next < this.#restoredNext) {
+        this.#timer = this.#world.clock.setTimer(ARRIVAL_MS, () => this.begin())
+        return
+      }
       // Those that came meanwhile have been seen already.
       this.#pinnedBelow ??= pinnedBelow(pins?.value ?? null)
       const found = parseMerges(merges?.value ?? null)

@@ -24,7 +24,11 @@ export type FeedSources = FeedWorld & {
   readonly groupHere: (group: GroupId) => AnyGroup | null
 }
 
-type Wanted = { readonly group: AnyGroup; readonly definition: ShardDefinition }
+type Wanted = {
+  readonly group: AnyGroup
+  readonly definition: ShardDefinition
+  readonly restoredNext: number
+}
 
 export class ShardFeeds {
   readonly #sources: FeedSources
@@ -83,9 +87,10 @@ export class ShardFeeds {
       feed.stop()
       this.#feeds.delete(shard)
     }
-    for (const [shard, { group, definition }] of wanted) {
+    for (const [shard, { group, definition, restoredNext }] of wanted) {
       const feed = this.#feeds.get(shard)
-      if (feed === undefined) this.#feeds.set(shard, new ShardFeed(this.#sources, shard, group, definition))
+      if (feed === undefined)
+        this.#feeds.set(shard, new ShardFeed(this.#sources, shard, group, definition, restoredNext))
       else feed.change(definition)
     }
   }
@@ -108,7 +113,8 @@ export class ShardFeeds {
         if (loaded === null && shard !== this.#held) continue
         const owner = this.#sources.groupOf(shard)
         const group = owner === null ? null : this.#sources.groupHere(owner)
-        if (group !== null) wanted.set(shard, { group, definition })
+        if (group !== null)
+          wanted.set(shard, { group, definition, restoredNext: collection.restoredNext?.[number] ?? 0 })
       }
     }
     return wanted

@@ -41,6 +41,8 @@ export type Collection = {
   readonly indexes: readonly Index[]
   /** Set by a restore: generated keys below this may be in use, although this cluster did not assign them. */
   readonly minRowId?: number
+  /** Set by a restore: for each shard, the `next` of its head once it is complete. A replica that lags may not be there yet. */
+  readonly restoredNext?: readonly number[]
   /** Partitions whose rows are searched; null: none are, and none is in memory for that. */
   readonly loaded: readonly number[] | null
   readonly createdMs: number

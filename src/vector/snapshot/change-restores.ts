@@ -63,7 +63,7 @@ export function updateRestore(
 
 export function publishRestore(
   context: ChangeContext,
-  { job: id, epoch, descriptor }: ChangeOf<'publish'>,
+  { job: id, epoch, descriptor, restoredNext }: ChangeOf<'publish'>,
 ): SnapshotOutcome {
   const { state, collections, timeMs } = context
   const running = state.jobs.find((one) => one.id === id)
@@ -75,6 +75,7 @@ export function publishRestore(
     database: job.target.database,
     name: job.target.collection,
     loaded: null,
+    restoredNext,
     minRowId: descriptor.nextRowId,
     createdMs: timeMs,
     updatedMs: timeMs,

@@ -100,6 +100,7 @@ function begin(
     pinsShards: true,
     createdMs: timeMs,
     epoch: 0,
+    heartbeat: 0,
     progress: 0,
     exported: null,
     problem: '',
@@ -153,13 +154,17 @@ function transition(context: ChangeContext, snapshot: Snapshot, change: Transiti
     case 'abort':
       return setIf(isPending, { phase: 'DELETING' })
     case 'claimExport':
-      return setIf(isPending, { epoch: epoch + 1 })
+      return setIf(isPending, { epoch: epoch + 1, heartbeat: snapshot.heartbeat + 1 })
     case 'reportExport':
-      return setIf(isPending && change.epoch === epoch, { progress: change.progress })
+      return setIf(isPending && change.epoch === epoch, {
+        progress: change.progress,
+        heartbeat: snapshot.heartbeat + 1,
+      })
     case 'failExport':
       // The new epoch turns the attempt's objects into garbage.
       return setIf(isPending && change.epoch === epoch, {
         epoch: epoch + 1,
+        heartbeat: 0,
         progress: 0,
         problem: change.problem.slice(0, PROBLEM_CHARS_MAX),
       })

@@ -44,6 +44,7 @@ export type SnapshotChange =
       readonly job: number
       readonly epoch: number
       readonly descriptor: CollectionDescriptor
+      readonly restoredNext: readonly number[]
     }
   | { readonly kind: 'expire'; readonly keepDroppedMs: number }
 

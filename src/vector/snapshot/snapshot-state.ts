@@ -35,6 +35,8 @@ export type Snapshot = {
   readonly epoch: number
   /** Percent exported by that attempt. */
   readonly progress: number
+  /** Rises with each report of a running attempt; 0 while none has been claimed. */
+  readonly heartbeat: number
   readonly exported: ExportResult | null
   /** Why the last export attempt failed; otherwise empty. */
   readonly problem: string

@@ -141,7 +141,7 @@ class ExportAttempt {
         await this.#report(to / cut.next)
       }
       const run = await writer.finish()
-      if (run !== null) await verifyRuns(this.#target, [run], async () => undefined)
+      if (run !== null) await verifyRuns(this.#target, [run], () => this.#report(to / cut.next))
       return { from, to, run }
     } finally {
       await writer.abandon()
@@ -166,7 +166,11 @@ class ExportAttempt {
     if (clock.monotonicMs() - this.#reportedMs < REPORT_MS) return
     const { id, epoch, shardCount } = this.#snapshot
     const progress = Math.floor((99 * (this.#shards.length + shardFraction)) / shardCount)
-    await this.#retry(() => catalog.change({ kind: 'reportExport', snapshot: id, epoch, progress }))
+    const state = await this.#retry(() =>
+      catalog.change({ kind: 'reportExport', snapshot: id, epoch, progress }),
+    )
+    if (visibleSnapshot(state, id)?.epoch !== epoch)
+      throw storageError('cancelled', { message: `the export of snapshot ${id} was superseded` })
     this.#reportedMs = clock.monotonicMs()
   }
 

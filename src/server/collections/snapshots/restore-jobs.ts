@@ -31,7 +31,8 @@ export function restoreJobs(context: SnapshotContext): JobKind<RestoreJob> {
         ),
         async publish() {
           await Promise.all(targets.map(({ shard, cut }) => verifyShard(router, shard, cut)))
-          await catalog.change({ kind: 'publish', job: job.id, epoch: job.epoch, descriptor })
+          const restoredNext = shards.map(({ cut }) => cut.next)
+          await catalog.change({ kind: 'publish', job: job.id, epoch: job.epoch, descriptor, restoredNext })
         },
       }
     },

@@ -1,6 +1,9 @@
 /**
  * The background work for snapshots, on the control leader: exports, releasing shard pins, deadlines, garbage collection and
  * restore jobs. What runs is derived from the replicated state on every change, so a new leader needs no handover.
+ *
+ * An export cannot be resumed, so a node that loses leadership finishes the ones it has begun. Frequent elections would otherwise
+ * keep a large export from ever completing.
  */
 import type { Timer } from '../../../env/clock.ts'
 import { startPeriodicTask } from '../../../env/periodic-task.ts'
@@ -16,11 +19,14 @@ import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 
 const POLL_MS = 1_000
 const PARALLEL_EXPORTS = 2
+/** The leader restarts another node's export when that has not reported for this long. */
+const TAKEOVER_MS = 5_000
 /** Catches what a former leader wrote late. Drops, failed exports and leader changes trigger a collection at once. */
 const GC_INTERVAL_MS = 3_600_000
 
 export type ReconcilerSources = {
   readonly isLeader: () => boolean
+  readonly isOnlyNode: () => boolean
   /** Rereads the local replica, in case the read after its last change failed. */
   readonly refresh: () => void
   readonly onTaskCompleted: (tookMs: number) => void
@@ -31,6 +37,8 @@ export class SnapshotReconciler {
   readonly #sources: ReconcilerSources
   readonly #workers: Workers
   readonly #restores: JobRunner<RestoreJob>
+  /** The snapshots that this node is exporting now. */
+  readonly #exporting = new Set<number>()
   #poll: Timer | null = null
   #wakeUp: Timer | null = null
   #gcDueMs = 0
@@ -79,18 +87,28 @@ export class SnapshotReconciler {
   #reconcile(): void {
     // A cluster that has never used snapshots does not touch the store.
     const isActive = this.#sources.isLeader() && this.#context.catalog.known.version > 0
-    const wanted = new Map([...this.#restores.activities(isActive), ...(isActive ? this.#activities() : [])])
+    const wanted = new Map([
+      ...this.#restores.activities(isActive),
+      ...this.#exports(isActive),
+      ...(isActive ? this.#activities() : []),
+    ])
     if (!isActive) this.#requestGc()
     if (!wanted.has('snapshot GC')) this.#isGcFailing = false
     this.#workers.reconcile(wanted)
   }
 
+  *#exports(isLeader: boolean): Iterable<readonly [string, Activity]> {
+    const pending = this.#context.catalog.known.snapshots.filter(
+      ({ phase, isCaptured }) => phase === 'PENDING' && isCaptured,
+    )
+    for (const [at, { id }] of pending.entries())
+      if (this.#exporting.has(id) || (isLeader && at < PARALLEL_EXPORTS))
+        yield [`snapshot ${id} export`, (signal) => this.#export(id, signal)]
+  }
+
   *#activities(): Iterable<readonly [string, Activity]> {
     const { catalog, clock, options, stores } = this.#context
     const state = catalog.known
-    const pending = state.snapshots.filter(({ phase, isCaptured }) => phase === 'PENDING' && isCaptured)
-    for (const { id } of pending.slice(0, PARALLEL_EXPORTS))
-      yield [`snapshot ${id} export`, (signal) => this.#export(id, signal)]
     for (const snapshot of state.snapshots)
       if (snapshot.phase !== 'PENDING' && snapshot.pinsShards)
         yield [`snapshot ${snapshot.id} unpin`, () => this.#unpin(snapshot)]
@@ -102,10 +120,17 @@ export class SnapshotReconciler {
   }
 
   async #export(id: number, signal: AbortSignal): Promise<void> {
+    const { catalog, clock } = this.#context
+    const current = (): Snapshot | undefined => catalog.known.snapshots.find((one) => one.id === id)
+    const heartbeat = (): number => (this.#sources.isOnlyNode() ? 0 : (current()?.heartbeat ?? 0))
     try {
+      for (let seen = 0; heartbeat() > seen; await pause(clock, TAKEOVER_MS, signal)) seen = heartbeat()
+      if (signal.aborted || !this.#sources.isLeader()) return
+      this.#exporting.add(id)
       await exportSnapshot(this.#context, id, signal)
     } finally {
-      const snapshot = this.#context.catalog.known.snapshots.find((one) => one.id === id)
+      this.#exporting.delete(id)
+      const snapshot = current()
       // Only a first attempt that committed leaves no garbage.
       if (snapshot?.phase !== 'COMMITTED' || snapshot.epoch > 1) this.#requestGc()
     }

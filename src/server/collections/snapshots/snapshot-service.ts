@@ -42,6 +42,7 @@ export class SnapshotService {
     this.api = new SnapshotApi(this.#context, this.#stopping.signal)
     this.#reconciler = new SnapshotReconciler(this.#context, {
       isLeader: () => this.#isLeader(),
+      isOnlyNode: () => sources.cluster()?.nodes.length === 1,
       refresh: () => {
         if (catalog.needsRefresh) this.refresh()
       },
