@@ -15,7 +15,7 @@ export const JUDGE_NAMES = ['raft', 'log', 'rot', 'scrub', 'moves', 'snapshots',
 export type JudgeName = (typeof JUDGE_NAMES)[number]
 
 /** What only some seeds draw: see `PlanLimits`. */
-export const EXTRAS = ['collections', 'upgrades', 'leaps', 'losses'] as const
+export const EXTRAS = ['collections', 'upgrades', 'leaps', 'losses', 'wipes'] as const
 export type Extra = (typeof EXTRAS)[number]
 
 const RAFT_STEPS = 4_000
@@ -46,6 +46,7 @@ export async function judge(name: JudgeName, seed: number, extra?: Extra): Promi
         upgrades: extra === 'upgrades',
         leaps: extra === 'leaps',
         losses: extra === 'losses',
+        wipes: extra === 'wipes',
       })
   }
 }

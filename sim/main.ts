@@ -13,7 +13,8 @@ import { shrink } from './seeds/shrink.ts'
 const USAGE = `npm run sim -- --seed N [--trace] [--strikes K] [--clients C] [--duration-ms D]
 npm run sim -- --seeds A..B [--minutes M] [--jobs J] [--keep-going] [--twice]
 Both: whatever the seed says, [--collections], with users of collections, [--upgrades], with programs that are too old
-for their cluster, [--leaps], with a clock that is wrong by days or years, [--losses], with more damage amid a repair;
+for their cluster, [--leaps], with a clock that is wrong by days or years, [--losses], with more damage amid a repair,
+[--wipes], with wiped disks as the only fault;
 [--shrink-seconds S], how long to look for the smallest run that fails; 0: not at all`
 const SHRINK_SECONDS = '60'
 const REPORT_EVERY_MS = 10_000
@@ -32,6 +33,7 @@ async function main(): Promise<number> {
       collections: { type: 'boolean', default: false },
       upgrades: { type: 'boolean', default: false },
       leaps: { type: 'boolean', default: false },
+      wipes: { type: 'boolean', default: false },
       losses: { type: 'boolean', default: false },
       'shrink-seconds': { type: 'string', default: SHRINK_SECONDS },
       trace: { type: 'boolean', default: false },

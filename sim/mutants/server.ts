@@ -33,6 +33,7 @@ export const SERVER_MUTANTS: readonly Mutant[] = [
   {
     name: 'wiped-first-node-bootstraps',
     source: 'a first node that lost its disk is restarted with its unchanged config',
+    extra: 'wipes',
     edits: [
       edit(
         'src/server/discovery/discover-cluster.ts',

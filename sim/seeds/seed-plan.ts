@@ -48,6 +48,8 @@ export type PlanLimits = {
   readonly leaps?: boolean
   /** The same: whether a machine loses more while it repairs a loss. */
   readonly losses?: boolean
+  /** Wiped disks replace the faults that the seed draws. */
+  readonly wipes?: boolean
 }
 
 const KIB = 1024
@@ -110,8 +112,9 @@ export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPl
   }
 }
 
-function drawFaults(random: SimRandom, { upgrades, leaps, losses }: PlanLimits): FaultPlan {
+function drawFaults(random: SimRandom, { upgrades, leaps, losses, wipes }: PlanLimits): FaultPlan {
   let faults = drawFaultPlan(random.fork('faults'))
+  if (wipes === true) return { ...faults, weights: new Map([['wipe', 1]]), disturbsFormation: false }
   const share = faults.weights.size === 0 ? 0 : RARE_FAULT_SHARE
   if (upgrades ?? random.fork('upgrades').chance(2 * share))
     faults = withFault(faults, random.fork('upgrade kind').chance(0.5) ? 'oldProgram' : 'rollingUpgrade')
