@@ -15,6 +15,9 @@ import type { Harm, Performers } from './harm.ts'
 const FIRST_RELEASE = 1
 const HOLD_SHARE = 0.2
 const ROLLBACK_SHARE = 0.2
+/** The last node that blocks the upgrade is often down for several polls, and returns unchanged. */
+const OUTAGE_SHARE = 0.6
+const OUTAGE_MS = 2_000
 
 export function startOnFirstRelease({ cluster, random }: Harm): void {
   for (const node of cluster.nodes) {
@@ -30,6 +33,10 @@ export const ROLLING_UPGRADE: Performers = {
     const wantsRollback = random.chance(ROLLBACK_SHARE)
     const node = random.pick(wantsRollback || pending.length === 0 ? cluster.nodes : pending)
     if (!node.isUp) return false
+    if (pending.length === 1 && pending[0] === node && random.chance(OUTAGE_SHARE)) {
+      harm.crash(node, false, OUTAGE_MS)
+      return true
+    }
     const isHeld = node.release === FIRST_RELEASE && random.chance(HOLD_SHARE)
     const canRollBack = pending.some((other) => other !== node && isFirmMember(harm, other))
     node.release = wantsRollback && canRollBack ? FIRST_RELEASE : NEWEST_RELEASE
