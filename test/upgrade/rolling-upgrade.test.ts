@@ -78,7 +78,7 @@ function untilBlockedBy(node: UpgradeNode, reason: string): Promise<void> {
 test('three nodes are upgraded one at a time under load: nothing is lost, and the version rises at the end', async (t) => {
   const cluster = await startLoadedCluster(t)
   const [n1, n2, n3] = cluster.nodes
-  await cluster.restart(n1, 'SIGTERM', 'current')
+  await cluster.restart(n1, 'SIGTERM', 'current', `--snapshot-store=${n1.directory}-snapshots`)
   await withClients(n1.directory, (_redis, milvus) => exerciseVersion1(milvus))
   await n1.cli('cluster', 'move', '0-2000', '2', '--wait')
   await until(
