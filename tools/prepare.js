@@ -23,7 +23,16 @@ function run(command, args) {
 /** The flags override settings that the outer npm command passes down in the environment. */
 const npm = (...args) => run('npm', [...args, '--global=false', '--location=project', '--dry-run=false'])
 
-const isPacking = process.env.npm_command === 'pack'
+// To build a git dependency, npm runs a nested `npm install` (marked by this variable) that inherits `--global`.
+// It links the temporary clone into the global directory, and the installation then breaks with ENOENT errors.
+if (process.env._PACOTE_NO_PREPARE_ !== undefined && process.env.npm_config_global === 'true') {
+  console.error(
+    'npm cannot install Holdfast globally from a git URL; run `npm pack URL` and install the tarball.',
+  )
+  process.exit(1)
+}
+
+const isPacking = process.env.npm_command === 'pack' || ROOT.includes('/_cacache/tmp/git-clone')
 if (!isInstalled('commander') || (isPacking && !isInstalled('typescript'))) {
   // npm installs no dependencies in a checkout that it links or packs. `npm ci` runs this script again.
   npm('ci', '--include=dev', '--prefix', ROOT)

@@ -40,8 +40,8 @@ type Job = {
 
 /** Ends only a job that hangs: a slow host is not a failure. */
 const JOB_TIMEOUT_MS = 600_000
-/** Background jobs yield the CPU to the tests that depend on real time. */
-const LOW_PRIORITY = ['nice', '-n', '10']
+/** Background jobs yield the CPU to the tests that depend on real time. Any lower, and a busy host starves them. */
+const LOW_PRIORITY = ['nice', '-n', '5']
 const NODE_TEST = [process.execPath, '--test', '--test-reporter=spec']
 /** Enough for the workers to finish together; each further batch repeats module loading and JIT warm-up. */
 const VIRTUAL_TIME_BATCHES = 10

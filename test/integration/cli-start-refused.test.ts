@@ -1,6 +1,6 @@
 /** Starts that must fail: one clear line with a code, what to do, exit code 1, and nothing changed. */
 import assert from 'node:assert/strict'
-import { execFile } from 'node:child_process'
+import { execFile, spawnSync } from 'node:child_process'
 import { chmod, mkdir, mkdtemp, readdir, readFile, rename, rm, rmdir, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -138,6 +138,12 @@ test('a directory that can not be written is refused', async (t) => {
   await chmod(directory, 0o555)
   // Root may write everywhere: as root, the node runs as somebody else.
   const options = process.getuid?.() === 0 ? { userId: NOBODY } : {}
+  if (
+    'userId' in options &&
+    spawnSync('test', ['-r', import.meta.filename], { uid: NOBODY, gid: NOBODY }).status === 1
+  ) {
+    return t.skip('as root, needs a checkout that other users can read')
+  }
   const err = await refusal(t, directory, [], options)
   assert.match(err, /9004 dataDirectoryNotWritable: can't write in the data directory .*EACCES/)
   await chmod(directory, 0o755)

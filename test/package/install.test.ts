@@ -3,7 +3,7 @@
  * Needs Linux and an npm registry. The git URL installs HEAD, without uncommitted changes.
  */
 import assert from 'node:assert/strict'
-import { globSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { copyFileSync, globSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
@@ -34,6 +34,16 @@ function shellIn(project: string, version: string): Shell {
   return { cwd: join(scratch, project), nodeBin: version === PINNED ? dirname(process.execPath) : installed }
 }
 
+/** Type-checks library-consumer.ts and the package's declarations: `skipLibCheck` is off. */
+async function installAndCompile(project: string, source: string): Promise<void> {
+  const shell = shellIn(project, OLDEST)
+  const tools = ['typescript', '@types/node'].map((name) => `${name}@${MANIFEST.devDependencies[name]}`)
+  await createProject(shell, source, ...tools)
+  copyFileSync(join(import.meta.dirname, 'library-consumer.ts'), join(shell.cwd, 'main.ts'))
+  const flags = '--strict --module nodenext --target es2022 --types node --skipLibCheck false'.split(' ')
+  await run(shell, 'node_modules/.bin/tsc', ...flags, 'main.ts')
+}
+
 before(async () => {
   const versions = [...SUPPORTED, UNSUPPORTED].filter((version) => version !== PINNED)
   await Promise.all([
@@ -41,8 +51,8 @@ before(async () => {
     run({ ...shellIn('', PINNED), cwd: ROOT }, 'npm', 'pack', '--pack-destination', scratch),
   ])
   await Promise.all([
-    createProject(shellIn('tarball', OLDEST), tarball),
-    createProject(shellIn('git', OLDEST), `git+${pathToFileURL(ROOT).href}`),
+    installAndCompile('tarball', tarball),
+    installAndCompile('git', `git+${pathToFileURL(ROOT).href}`),
   ])
 })
 
@@ -88,6 +98,25 @@ describe('the installed package', { concurrency: 2 }, () => {
       })
     })
   }
+
+  for (const project of ['tarball', 'git']) {
+    for (const version of SUPPORTED) {
+      it(`as a library (${project}), Node.js ${version}`, async () => {
+        const { stdout, stderr } = await run(
+          shellIn(project, version),
+          'node',
+          'main.js',
+          `library-${version}`,
+        )
+        assert.deepEqual([stdout, stderr], ['hello\n', ''])
+      })
+    }
+  }
+
+  it(`as a library, open() rejects on Node.js ${UNSUPPORTED}`, async () => {
+    const program = run(shellIn('tarball', UNSUPPORTED), 'node', 'main.js', 'unsupported')
+    await assert.rejects(program, { stderr: /HoldfastError: Holdfast needs Node.js 22/ })
+  })
 
   it(`refuses Node.js ${UNSUPPORTED} in one sentence`, async () => {
     await assert.rejects(holdfast(shellIn('tarball', UNSUPPORTED), 'start'), {
