@@ -44,6 +44,7 @@ import { createSimClock } from '../world/clock.ts'
 import { createSimRandom, type SimRandom } from '../world/random.ts'
 import { eventTag } from '../world/scheduler.ts'
 import { failOnUnhandledRejection } from '../world/unhandled-rejection.ts'
+import { runFullDiskSeed } from './full-disk-seed.ts'
 import { NodeStories } from './node-stories.ts'
 import { drawSeedPlan, type PlanLimits, type SeedPlan } from './seed-plan.ts'
 
@@ -104,6 +105,8 @@ export type SeedOptions = PlanLimits & {
   readonly onLine?: (line: string) => void
 }
 
+/** One seed in so many also runs a cluster on disks that its workload fills. */
+const FULL_DISK_SEEDS = 20
 const FORM_MS = 30_000
 /** Beside the elections that it may take. */
 const SERVE_MS = 10_000
@@ -154,11 +157,19 @@ export async function runSeed(seed: number, options: SeedOptions = {}): Promise<
   })
   const run = new SeedRun(seed, plan, cluster, bucket)
   try {
-    return await failOnUnhandledRejection(cluster.scheduler, () => run.run())
+    const result = await failOnUnhandledRejection(cluster.scheduler, () => run.run())
+    if (seed % FULL_DISK_SEEDS === 0 && options.durationMs === undefined) await fillDisks(seed, options)
+    return result
   } catch (error) {
     const failed = { ...run.size, story: run.story(options.storyLines ?? 60) }
     throw new SeedFailure(seed, cluster.scheduler.nowMs, failed, error)
   }
+}
+
+function fillDisks(seed: number, options: SeedOptions): Promise<void> {
+  return runFullDiskSeed(seed, options).catch((cause: unknown) => {
+    throw new Error('the full-disk run of this seed failed; --trace shows its log', { cause })
+  })
 }
 
 function diskLatencyMs(plan: SeedPlan, random: SimRandom, operation: DiskOperation, host: string): number {
