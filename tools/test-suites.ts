@@ -51,6 +51,7 @@ const SCENARIOS = [
   'test/integration/full-disk.test.ts',
   'test/integration/history-checker.test.ts',
   'test/integration/library-lifecycle.test.ts',
+  'test/integration/library-snapshots.test.ts',
   'test/integration/milvus-failover.test.ts',
   'test/integration/moving-slots.test.ts',
   'test/integration/power-cut.test.ts',

@@ -21,7 +21,7 @@ export const COLLECTION_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     edit(
       `${SNAPSHOTS}/restore-jobs.ts`,
       'const targets = shards.map(',
-      'const targets = shards.slice(job.epoch > 1 ? 1 : 0).map(',
+      'const targets = shards.slice(0, job.epoch > 1 ? -1 : undefined).map(',
     ),
   ),
   bug(

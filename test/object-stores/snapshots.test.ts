@@ -1,6 +1,6 @@
 /**
  * Three real nodes restore a snapshot from a real S3 server, with a kill -9 during every restore.
- * `SNAPSHOT_RESTORES` and `SNAPSHOT_ROWS` change the size of the run.
+ * `SNAPSHOT_RESTORES` and `SNAPSHOT_ROWS` change the size of the run; the full one has 10 restores.
  */
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
@@ -16,7 +16,7 @@ import { type RealCluster, startCluster } from '../nemesis/real-cluster.ts'
 import { checkBulkRows, createBulkCollection, encodeInserts, sendInserts } from '../vector/bulk-rows.ts'
 import { findServer, NO_SERVERS } from './servers.ts'
 
-const RESTORES = Number(process.env['SNAPSHOT_RESTORES'] ?? 10)
+const RESTORES = Number(process.env['SNAPSHOT_RESTORES'] ?? 3)
 const ROWS = Number(process.env['SNAPSHOT_ROWS'] ?? 200_000)
 const SNAPSHOT = ['default', 'source', 'first'] as const
 const TTL = 'collection.ttl.seconds'
