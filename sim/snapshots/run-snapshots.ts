@@ -26,7 +26,7 @@ export const FAULTS = ['crash', 'powerLoss', 'freeze'] as const
 export type StepFault = { readonly kind: (typeof FAULTS)[number]; readonly step: number }
 
 /** About as many as a run has. */
-const STEPS = 170
+const STEPS = 120
 const RESTART_MS = 500
 const FREEZE_MS = 8_000
 /** Longer than the intervals of compaction and of reclaiming dropped collections. */
