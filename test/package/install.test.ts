@@ -34,12 +34,12 @@ function shellIn(project: string, version: string): Shell {
   return { cwd: join(scratch, project), nodeBin: version === PINNED ? dirname(process.execPath) : installed }
 }
 
-/** Type-checks library-consumer.ts and the package's declarations: `skipLibCheck` is off. */
+/** Type-checks library-consumer.mts and the package's declarations: `skipLibCheck` is off. */
 async function installAndCompile(project: string, source: string): Promise<void> {
   const shell = shellIn(project, OLDEST)
   const tools = ['typescript', '@types/node'].map((name) => `${name}@${MANIFEST.devDependencies[name]}`)
   await createProject(shell, source, ...tools)
-  copyFileSync(join(import.meta.dirname, 'library-consumer.ts'), join(shell.cwd, 'main.ts'))
+  copyFileSync(join(import.meta.dirname, 'library-consumer.mts'), join(shell.cwd, 'main.ts'))
   const flags = '--strict --module nodenext --target es2022 --types node --skipLibCheck false'.split(' ')
   await run(shell, 'node_modules/.bin/tsc', ...flags, 'main.ts')
 }
