@@ -54,15 +54,18 @@ export class SpaceReclaimer {
   #pausedUntilMs = 0
   #retryAtMs = 0
   #failures = 0
-  #isCompacting = false
+  /** The compaction in progress, and the `writtenBytes` of its replica up to which writes leave it enough space. */
+  #compacting: { readonly group: AnyGroup; readonly writtenBytesMax: number } | null = null
   #isRunning = false
 
   constructor(sources: ReclaimerSources) {
     this.#sources = sources
   }
 
-  get isCompacting(): boolean {
-    return this.#isCompacting
+  /** A compaction is running, and further writes would take the space that it needs. */
+  get needsFreeSpace(): boolean {
+    const compacting = this.#compacting
+    return compacting !== null && compacting.group.store.writtenBytes >= compacting.writtenBytesMax
   }
 
   /** On a full disk, writes since the last compaction have taken as much of the compaction headroom as they may. */
@@ -133,7 +136,10 @@ export class SpaceReclaimer {
     const deletedBytes = deletedBytesOf(group, usage)
     const { replacedBytes, writtenBytes } = group.store
     const freeBytes = space.freeBytes + usage.temporaryBytes
-    this.#isCompacting = true
+    this.#compacting = {
+      group,
+      writtenBytesMax: writtenBytes + planSpace(space.totalBytes).resumeMarginBytes / 2,
+    }
     try {
       await group.store.flushAll()
       const outcome = await engineSpace.compact(groupEngineName(group.id), freeBytes)
@@ -166,7 +172,7 @@ export class SpaceReclaimer {
       group.store.engineFailed(error)
     } finally {
       await measure()
-      this.#isCompacting = false
+      this.#compacting = null
     }
   }
 }

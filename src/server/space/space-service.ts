@@ -78,7 +78,7 @@ export class SpaceService implements SpaceGate, DiskPressure {
   }
 
   get isReclaiming(): boolean {
-    return this.monitor.budget.isTight && this.#reclaimer?.isCompacting === true
+    return this.monitor.budget.isTight && this.#reclaimer?.needsFreeSpace === true
   }
 
   get canRewrite(): boolean {
