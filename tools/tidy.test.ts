@@ -11,6 +11,7 @@ const SOUND: readonly SourceFile[] = [
     text: 'See [the map](ARCHITECTURE.md#layers), [code](src/raft/) and [them](https://example.org/x).\n',
   },
   { path: 'ARCHITECTURE.md', text: '# Layers\n' },
+  { path: 'docs/wal.md', text: "# Torn writes\n## A `frame`'s CRC\n## Torn writes\n" },
   {
     path: 'src/cli/main.js',
     text: "#!/usr/bin/env node\n/** Starts. */\nimport '../raft/raft.ts'\nawait Promise.resolve()\n",
@@ -53,10 +54,17 @@ const PLANTED: readonly (readonly [keyof typeof RULES, string, string])[] = [
   ['words', 'package-lock.json', '{ "resolved": "https://mirror/x.tgz" }\n'],
   ['deadFiles', 'src/raft/dead.ts', '/** Nobody wants me. */\nexport const x = 1\n'],
   ['links', 'docs/x.md', 'See [gone](../GONE.md).\n'],
+  ['links', 'docs/x.md', 'See [gone](../ARCHITECTURE.md#gone).\n'],
+  ['links', 'docs/x.md', '```sh\n# comment\n```\nSee [no heading](#comment).\n'],
+  ['links', 'src/server/x.ts', "/** X. */\nconst hint = 'See docs/gone.md.'\n"],
+  ['links', 'src/server/x.ts', '/** See docs/wal.md#gone. */\n'],
+  ['links', 'src/server/x.ts', '/**\n * See docs/wal.md,\n * "Gone".\n */\n'],
 ]
 
 /** What the rules must not mind. */
 const ALLOWED: readonly (readonly [string, string])[] = [
+  ['docs/x.md', '# Top\n[a](#top) [b](wal.md#a-frames-crc) [c](wal.md#torn-writes-1)\n'],
+  ['src/server/x.ts', '/** See docs/wal.md, "Torn writes", and docs/wal.md#torn-writes. */\n'],
   ['sim/x.ts', '/** X. */\n// TODO(storage): shrink segments\n'],
   ['sim/x.ts', '/** X. */\n// oxlint-disable-next-line no-console -- the command prints\n'],
   ['sim/x.ts', '/** X. */\n// @ts-expect-error the types leave this out\n'],

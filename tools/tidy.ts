@@ -8,6 +8,7 @@
 import path from 'node:path'
 import { readSourceFiles, type SourceFile } from './source-files.ts'
 import { findFunctions } from './tidy-functions.ts'
+import { findBrokenLinks } from './tidy-links.ts'
 
 export type Finding = { readonly path: string; readonly line: number; readonly message: string }
 type Rule = (files: readonly SourceFile[]) => readonly Finding[]
@@ -127,20 +128,6 @@ function findDeadFiles(files: readonly SourceFile[]): readonly Finding[] {
   }))
 }
 
-/** Relative links of Markdown pages, without their fragments. */
-function findBrokenLinks(files: readonly SourceFile[]): readonly Finding[] {
-  const known = new Set(files.flatMap(({ path: each }) => [each, ...foldersOf(each)]))
-  return perFile(/[.]md$/, ({ path: page, text }) =>
-    text.split('\n').flatMap((line, index) =>
-      [...line.matchAll(/\]\(([^)\s#]+)(#[^)]*)?\)/g)]
-        .map(([, target = '']) => target)
-        .filter((target) => !/^[a-z]+:/.test(target))
-        .filter((target) => !known.has(path.posix.join(path.posix.dirname(page), target).replace(/\/$/, '')))
-        .map((target) => ({ line: index + 1, message: `the link to ${target} leads nowhere` })),
-    ),
-  )(files)
-}
-
 function perFile(where: RegExp, check: (file: SourceFile) => readonly Omit<Finding, 'path'>[]): Rule {
   return (files) =>
     files
@@ -150,11 +137,6 @@ function perFile(where: RegExp, check: (file: SourceFile) => readonly Omit<Findi
 
 function findLines(text: string, pattern: RegExp, message: string): readonly Omit<Finding, 'path'>[] {
   return text.split('\n').flatMap((line, index) => (pattern.test(line) ? [{ line: index + 1, message }] : []))
-}
-
-function foldersOf(file: string): readonly string[] {
-  const parts = file.split('/').slice(0, -1)
-  return parts.map((_, index) => parts.slice(0, index + 1).join('/'))
 }
 
 function countLines(text: string): number {
