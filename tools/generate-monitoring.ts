@@ -26,7 +26,7 @@ export function renderMonitoringReference(): string {
 
 <!-- Written by \`npm run generate\` from src/server/alerts/alert-rules.ts and the metrics themselves. Do not edit. -->
 
-How to use them is in [docs/operations/monitoring.md](../operations/monitoring.md).
+For setup, see [docs/operations/monitoring.md](../operations/monitoring.md).
 
 ## Alerts
 
@@ -37,7 +37,7 @@ ${ALERT_RULES.map(renderRow).join('\n')}
 ${ALERT_RULES.map(renderAlert).join('\n')}
 ## Metrics
 
-| metric | kind | labels | what |
+| metric | kind | labels | description |
 |---|---|---|---|
 ${allMetrics().map(renderMetric).join('\n')}
 `

@@ -11,20 +11,19 @@ groups:
           severity: warning
         annotations:
           summary: More than 10 errors in a minute
-          description: Clients are refused, or the node fights with its disk, its network or its peers.
-          action: "See which errors they are: `holdfast_errors_total` has their codes, `holdfast explain CODE`
-            says what each wants. The log has a line for those that no client was told."
+          description: Client requests are failing, or the node has disk, network or peer errors.
+          action: Find the codes in `holdfast_errors_total` and run `holdfast explain CODE`. Background errors
+            are in the log.
       - alert: HoldfastDataCorruption
         expr: holdfast_errors_per_hour{type="corruption"} > 0
         labels:
           severity: critical
         annotations:
-          summary: Damaged data was found within the last hour
-          description: Bytes on the disk are not those that were written, or a replica differs from the
-            others. Damage is never returned as data, and is repaired from the peers where there are
-            any; but a disk that did it once does it again.
-          action: Read the log line for the file and the place. Check the disk (SMART, kernel log) and the
-            memory, and replace the node on another machine if either is in doubt.
+          summary: Data corruption was detected within the last hour
+          description: Stored data failed a checksum, or a replica diverged. Corrupt data is never returned
+            and is repaired from peers if possible, but the disk may be failing.
+          action: Find the file and offset in the log. Check the disk (SMART, kernel log) and the memory, and
+            replace the host if either is suspect.
       - alert: HoldfastRecoveryFailed
         expr: holdfast_storage_state{state="degraded"} > 0
         for: 300s
@@ -32,29 +31,28 @@ groups:
           severity: critical
         annotations:
           summary: Storage has not recovered within 5 minutes
-          description: A part of the node takes no writes, or waits for its peers. It tries again by itself,
-            and its groups go on with the other replicas as long as those are a majority.
-          action: "`/healthz?format=json` has the cause for each part: make room, mend the disk, or bring the
-            missing peers back. It recovers without a restart; the command `RESUME` tries at once."
+          description: A storage component rejects writes or is waiting for peers. The node keeps retrying,
+            and its groups stay available while the other replicas have a quorum.
+          action: See `/healthz?format=json` for the cause, then free space, repair the disk or start the
+            missing peers. No restart is needed; `RESUME` retries immediately.
       - alert: HoldfastStorageNeedsOperator
         expr: holdfast_storage_state{state="needs-operator"} > 0
         labels:
           severity: critical
         annotations:
-          summary: Storage will not recover by itself
-          description: A replica of this node has stopped, or waits for peers that can not help it. One more
-            lost replica may cost the group its majority.
-          action: "`/healthz?format=json` has the cause and what to do. Remove it, then send `RESUME`; if that
-            does not help, replace the node by one on an empty data directory."
+          summary: Storage recovery needs an operator
+          description: A replica has stopped, or its peers cannot repair it. Another failure may cause quorum
+            loss.
+          action: Fix the cause shown by `/healthz?format=json`, then send `RESUME`. If that fails, replace
+            the node, using an empty data directory.
       - alert: HoldfastBackupFailed
         expr: holdfast_backup_failed > 0
         labels:
           severity: warning
         annotations:
-          summary: The newest backup that this node tried to make has failed
-          description: The backups there are were left as they are, and grow older. One that is scheduled is
-            tried again after five minutes.
-          action: "`holdfast backup status` has the cause and what to do about it."
+          summary: The last backup attempt on this node failed
+          description: Existing backups are unchanged. A scheduled backup is retried after five minutes.
+          action: Run `holdfast backup status` for the cause and remedy.
       - alert: HoldfastSnapshotStoreFailing
         expr: holdfast_snapshot_store_failures > 0
         for: 60s
@@ -90,9 +88,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: This node knows no leader of a group
-          description: Commands for the group wait and then fail. If all nodes say so, a majority of the
-            replicas is gone or can not reach each other; if one does, it is cut off.
+          summary: A group has no known leader
+          description: Commands for the group time out. If all nodes report this, the group has lost quorum;
+            if one does, that node is partitioned.
           action: Start the missing nodes and check the network between the peer ports. Nothing acknowledged
             is lost meanwhile.
       - alert: HoldfastReplicaUnhealthy
@@ -101,9 +99,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: A replica on this node can not use its state
-          description: It takes no writes, and the group has one failure less to spare.
-          action: "`holdfast status` says why. Most causes end by themselves or with the trouble of the disk."
+          summary: A replica on this node is unhealthy
+          description: It rejects writes, and the group tolerates one failure fewer.
+          action: Run `holdfast status` for the cause. The replica usually recovers when the disk does.
       - alert: HoldfastNodeUnreachable
         expr: holdfast_node_state{state="unreachable"} > 0
         for: 60s
@@ -111,8 +109,8 @@ groups:
           severity: warning
         annotations:
           summary: This node has no connection to another member
-          description: The other node is down, frozen or cut off. Its groups have one failure less to spare.
-          action: Start it again, or look at the network between the two peer ports.
+          description: The other node is down, paused or partitioned. Its groups tolerate one failure fewer.
+          action: Restart it, or check connectivity between the peer ports.
       - alert: HoldfastLogStalled
         expr: holdfast_waiting_seconds{operation="log-append"} > 5 or
           (holdfast_waiting_seconds{operation="log-append"} > 1 and ignoring (alertname, alertstate,
@@ -120,10 +118,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: A write of the log has not returned for 5 seconds
-          description: The disk stands still without an error. Leadership moves away where there is another
-            replica.
-          action: Look for other heavy users of the disk, a failing disk, or a storage network that is gone.
+          summary: A WAL write has been pending for 5 seconds
+          description: The disk is stalled. Leadership moves to another replica if there is one.
+          action: Check for I/O contention, a failing disk or a storage network outage.
       - alert: HoldfastEngineStalled
         expr: holdfast_waiting_seconds{operation="engine-flush"} > 30 or
           (holdfast_waiting_seconds{operation="engine-flush"} > 1 and ignoring (alertname,
@@ -131,9 +128,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: The engine has not taken a batch for 30 seconds
-          description: What is committed stays in memory and in the log until both are full; then writes wait.
-          action: "As for a stalled log: the disk is overloaded or failing."
+          summary: An engine write has been pending for 30 seconds
+          description: Committed entries accumulate in memory and in the WAL until writes block.
+          action: Check for an overloaded or failing disk.
       - alert: HoldfastDiskLow
         expr: holdfast_storage_available_bytes / holdfast_storage_size_bytes < 0.3 or
           (holdfast_storage_available_bytes / holdfast_storage_size_bytes < 0.33 and ignoring
@@ -143,9 +140,9 @@ groups:
           severity: warning
         annotations:
           summary: Less than 30 % of the space of the data directory's file system is available
-          description: On a full disk a node refuses writes and hands its leadership over; reads go on.
+          description: On a full disk a node rejects writes and transfers leadership; reads continue.
           action: Delete data or other files, enlarge the file system, or move the node to a larger one.
-            Writes go on by themselves once there is room.
+            Writes then resume automatically.
       - alert: HoldfastDiskCritical
         expr: holdfast_storage_available_bytes / holdfast_storage_size_bytes < 0.1 or
           (holdfast_storage_available_bytes / holdfast_storage_size_bytes < 0.12 and ignoring
@@ -156,9 +153,9 @@ groups:
           severity: critical
         annotations:
           summary: Less than 10 % of the space of the data directory's file system is available
-          description: On a full disk a node refuses writes and hands its leadership over; reads go on.
+          description: On a full disk a node rejects writes and transfers leadership; reads continue.
           action: Delete data or other files, enlarge the file system, or move the node to a larger one.
-            Writes go on by themselves once there is room.
+            Writes then resume automatically.
       - alert: HoldfastInodesLow
         expr: holdfast_storage_free_inodes / holdfast_storage_inodes < 0.3 or (holdfast_storage_free_inodes
           / holdfast_storage_inodes < 0.33 and ignoring (alertname, alertstate, severity)
@@ -168,9 +165,9 @@ groups:
           severity: warning
         annotations:
           summary: Less than 30 % of the inodes of the data directory's file system is available
-          description: "Without inodes no file can be created, whatever the free space: the node refuses
-            writes."
-          action: Find the folder with the many small files on this file system; it is hardly one of Holdfast.
+          description: Without free inodes the node cannot create files and rejects writes.
+          action: Find the directory with many small files on this file system; it is unlikely to belong to
+            Holdfast.
       - alert: HoldfastInodesCritical
         expr: holdfast_storage_free_inodes / holdfast_storage_inodes < 0.1 or (holdfast_storage_free_inodes
           / holdfast_storage_inodes < 0.12 and ignoring (alertname, alertstate, severity)
@@ -180,9 +177,9 @@ groups:
           severity: critical
         annotations:
           summary: Less than 10 % of the inodes of the data directory's file system is available
-          description: "Without inodes no file can be created, whatever the free space: the node refuses
-            writes."
-          action: Find the folder with the many small files on this file system; it is hardly one of Holdfast.
+          description: Without free inodes the node cannot create files and rejects writes.
+          action: Find the directory with many small files on this file system; it is unlikely to belong to
+            Holdfast.
       - alert: HoldfastReplicaLag
         expr: holdfast_group_replica_lag_entries > 10000 or (holdfast_group_replica_lag_entries > 1000 and
           ignoring (alertname, alertstate, severity)
@@ -192,10 +189,8 @@ groups:
           severity: warning
         annotations:
           summary: A replica is more than 10,000 entries behind its leader
-          description: It can not take over, and a snapshot will be sent when the log no longer reaches back
-            so far.
-          action: Check that the node runs; if it does, its disk or its network is slower than the writes that
-            come in.
+          description: It cannot become leader, and will need a snapshot once the log is compacted.
+          action: Check that the node is running and that its disk and network keep up with the write rate.
       - alert: HoldfastApplyLag
         expr: holdfast_group_apply_lag_entries > 10000 or (holdfast_group_apply_lag_entries > 1000 and
           ignoring (alertname, alertstate, severity)
@@ -204,9 +199,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: More than 10,000 committed entries wait to be applied here
-          description: Reads at this node wait. The processor or the engine does not keep up with the writes.
-          action: Look at the processor, `holdfast_event_loop_busy_ratio` and the latencies of the engine.
+          summary: More than 10,000 committed entries are not yet applied on this node
+          description: Reads on this node are delayed, because the CPU or the engine cannot keep up with writes.
+          action: Check CPU usage, `holdfast_event_loop_busy_ratio` and engine latency.
       - alert: HoldfastEventLoopDelay
         expr: holdfast_event_loop_delay_seconds{quantile="0.99"} > 0.1 or
           (holdfast_event_loop_delay_seconds{quantile="0.99"} > 0.05 and ignoring (alertname,
@@ -215,7 +210,6 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The main loop turns more than 100 ms late
-          description: Every command waits as long, and followers begin to doubt the leader.
-          action: "Find what takes the processor: other processes, too small a CPU quota, or commands over
-            huge values (`SLOWLOG GET`)."
+          summary: Event loop delay exceeds 100 ms
+          description: Every command on this node is delayed.
+          action: Check for CPU contention, a low CPU quota, or commands on large values (`SLOWLOG GET`).

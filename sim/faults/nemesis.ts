@@ -421,7 +421,5 @@ function isOf(core: ReadonlySet<string>, nodes: readonly SimNode[], host: string
 
 /** A start that only came too early: whoever started the process starts it again. */
 function isTransient(failure: unknown): boolean {
-  return /not founded yet|could not be founded|while it was starting|before it could join/.test(
-    String(failure),
-  )
+  return /not founded yet|bootstrap failed|while it was starting|before it could join/.test(String(failure))
 }

@@ -41,7 +41,7 @@ const CLIENT_PAUSE_MS_MAX = 200
 const OPERATOR_PAUSE_MS_MAX = 200
 const CLEARING_PAUSE_MS_MAX = 40
 const READ_SHARE = 0.2
-const REASONS_TO_BEGIN_AGAIN = /does not answer|another node leads|it was cancelled|does not take move/
+const REASONS_TO_BEGIN_AGAIN = /does not answer|another node leads|it was cancelled|rejected move/
 
 /** Throws, saying what broke. */
 export function runMoves(seed: number): Promise<MovesResult> {

@@ -255,8 +255,7 @@ test('a restore that dies at any point leaves nothing that starts, or all of it;
       const isOver = (): boolean => node.startFailure !== null || node.running !== null
       await cluster.runUntil('it starts or refuses', isOver, SERVING_MS)
       assert.equal(node.running !== null, isWhole, `event ${Math.floor(at)}`)
-      if (!isWhole)
-        assert.match(String(node.startFailure), /restore into the data directory was not finished/)
+      if (!isWhole) assert.match(String(node.startFailure), /data directory holds an incomplete restore/)
       node.crash('reset', false)
     }
     if (!isWhole) node.start(restoring(bucket, manifest))

@@ -95,5 +95,5 @@ function record(value: unknown): Record<string, unknown> {
 }
 
 function malformed(what: string): TypeError {
-  return new TypeError(`not an error in plain form: ${what}`)
+  return new TypeError(`invalid serialized error: ${what}`)
 }

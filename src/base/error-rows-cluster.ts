@@ -12,7 +12,7 @@ export const CLUSTER_ERRORS = {
     redis: 'READONLY',
     httpStatus: 503,
     what: 'This replica is not the leader of its group; nothing was changed.',
-    hint: 'Send the request to the leader the message names, or to any gateway, which finds it.',
+    hint: 'Send the request to the leader or to any gateway.',
   },
   noLeader: {
     code: 8002,
@@ -21,7 +21,7 @@ export const CLUSTER_ERRORS = {
     redis: 'CLUSTERDOWN',
     httpStatus: 503,
     what: 'The group has no leader at the moment; nothing was changed.',
-    hint: 'An election takes well under a second: retry. If it lasts, see code 8003.',
+    hint: 'Retry; an election usually takes less than a second. If the error persists, see code 8003.',
   },
   groupUnavailable: {
     code: 8003,
@@ -30,7 +30,7 @@ export const CLUSTER_ERRORS = {
     redis: 'CLUSTERDOWN',
     httpStatus: 503,
     what: 'The group cannot reach a majority of its replicas; nothing was changed.',
-    hint: 'Start the missing nodes, or restore the network between them; the group goes on by itself. holdfast status names them.',
+    hint: 'Start the missing nodes or restore connectivity; the group recovers automatically. holdfast status lists them.',
   },
   // Permanent, so that no layer repeats it: the write may have happened.
   outcomeUnknown: {
@@ -39,8 +39,8 @@ export const CLUSTER_ERRORS = {
     healsByItself: false,
     redis: 'ERR',
     httpStatus: 504,
-    what: 'The write was sent and its result is not known: it may or may not have happened.',
-    hint: 'Read before you repeat a write that must not happen twice; a client with a session repeats it safely.',
+    what: 'The outcome of the write is unknown: it may or may not have been applied.',
+    hint: 'Read the data before retrying a write that is not idempotent. Retries within a session are safe.',
   },
   sessionExpired: {
     code: 8005,
@@ -58,7 +58,7 @@ export const CLUSTER_ERRORS = {
     redis: 'CLUSTERDOWN',
     httpStatus: 503,
     what: 'No group serves the hash slot of the key.',
-    hint: 'Give the slot to a group (holdfast cluster move); a cluster that is just starting does it by itself.',
+    hint: 'Assign the slot with holdfast cluster move. A starting cluster assigns its slots automatically.',
   },
   slotMoving: {
     code: 8007,
@@ -66,8 +66,8 @@ export const CLUSTER_ERRORS = {
     healsByItself: true,
     redis: 'TRYAGAIN',
     httpStatus: 503,
-    what: 'The hash slot is being handed over to another group; nothing was changed.',
-    hint: 'Retry: the hand-over takes a fraction of a second.',
+    what: 'The hash slot is migrating to another group; nothing was changed.',
+    hint: 'Retry; the handover takes a fraction of a second.',
   },
   valueTooLarge: {
     code: 8008,
@@ -93,8 +93,8 @@ export const CLUSTER_ERRORS = {
     healsByItself: true,
     redis: 'LOADING',
     httpStatus: 503,
-    what: 'This replica is still reading its log or receiving a snapshot.',
-    hint: 'Retry, or ask another node; holdfast status shows how far it is.',
+    what: 'This replica is replaying its WAL or receiving a snapshot.',
+    hint: 'Retry or use another node; holdfast status shows the progress.',
   },
   membershipChangePending: {
     code: 8011,
@@ -102,8 +102,8 @@ export const CLUSTER_ERRORS = {
     healsByItself: true,
     redis: 'TRYAGAIN',
     httpStatus: 409,
-    what: 'Another change of the group members is still under way.',
-    hint: 'Retry when it has finished; changes are made one after the other.',
+    what: 'Another membership change is in progress.',
+    hint: 'Retry when it has finished.',
   },
   clockSkewed: {
     code: 8012,
@@ -111,8 +111,8 @@ export const CLUSTER_ERRORS = {
     healsByItself: true,
     redis: 'CLUSTERDOWN',
     httpStatus: 503,
-    what: 'The clock of this node differs from those of most of its peers, so it goes by theirs.',
-    hint: 'Let NTP or chrony set the clocks; holdfast doctor compares them.',
+    what: 'The clock of this node is skewed; the node uses the median clock of the cluster instead.',
+    hint: 'Synchronize the clocks with NTP or chrony; holdfast doctor compares them.',
   },
   nodeDraining: {
     code: 8013,
@@ -120,7 +120,7 @@ export const CLUSTER_ERRORS = {
     healsByItself: false,
     redis: 'TRYAGAIN',
     httpStatus: 503,
-    what: 'The node is stopping and takes no new work.',
+    what: 'The node is stopping and accepts no new requests.',
     hint: 'Send the request to another node.',
   },
   partlyWritten: {
@@ -129,8 +129,8 @@ export const CLUSTER_ERRORS = {
     healsByItself: true,
     redis: 'TRYAGAIN',
     httpStatus: 503,
-    what: 'Some shards of the collection have taken their part of the write, and others have refused theirs.',
-    hint: 'Repeat the whole request: rows replace rows with the same key. With autoID a repeat may store them twice (docs/reference/milvus.md).',
+    what: 'Some shards of the collection applied the write and others rejected it.',
+    hint: 'Retry the whole request. With autoID, use a request id to avoid duplicate rows (docs/write-retries.md).',
     inheritsType: true,
   },
   internalError: {
@@ -139,8 +139,8 @@ export const CLUSTER_ERRORS = {
     healsByItself: false,
     redis: 'ERR',
     httpStatus: 500,
-    what: 'Something happened that Holdfast did not expect.',
-    hint: 'Please report it with the log line; it is not retried, since nobody knows what it did.',
+    what: 'An internal error occurred.',
+    hint: 'Please report it with the log line. The operation is not retried, because its effect is unknown.',
   },
   dataDirectoryInUse: {
     code: 9002,
@@ -158,7 +158,7 @@ export const CLUSTER_ERRORS = {
     redis: 'ERR',
     httpStatus: 500,
     what: 'The data directory belongs to another node or another cluster.',
-    hint: 'Start with the node id the directory was made with, or with an empty directory. Never copy a directory to make a second node.',
+    hint: 'Use the original node ID or an empty directory. Never copy a data directory to create another node.',
   },
   dataDirectoryNotWritable: {
     code: 9004,
@@ -167,7 +167,7 @@ export const CLUSTER_ERRORS = {
     redis: 'ERR',
     httpStatus: 500,
     what: 'The data directory cannot be created or written.',
-    hint: 'Give the account Holdfast runs under write access, or choose another place with --data-dir.',
+    hint: 'Grant the Holdfast user write access, or choose another directory with --data-dir.',
   },
   newerFormat: {
     code: 9005,
@@ -185,7 +185,7 @@ export const CLUSTER_ERRORS = {
     redis: 'ERR',
     httpStatus: 400,
     what: 'The configuration is not valid.',
-    hint: 'The message names the option and what it accepts; holdfast config check reads a file without starting.',
+    hint: 'Correct the option named in the message; holdfast config check validates a file.',
   },
   clusterMismatch: {
     code: 9007,
@@ -202,7 +202,7 @@ export const CLUSTER_ERRORS = {
     healsByItself: false,
     redis: 'ERR',
     httpStatus: 409,
-    what: 'The cluster does not accept this node.',
+    what: 'The cluster rejected the join request of this node.',
     hint: 'The message says why. A node whose disk was wiped joins under a new identity.',
   },
   unsafeExposure: {
@@ -211,7 +211,7 @@ export const CLUSTER_ERRORS = {
     healsByItself: false,
     redis: 'ERR',
     httpStatus: 500,
-    what: 'Listening beyond this machine without a password was refused.',
+    what: 'Listening on a non-loopback address requires a password.',
     hint: 'Set a password, or listen on 127.0.0.1.',
   },
   notSupported: {
@@ -220,8 +220,8 @@ export const CLUSTER_ERRORS = {
     healsByItself: false,
     redis: 'ERR',
     httpStatus: 501,
-    what: 'Holdfast does not offer this.',
-    hint: 'See the README for what it does not do yet.',
+    what: 'This feature is not supported.',
+    hint: 'See docs/concepts.md for the limits of Holdfast.',
   },
   clusterVersionTooLow: {
     code: 9011,

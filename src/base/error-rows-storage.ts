@@ -11,8 +11,8 @@ export const STORAGE_ERRORS = {
     healsByItself: true,
     redis: 'ERR',
     httpStatus: 500,
-    what: 'Stored bytes are not the bytes that were written.',
-    hint: 'Nothing wrong was returned. A replicated group repairs the data from another copy; on a single node restore it from a backup. Replace a disk that does this twice.',
+    what: 'Stored data failed its checksum.',
+    hint: 'No corrupt data was returned. A replicated group repairs itself; on a single node, restore a backup. Replace the disk if this recurs.',
   },
   columnCountMismatch: {
     code: 1002,
@@ -29,7 +29,7 @@ export const STORAGE_ERRORS = {
     healsByItself: false,
     redis: 'ERR',
     httpStatus: 400,
-    what: 'A value is not of the type the schema gives its column.',
+    what: 'A value does not match the type of its field.',
     hint: 'Convert the value, or change the schema.',
   },
   // Permanent, not corruption: a number that surprises a reader must never cause a repair that
@@ -49,8 +49,8 @@ export const STORAGE_ERRORS = {
     healsByItself: true,
     redis: 'MISCONF',
     httpStatus: 500,
-    what: 'The log on this node has bytes that were durable and can no longer be read.',
-    hint: 'The replica neither votes nor acknowledges until its peers have filled the gap, which they do by themselves. On a single node nothing can fill it: restore a backup. Keep the damaged file as evidence.',
+    what: 'The WAL of this node is corrupt.',
+    hint: 'The replica does not vote or acknowledge until its peers have repaired it, which is automatic. On a single node, restore a backup. Keep the corrupt file for diagnosis.',
   },
   engineDamaged: {
     code: 1006,
@@ -58,8 +58,8 @@ export const STORAGE_ERRORS = {
     healsByItself: true,
     redis: 'MISCONF',
     httpStatus: 500,
-    what: 'The storage engine of a replica has a damaged file.',
-    hint: 'Nothing wrong was returned. Where another replica leads, this one fetches its state by itself and keeps the damaged files as evidence. A single node still answers what it can read: restore a backup. Replace a disk that does this twice.',
+    what: 'The storage engine of a replica has a corrupt file.',
+    hint: 'No corrupt data was returned. The replica quarantines the files and rebuilds from the leader. A single node serves what it can read: restore a backup. Replace the disk if this recurs.',
   },
   replicaDiverged: {
     code: 1007,
@@ -67,8 +67,8 @@ export const STORAGE_ERRORS = {
     healsByItself: true,
     redis: 'MISCONF',
     httpStatus: 500,
-    what: 'This replica holds other data at the same log index than the majority of its group.',
-    hint: 'It serves nothing until it has fetched the state of the leader, which it does by itself. Where no majority agrees an operator must choose a copy. Please report it: this should not happen.',
+    what: 'The state of this replica has diverged from the majority of its group.',
+    hint: 'The replica stops serving and rebuilds from the leader. If no majority agrees, an operator must choose a copy. Please report this as a bug.',
   },
   invalidFormat: {
     code: 1008,
@@ -76,8 +76,8 @@ export const STORAGE_ERRORS = {
     healsByItself: false,
     redis: 'ERR',
     httpStatus: 400,
-    what: 'The input does not have the format it claims to have.',
-    hint: 'Check what produced the input; sending the same bytes again fails again.',
+    what: 'The input is malformed.',
+    hint: 'Check the source of the input; a retry will fail too.',
   },
   invalidHeader: {
     code: 1009,
@@ -85,8 +85,8 @@ export const STORAGE_ERRORS = {
     healsByItself: true,
     redis: 'ERR',
     httpStatus: 500,
-    what: 'A file does not begin as a file of its kind must.',
-    hint: 'The file is set aside and fetched again from another copy; without one, restore a backup.',
+    what: 'A file has an invalid header.',
+    hint: 'The file is quarantined and fetched from another replica; without one, restore a backup.',
   },
   truncatedData: {
     code: 1010,
@@ -94,8 +94,8 @@ export const STORAGE_ERRORS = {
     healsByItself: true,
     redis: 'ERR',
     httpStatus: 500,
-    what: 'A file or record ends before its end.',
-    hint: 'The file is set aside and fetched again from another copy; without one, restore a backup.',
+    what: 'A file or record is truncated.',
+    hint: 'The file is quarantined and fetched from another replica; without one, restore a backup.',
   },
   diskSpaceUnknown: {
     code: 2001,
@@ -104,7 +104,7 @@ export const STORAGE_ERRORS = {
     redis: 'MISCONF',
     httpStatus: 503,
     what: 'The free space of the disk cannot be determined.',
-    hint: 'Check that the data directory is mounted and reachable. It is asked again at the next check.',
+    hint: 'Check that the data directory is mounted and accessible. The check is retried.',
   },
   diskFull: {
     code: 2002,
@@ -113,7 +113,7 @@ export const STORAGE_ERRORS = {
     redis: 'MISCONF',
     httpStatus: 507,
     what: 'There is not enough disk space for the write.',
-    hint: 'Free or add space where the data directory is, or delete data. Reads go on; writes resume within seconds, or at once with RESUME.',
+    hint: 'Free or add space where the data directory is, or delete data. Reads continue; writes resume within seconds, or at once with RESUME.',
   },
   memoryExhausted: {
     code: 2003,
@@ -130,8 +130,8 @@ export const STORAGE_ERRORS = {
     healsByItself: true,
     redis: 'MISCONF',
     httpStatus: 507,
-    what: 'The disk quota of the account is used up.',
-    hint: 'Raise the quota or remove files it counts. Reads go on; writes resume within seconds, or at once with RESUME.',
+    what: 'The disk quota is exceeded.',
+    hint: 'Raise the quota or delete files. Reads continue; writes resume within seconds, or immediately with RESUME.',
   },
   diskFault: {
     code: 2005,
@@ -139,8 +139,8 @@ export const STORAGE_ERRORS = {
     healsByItself: true,
     redis: 'MISCONF',
     httpStatus: 503,
-    what: 'The disk answered with an input/output error.',
-    hint: 'The node writes again only after a probe has written, synced and read back. Look at the kernel log and the health of the disk; replace a disk that does this again.',
+    what: 'The disk reported an I/O error.',
+    hint: 'Writes resume after a successful disk probe. Check the kernel log and the disk health; replace the disk if this recurs.',
   },
   readOnlyFileSystem: {
     code: 2006,
@@ -149,7 +149,7 @@ export const STORAGE_ERRORS = {
     redis: 'MISCONF',
     httpStatus: 503,
     what: 'The file system is mounted read-only.',
-    hint: 'File systems turn read-only after an error: check the kernel log, repair, mount it writable again, then send RESUME.',
+    hint: 'Check the kernel log, repair the file system, remount it read-write, then send RESUME.',
   },
   fileHandlesExhausted: {
     code: 2007,
@@ -157,7 +157,7 @@ export const STORAGE_ERRORS = {
     healsByItself: true,
     redis: 'MISCONF',
     httpStatus: 503,
-    what: 'The process or the machine has no file handles left.',
+    what: 'The process or host has run out of file descriptors.',
     hint: 'Raise the limit of open files (ulimit -n, LimitNOFILE), or lower the number of connections.',
   },
   accessDenied: {
@@ -167,7 +167,7 @@ export const STORAGE_ERRORS = {
     redis: 'MISCONF',
     httpStatus: 500,
     what: 'The operating system denies access.',
-    hint: 'Give the account Holdfast runs under read and write access to the data directory (for a port below 1024: the right to bind it), then send RESUME or start again.',
+    hint: 'Grant the Holdfast user read and write access to the data directory, or permission to bind a port below 1024. Then send RESUME or restart.',
   },
   fileMissing: {
     code: 2009,
@@ -175,7 +175,7 @@ export const STORAGE_ERRORS = {
     healsByItself: false,
     redis: 'MISCONF',
     httpStatus: 500,
-    what: 'A file that must exist is absent.',
+    what: 'A required file is missing.',
     hint: 'Check whether something else removed files from the data directory, or whether it is mounted elsewhere.',
   },
   fileConflict: {
@@ -184,8 +184,8 @@ export const STORAGE_ERRORS = {
     healsByItself: false,
     redis: 'MISCONF',
     httpStatus: 500,
-    what: 'Something else is where a file or folder has to be.',
-    hint: 'Look at the path the message names; nothing but Holdfast may write in the data directory.',
+    what: 'A path is occupied by an unexpected file or directory.',
+    hint: 'Check the path in the message. Only Holdfast may write to the data directory.',
   },
   syncFailed: {
     code: 2011,
@@ -193,8 +193,8 @@ export const STORAGE_ERRORS = {
     healsByItself: true,
     redis: 'MISCONF',
     httpStatus: 503,
-    what: 'The disk could not confirm that written bytes are durable.',
-    hint: 'The file is abandoned, never synced again, and a new one is started after a probe. Writes in flight were not acknowledged. Check the disk.',
+    what: 'A disk sync failed.',
+    hint: 'The node abandons the file and starts a new one after a disk probe. Writes in flight were not acknowledged. Check the disk.',
   },
   diskStalled: {
     code: 2012,
@@ -202,8 +202,8 @@ export const STORAGE_ERRORS = {
     healsByItself: true,
     redis: 'MISCONF',
     httpStatus: 503,
-    what: 'The disk does not answer in time.',
-    hint: 'Leadership moves to another node while it lasts. Look for other heavy users of the disk, or a failing one.',
+    what: 'The disk is stalled.',
+    hint: 'Leadership moves to another node. Check for I/O contention or a failing disk.',
   },
   deviceGone: {
     code: 2013,
@@ -211,8 +211,8 @@ export const STORAGE_ERRORS = {
     healsByItself: false,
     redis: 'MISCONF',
     httpStatus: 503,
-    what: 'The device or the mount behind the data directory is gone.',
-    hint: 'Mount it again, then start the node again: open files of a lost mount stay lost.',
+    what: 'The device or mount of the data directory is unavailable.',
+    hint: 'Remount it, then restart the node to reopen its files.',
   },
   resourceBusy: {
     code: 2014,
@@ -220,7 +220,7 @@ export const STORAGE_ERRORS = {
     healsByItself: true,
     redis: 'TRYAGAIN',
     httpStatus: 503,
-    what: 'The operating system is busy and asks to try again.',
+    what: 'An operating system resource is temporarily unavailable.',
     hint: 'Retry; it passes.',
   },
   systemCallRefused: {
@@ -229,7 +229,7 @@ export const STORAGE_ERRORS = {
     healsByItself: false,
     redis: 'MISCONF',
     httpStatus: 500,
-    what: 'The operating system or file system does not support what was asked.',
+    what: 'The operating system or file system does not support the operation.',
     hint: 'Check that the data directory is on a local file system that supports fdatasync and preallocation (ext4, xfs).',
   },
   storageNeedsOperator: {
@@ -238,7 +238,7 @@ export const STORAGE_ERRORS = {
     healsByItself: false,
     redis: 'MISCONF',
     httpStatus: 503,
-    what: 'Storage gave up recovering by itself.',
-    hint: 'The status page names the cause. Remove it, then send RESUME (Redis command or holdfast resume).',
+    what: 'Automatic storage recovery has stopped.',
+    hint: 'Fix the cause shown by holdfast status, then send RESUME or run holdfast resume.',
   },
 } as const satisfies Record<string, ErrorRow>

@@ -26,7 +26,7 @@ export async function listenLate(
         socket.resume()
       },
       (error: unknown) => {
-        logger.error('a port has clients and can not serve them', { address, error })
+        logger.error('a listener failed to start its service', { address, error })
         socket.destroy()
       },
     )

@@ -60,7 +60,7 @@ export function connectGrpc({ address, file, name, metadata }: GrpcClientOptions
 
 function noReply(place: string, cause: Error): Error {
   return storageError('connectionFailed', {
-    message: `no answer from ${place}: ${cause.message}`,
+    message: `no response from ${place}: ${cause.message}`,
     cause,
     hint: 'holdfast status shows which nodes serve, and where.',
   })

@@ -129,7 +129,7 @@ function failureOf(error: unknown, method: string, logger: Logger): { code: stat
   if (error instanceof StorageError && error.type === 'temporary')
     return { code: status.UNAVAILABLE, details: `${error.message} ${error.hint}` }
   logger.error('a gRPC call failed', { method, error })
-  return { code: status.INTERNAL, details: 'the node could not answer; its log says why' }
+  return { code: status.INTERNAL, details: 'internal error; see the node log' }
 }
 
 function answering(

@@ -126,11 +126,7 @@ async function answer(
       url: incoming.url,
       error,
     })
-    response = problemResponse(
-      500,
-      'Internal Server Error',
-      'the request failed; the log of the node says why',
-    )
+    response = problemResponse(500, 'Internal Server Error', 'the request failed; see the node log')
   }
   if (response !== null) send(incoming, outgoing, response)
 }
@@ -199,7 +195,7 @@ async function untilGone(
 ): Promise<HttpResponse | null> {
   let timer: NodeJS.Timeout | undefined
   const otherwise = new Promise<HttpResponse | null>((resolve) => {
-    const late = problemResponse(504, 'Gateway Timeout', `no answer within ${timeoutMs} ms`)
+    const late = problemResponse(504, 'Gateway Timeout', `timed out after ${timeoutMs} ms`)
     timer = setTimeout(() => resolve(late), timeoutMs)
     outgoing.once('close', () => resolve(null))
   })

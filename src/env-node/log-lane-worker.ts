@@ -72,7 +72,7 @@ function writeAll(
   let written = 0
   while (written < length) {
     const taken = writeSync(descriptor, arena, start + written, length - written, offset + written)
-    if (taken <= 0) throw Object.assign(new Error('write took no byte'), { errno: ERRNO_OF_STUCK_WRITE })
+    if (taken <= 0) throw Object.assign(new Error('write made no progress'), { errno: ERRNO_OF_STUCK_WRITE })
     written += taken
   }
   assert(written === length)

@@ -88,7 +88,7 @@ class WorkerLane implements LogLane {
     })
     this.#worker.unref()
     this.#worker.on('error', (error) => this.#die(error))
-    this.#worker.on('exit', (code) => this.#die(new Error(`log lane thread ended with code ${code}`)))
+    this.#worker.on('exit', (code) => this.#die(new Error(`WAL thread ended with code ${code}`)))
   }
 
   run(job: LaneJob): Promise<void> {

@@ -240,7 +240,8 @@ export async function writeFully(
   let position = offset
   while (rest.length > 0) {
     const { bytesWritten } = await handle.writev(rest, position)
-    if (bytesWritten <= 0) throw Object.assign(new Error('write took no byte'), { code: 'EIO', errno: -5 })
+    if (bytesWritten <= 0)
+      throw Object.assign(new Error('write made no progress'), { code: 'EIO', errno: -5 })
     position += bytesWritten
     rest = dropBytes(rest, bytesWritten)
   }

@@ -127,9 +127,7 @@ function createSecured(
   timer.unref()
   // Whoever is no node of ours, or a node without certificates.
   server.on('tlsClientError', (error, socket) => {
-    onAcceptFault?.(
-      toFault(`secure connection with ${socket.remoteAddress ?? 'somebody who has gone'}`, error),
-    )
+    onAcceptFault?.(toFault(`secure connection with ${socket.remoteAddress ?? 'a disconnected peer'}`, error))
     socket.destroy()
   })
   return server

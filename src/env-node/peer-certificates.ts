@@ -70,7 +70,7 @@ function certificatesIn(text: string): readonly X509Certificate[] {
 
 function unusable(message: string, cause?: unknown) {
   return storageError('invalidConfiguration', {
-    message: `the certificates for other nodes can't be used: ${message}`,
+    message: `invalid peer certificates: ${message}`,
     hint: 'peer-tls-dir needs ca.crt, tls.crt and tls.key, in PEM form; docs/operations/first-cluster.md says how to make them.',
     ...(cause === undefined ? {} : { cause }),
   })

@@ -83,14 +83,14 @@ function describe(about: Verdict): object {
 function reasonOf(about: Verdict & { readonly kind: 'wedged' }): string {
   const forMs = `for ${Math.round(about.stuckMs)} ms`
   return about.part === 'main loop'
-    ? `the main loop has not turned ${forMs}: this node serves no requests until it does`
-    : `the log has not finished a write ${forMs}: the disk is stuck, and nothing can be acknowledged until it goes on`
+    ? `the event loop has been blocked ${forMs}: this node serves no requests`
+    : `a WAL write has been pending ${forMs}: the disk is stalled, and no write can be acknowledged`
 }
 
 function report(before: Verdict, after: Verdict, isPretty: boolean): void {
   const isWedged = after.kind === 'wedged'
   const part = isWedged ? after.part : before.kind === 'wedged' ? before.part : 'main loop'
-  const message = isWedged ? reasonOf(after) : `the ${part} goes on again`
+  const message = isWedged ? reasonOf(after) : `the ${part === 'log' ? 'WAL' : 'event loop'} has resumed`
   const level = isWedged ? 'error' : 'warning'
   const line = `${JSON.stringify({ level, time: new Date().toISOString(), component: 'watchdog', message })}\n`
   try {

@@ -78,7 +78,7 @@ describe('watchdog', () => {
         .map((line) => (JSON.parse(line) as { message: string }).message)
       assert.match(
         story.join('; '),
-        /main loop has not turned .*; the main loop goes on again; .*log has not finished a write .*; the log goes on again/,
+        /event loop has been blocked .*; the event loop has resumed; .*WAL write has been pending .*; the WAL has resumed/,
       )
     } finally {
       watched.child.kill('SIGKILL')

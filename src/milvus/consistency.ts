@@ -15,6 +15,6 @@ const LEVELS: readonly number[] = Object.values(ConsistencyLevel)
 export function decodeConsistency(message: ConsistencyMessage): ConsistencyLevel | null {
   const { consistency_level: level, use_default_consistency: isDefault } = message
   if (!LEVELS.includes(level))
-    throw new MilvusError('parameterInvalid', `there is no consistency level ${level}; they go from 0 to 4`)
+    throw new MilvusError('parameterInvalid', `invalid consistency level ${level}; expected 0 to 4`)
   return isDefault ? null : (level as ConsistencyLevel)
 }

@@ -44,9 +44,9 @@ export function decodeField(message: FieldSchemaMessage, id: number): Field {
   const { name, data_type: type } = message
   checkName('field', name, 'fieldNameInvalid')
   if (KEYWORDS.has(name))
-    throw new MilvusError('fieldNameInvalid', `field name '${name}' is a word of filters; take another one`)
+    throw new MilvusError('fieldNameInvalid', `field name '${name}' is a reserved filter keyword`)
   if (!isDataType(type)) throw invalid(name, `has the type ${typeName(type)}, which is not supported`)
-  if (message.is_function_output) throw invalid(name, 'is made by a function; functions are not supported')
+  if (message.is_function_output) throw invalid(name, 'is a function output; functions are not supported')
   const isArray = type === DataType.array
   const elementType = isArray ? elementTypeOf(message) : null
   const hasLength = type === DataType.varChar || elementType === DataType.varChar
@@ -110,11 +110,11 @@ export function encodeField(field: Field): FieldSchemaMessage {
 export function checkName(what: string, name: string, kind: FailureKind): void {
   if (name === '') throw new MilvusError(kind, `a ${what} needs a name`)
   if (name.length > NAME_CHARS_MAX)
-    throw new MilvusError(kind, `the name of a ${what} has up to ${NAME_CHARS_MAX} characters: '${name}'`)
+    throw new MilvusError(kind, `a ${what} name is limited to ${NAME_CHARS_MAX} characters: '${name}'`)
   if (!/^[A-Za-z_]\w*$/.test(name))
     throw new MilvusError(
       kind,
-      `'${name}' is no name for a ${what}: take letters, digits and underscores, and no digit first`,
+      `'${name}' is not a valid ${what} name: use letters, digits and underscores, and do not start with a digit`,
     )
 }
 
@@ -122,7 +122,7 @@ export function checkPartitionName(name: string): void {
   if (/^\w[\w-]{0,254}$/.test(name)) return
   throw new MilvusError(
     'parameterInvalid',
-    `'${name}' is no name for a partition: take up to ${NAME_CHARS_MAX} letters, digits, _ and -, and no - first`,
+    `'${name}' is not a valid partition name: use up to ${NAME_CHARS_MAX} letters, digits, _ and -, and do not start with -`,
   )
 }
 
@@ -131,13 +131,13 @@ function checkKeys(field: Field): void {
   const isKeyType = type === DataType.int64 || type === DataType.varChar
   if (isPrimaryKey && !isKeyType)
     throw invalid(name, `is the primary key, which must be Int64 or VarChar, not ${typeName(type)}`)
-  if (isPrimaryKey && isNullable) throw invalid(name, 'is the primary key, which can not be nullable')
+  if (isPrimaryKey && isNullable) throw invalid(name, 'is the primary key, which cannot be nullable')
   if (field.isAutoId && !isPrimaryKey) throw invalid(name, 'has autoID, which only the primary key can have')
   if (!isPartitionKey) return
-  if (isPrimaryKey) throw invalid(name, 'is the primary key, which can not be the partition key too')
+  if (isPrimaryKey) throw invalid(name, 'is the primary key, which cannot be the partition key too')
   if (!isKeyType)
     throw invalid(name, `is the partition key, which must be Int64 or VarChar, not ${typeName(type)}`)
-  if (isNullable) throw invalid(name, 'is the partition key, which can not be nullable')
+  if (isNullable) throw invalid(name, 'is the partition key, which cannot be nullable')
 }
 
 function elementTypeOf({ name, element_type: type }: FieldSchemaMessage): DataType {
@@ -154,7 +154,7 @@ function dimensionOf(message: FieldSchemaMessage, type: DataType): number {
   if (type !== DataType.binaryVector) return parameter(message, 'dim', DIMENSION_MAX)
   const dimension = parameter(message, 'dim', DIMENSION_MAX * 8)
   if (dimension % 8 === 0) return dimension
-  throw invalid(message.name, `has dim ${dimension}; that of a binary vector is a multiple of 8`)
+  throw invalid(message.name, `has dim ${dimension}; a binary vector needs a multiple of 8`)
 }
 
 function parameter(
@@ -165,7 +165,7 @@ function parameter(
   const text = valueOf(type_params, key)
   if (text === null) throw new MilvusError('parameterMissing', `field '${name}' needs ${key} (1 to ${max})`)
   const value = /^\d{1,9}$/.test(text) ? Number(text) : 0
-  if (value < 1 || value > max) throw invalid(name, `has ${key} ${text}; it goes from 1 to ${max}`)
+  if (value < 1 || value > max) throw invalid(name, `has ${key} ${text}; it must be from 1 to ${max}`)
   return value
 }
 
@@ -176,16 +176,16 @@ function valueOf(pairs: readonly KeyValue[], wanted: string): string | null {
 function defaultValueOf(field: Field, message: ValueFieldMessage | null): ScalarValue | null {
   if (message === null) return null
   const { name, type, isPrimaryKey } = field
-  if (isPrimaryKey) throw invalid(name, 'is the primary key, which can not have a default value')
+  if (isPrimaryKey) throw invalid(name, 'is the primary key, which cannot have a default value')
   if (isVector(type) || type === DataType.array || type === DataType.json || type === DataType.geometry)
-    throw invalid(name, `is ${typeName(type)}, which can not have a default value`)
+    throw invalid(name, `is ${typeName(type)}, which cannot have a default value`)
   const value = type === DataType.timestamptz ? defaultTimestamp(message) : plainDefault(type, message)
-  if (value === undefined) throw invalid(name, `has a default value that is no ${typeName(type)}`)
+  if (value === undefined) throw invalid(name, `has a default value that is not of type ${typeName(type)}`)
   const range = INT_RANGES[type]
   if (range !== undefined && (Number(value) < range[0] || Number(value) > range[1]))
     throw invalid(name, `has the default value ${value}, too large for ${typeName(type)}`)
   if (typeof value === 'number' && !Number.isFinite(value))
-    throw invalid(name, `has the default value ${value}; take a finite number`)
+    throw invalid(name, `has the default value ${value}; use a finite number`)
   if (typeof value === 'string' && field.maxLength > 0 && Buffer.byteLength(value) > field.maxLength)
     throw invalid(name, `has a default value longer than its max_length ${field.maxLength}`)
   return value

@@ -36,7 +36,7 @@ function decodeValue(name: string, message: TemplateValueMessage): FilterValue {
   if (value !== undefined) return value
   throw new MilvusError(
     'parameterInvalid',
-    `the filter's value '${name}' must be a boolean, a number, a text or an array of these`,
+    `the filter's value '${name}' must be a boolean, a number, a string or an array of these`,
   )
 }
 

@@ -20,5 +20,5 @@ export function decodeIds({ name, type }: Field, { int_id, str_id }: IdsMessage)
   }
   if (type === DataType.varChar && str_id !== undefined)
     return { kind: 'texts', length: str_id.data.length, validity: null, ...joinBytes(str_id.data) }
-  throw new MilvusError('parameterInvalid', `the ids have another type than the primary key '${name}'`)
+  throw new MilvusError('parameterInvalid', `the ids do not match the type of the primary key '${name}'`)
 }

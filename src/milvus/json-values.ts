@@ -13,16 +13,16 @@ export function checkJson(
   fields: readonly Field[] = [],
 ): void {
   if (bytes.length > JSON_BYTES_MAX)
-    fail(`a JSON value has ${bytes.length} bytes; there is room for ${JSON_BYTES_MAX}`)
+    fail(`a JSON value has ${bytes.length} bytes; the limit is ${JSON_BYTES_MAX}`)
   const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString()
   if (bytes.length === EMPTY_OBJECT_BYTES && text === '{}') return
   const value = parse(text)
   if (value === undefined) fail('a value is not JSON')
   if (!isDynamic) return
   if (typeof value !== 'object' || value === null || Array.isArray(value))
-    fail('what a row has beyond the schema must be a JSON object')
+    fail('the dynamic field must be a JSON object')
   if (Object.hasOwn(value as object, DYNAMIC_FIELD_NAME))
-    fail(`a row can not have a field named ${DYNAMIC_FIELD_NAME}`)
+    fail(`a row cannot have a field named ${DYNAMIC_FIELD_NAME}`)
   for (const { name } of fields)
     if (Object.hasOwn(value as object, name))
       fail(`'${name}' is a field of the schema: send its values as a column of its own`)

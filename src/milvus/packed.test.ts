@@ -44,6 +44,6 @@ test('varints are as protobuf writes them', () => {
 
 test('garbled arrays are refused', () => {
   for (const unpack of [unpackFloats, unpackDoubles, unpackLongs, unpackInts])
-    assert.throws(() => unpack(Uint8Array.of(1, 0x80)), /cut short or garbled/)
-  assert.throws(() => unpackLongs(new Uint8Array(12).fill(0x80, 0, 11)), /cut short or garbled/)
+    assert.throws(() => unpack(Uint8Array.of(1, 0x80)), /truncated or malformed/)
+  assert.throws(() => unpackLongs(new Uint8Array(12).fill(0x80, 0, 11)), /truncated or malformed/)
 })

@@ -97,7 +97,7 @@ function checkWhole(bytes: Uint8Array, width: number): void {
 }
 
 function broken(): MilvusError {
-  return new MilvusError('parameterInvalid', 'an array of numbers in the request is cut short or garbled')
+  return new MilvusError('parameterInvalid', 'a numeric array in the request is truncated or malformed')
 }
 
 /** Into two words, the lower one first; returns where the next one begins. */

@@ -34,7 +34,7 @@ export function readParameters(pairs: readonly KeyValue[]): Parameters {
   const integer = (name: string, min: number, max: number): number | null => {
     const value = number(name)
     if (value === null || (Number.isInteger(value) && value >= min && value <= max)) return value
-    throw invalid(name, String(value), `a whole number from ${min} to ${max}`)
+    throw invalid(name, String(value), `an integer from ${min} to ${max}`)
   }
   return { text, number, integer, inner, isSet: (name) => text(name)?.toLowerCase() === 'true' }
 }

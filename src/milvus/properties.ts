@@ -10,14 +10,11 @@ const NOTHING = new Set(['', '0', '-1', 'false', 'utc'])
 
 const REFUSED: readonly (readonly [name: RegExp, instead: string])[] = [
   [/^ttl_field$/, 'rows expire by the time of their write (collection.ttl.seconds)'],
-  [/^dynamicfield\.enabled$/, 'make the collection with enable_dynamic_field'],
-  [/^timezone$/, 'points in time are answered in UTC'],
+  [/^dynamicfield\.enabled$/, 'create the collection with enable_dynamic_field'],
+  [/^timezone$/, 'timestamps are returned in UTC'],
   [/^namespace\.enabled$/, 'use a partition key'],
-  [/\.force\.deny\./, 'nobody can be kept from reading or writing'],
-  [
-    /rate\.max|quota|^database\.max\.collections$/i,
-    'there are no limits of single collections and databases',
-  ],
+  [/\.force\.deny\./, 'reads and writes cannot be denied'],
+  [/rate\.max|quota|^database\.max\.collections$/i, 'collections and databases have no quotas'],
 ]
 
 /** Answers what it was given. */

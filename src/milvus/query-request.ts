@@ -45,7 +45,7 @@ export function decodeQuery(schema: Schema, message: QueryRequestMessage): Query
   const filter = decodeFilter(message.expr, message.expr_template_values)
   const isCount = message.output_fields.some((name) => COUNT.test(name))
   if (isCount && message.output_fields.length > 1)
-    throw new MilvusError('parameterInvalid', 'count(*) can not be returned together with fields')
+    throw new MilvusError('parameterInvalid', 'count(*) cannot be returned together with fields')
   // Iterators ask for -1: all.
   const limit = parameters.text('limit') === '-1' ? null : parameters.integer('limit', 1, RESULTS_MAX)
   if (limit === null && filter.expression === '' && !isCount)
@@ -54,7 +54,7 @@ export function decodeQuery(schema: Schema, message: QueryRequestMessage): Query
   if (limit !== null && limit + offset > RESULTS_MAX)
     throw new MilvusError(
       'parameterTooLarge',
-      `offset and limit together go up to ${RESULTS_MAX}; for more, use an iterator, or ask for keys above the last one`,
+      `offset plus limit must not exceed ${RESULTS_MAX}; use an iterator, or filter on keys above the last one`,
     )
   return {
     partitions: message.partition_names,

@@ -21,9 +21,9 @@ export function decodeQueryVectors(field: Field, { placeholders }: PlaceholderGr
   const [placeholder] = placeholders
   const vectors = placeholder?.values ?? []
   if (placeholder === undefined || vectors.length === 0)
-    throw new MilvusError('parameterMissing', 'the search has no vectors to look for')
+    throw new MilvusError('parameterMissing', 'the search has no query vectors')
   if (placeholders.length > 1 || vectors.length > QUERIES_MAX)
-    throw new MilvusError('parameterTooLarge', `a search looks for up to ${QUERIES_MAX} vectors`)
+    throw new MilvusError('parameterTooLarge', `a search accepts up to ${QUERIES_MAX} query vectors`)
   if (placeholder.type !== field.type)
     throw new MilvusError(
       'parameterInvalid',

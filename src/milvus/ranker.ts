@@ -56,7 +56,7 @@ function makeRanker(
     throw new MilvusError('parameterInvalid', `the k of rrf must be above 0 and below ${RRF_K_MAX}`)
   }
   if (strategy !== 'weighted')
-    throw new MilvusError('parameterInvalid', `there is no ranker '${strategy}'; take rrf or weighted`)
+    throw new MilvusError('parameterInvalid', `unknown ranker '${strategy}'; use rrf or weighted`)
   const isList = Array.isArray(weights) && weights.length === searchCount
   if (!isList || !weights.every((weight) => typeof weight === 'number' && weight >= 0 && weight <= 1))
     throw new MilvusError(

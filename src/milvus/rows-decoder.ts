@@ -54,7 +54,7 @@ export function decodeRows(schema: Schema, request: WriteRequest, rules: WriteRu
     const message = given.get(field.id)
     const column = message === undefined ? null : decodeColumn(schema, field, message, count)
     if (field.isAutoId && column !== null && rules.autoId === 'refused')
-      throw refusal(field, 'is made by the collection (autoID); leave it out')
+      throw refusal(field, 'is generated (autoID); omit it')
     const complete = column ?? missingColumn(field, count, rules)
     if (complete !== null) columns.set(field.id, complete)
   }
@@ -106,12 +106,12 @@ function decodeColumn(schema: Schema, field: Field, message: FieldDataMessage, c
     throw refusal(
       field,
       values.kind === 'vectors'
-        ? `takes vectors of dim ${field.dimension}; what was sent for it makes ${values.length} of them for ${validCount} rows`
+        ? `takes vectors of dim ${field.dimension}; received ${values.length} vectors for ${validCount} rows`
         : `has ${values.length} values for ${validCount} rows`,
     )
   if (validCount === count) return values
   if (!field.isNullable && field.defaultValue === null)
-    throw refusal(field, `can not be null, as in row ${valid.indexOf(0)}; give it a value`)
+    throw refusal(field, `cannot be null, as in row ${valid.indexOf(0)}; give it a value`)
   return spreadColumn(field, values, valid)
 }
 

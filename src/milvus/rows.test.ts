@@ -186,12 +186,12 @@ const REFUSED: readonly (readonly [Field, Partial<FieldDataMessage> | null, RegE
   [
     makeField(DataType.timestamptz, 100),
     scalars({ string_data: texts('2026-01-01', 'x') }),
-    /'x' is no point in time/,
+    /'x' is not a valid timestamp/,
   ],
   [
     makeField(DataType.int64, 100),
     { ...scalars({ long_data: longs(1n) }), valid_data: Uint8Array.of(1, 0) },
-    /can not be null, as in row 1/,
+    /cannot be null, as in row 1/,
   ],
   [
     makeField(DataType.int64, 100, { isNullable: true }),
@@ -272,7 +272,7 @@ test('fields that do not belong are refused', () => {
   const given = message(100, scalars({ long_data: longs(1n) }))
   const write = (fields_data: readonly FieldDataMessage[], rules: Partial<WriteRules> = {}) =>
     decodeRows(schema, { fields_data, num_rows: 1 }, { ...RULES, ...rules })
-  assert.throws(() => write([given]), /made by the collection \(autoID\); leave it out/)
+  assert.throws(() => write([given]), /generated \(autoID\); omit it/)
   assert.throws(() => write([given, given], { autoId: 'allowed' }), /sent twice/)
   assert.throws(() => write([message(7, {})]), /no field 'field_7'/)
   assert.throws(() => write([], { autoId: 'required' }), /has no values/)

@@ -55,8 +55,7 @@ function decodePacked(source: ValueSource, bytes: Uint8Array): Column {
 function makeLongs(source: ValueSource, values: BigInt64Array): Column {
   if (source.field.type === DataType.timestamptz) {
     const wrong = values.findIndex((value) => !isTimestamp(value))
-    if (wrong >= 0)
-      refuse(source, wrong, values.length, 'a point in time is not between the years 1 and 9999')
+    if (wrong >= 0) refuse(source, wrong, values.length, 'a timestamp is not between the years 1 and 9999')
   }
   return { kind: 'longs', length: values.length, validity: null, values }
 }
@@ -64,7 +63,7 @@ function makeLongs(source: ValueSource, values: BigInt64Array): Column {
 function makeFloats(source: ValueSource, values: Float32Array | Float64Array): Column {
   const wrong = values.findIndex((value) => !Number.isFinite(value))
   if (wrong >= 0)
-    refuse(source, wrong, values.length, `${values[wrong]} can not be stored; take a finite number`)
+    refuse(source, wrong, values.length, `${values[wrong]} cannot be stored; use a finite number`)
   return { kind: 'numbers', length: values.length, validity: null, values }
 }
 
@@ -84,7 +83,12 @@ function decodeTimestamps(source: ValueSource, texts: readonly Uint8Array[]): Co
     const text = Buffer.from(bytes).toString()
     return (
       parseTimestamp(text) ??
-      refuse(source, index, texts.length, `'${text}' is no point in time; write 2026-01-31T12:00:00Z`)
+      refuse(
+        source,
+        index,
+        texts.length,
+        `'${text}' is not a valid timestamp; use the form 2026-01-31T12:00:00Z`,
+      )
     )
   })
   return { kind: 'longs', length: values.length, validity: null, values }
@@ -96,14 +100,14 @@ function decodeTexts(source: ValueSource, texts: readonly Uint8Array[]): Column 
   for (let index = 0; index < count; index++) {
     const text = texts[index] as Uint8Array
     if (maxLength > 0 && text.length > maxLength)
-      refuse(source, index, count, `a text has ${text.length} bytes, more than max_length ${maxLength}`)
+      refuse(source, index, count, `a string has ${text.length} bytes, more than max_length ${maxLength}`)
     if (type === DataType.json && !isMissing(source, index, count))
       checkJson(source.field, text, (what) => refuse(source, index, count, what), source.schema.fields)
   }
   const joined = joinBytes(texts)
   if (!isUtf8(joined.values) || texts.some(beginsInside)) {
     const wrong = texts.findIndex((text) => !isUtf8(text))
-    if (wrong >= 0) refuse(source, wrong, count, 'a text is not UTF-8')
+    if (wrong >= 0) refuse(source, wrong, count, 'a string is not UTF-8')
   }
   return { kind: 'texts', length: count, validity: null, ...joined }
 }

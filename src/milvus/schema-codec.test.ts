@@ -86,19 +86,19 @@ const REFUSED: readonly (readonly [readonly FieldSchemaMessage[], RegExp])[] = [
   [[KEY], /has no vector field/],
   [[KEY, VECTOR, VECTOR], /two fields named 'vector'/],
   [[field('id', DataType.int32, { is_primary_key: true }), VECTOR], /must be Int64 or VarChar, not Int32/],
-  [[{ ...KEY, nullable: true }, VECTOR], /can not be nullable/],
-  [[{ ...KEY, default_value: { long_data: '1' } }, VECTOR], /primary key, which can not have a default/],
+  [[{ ...KEY, nullable: true }, VECTOR], /cannot be nullable/],
+  [[{ ...KEY, default_value: { long_data: '1' } }, VECTOR], /primary key, which cannot have a default/],
   [[KEY, field('v', DataType.floatVector)], /needs dim/],
-  [[KEY, field('v', DataType.floatVector, dim('0'))], /dim 0; it goes from 1 to 32768/],
-  [[KEY, field('v', DataType.floatVector, dim('32769'))], /it goes from 1 to 32768/],
+  [[KEY, field('v', DataType.floatVector, dim('0'))], /dim 0; it must be from 1 to 32768/],
+  [[KEY, field('v', DataType.floatVector, dim('32769'))], /it must be from 1 to 32768/],
   [[KEY, field('v', DataType.floatVector, dim('8.5'))], /dim 8.5/],
   [[KEY, field('v', DataType.binaryVector, dim('12'))], /multiple of 8/],
   [[KEY, field('v', DataType.sparseFloatVector, dim('12'))], /has no dim/],
   [[KEY, VECTOR, field('t', DataType.varChar)], /needs max_length \(1 to 65535\)/],
   [[KEY, VECTOR, field('t', DataType.varChar, { parameters: { max_length: '65536' } })], /max_length 65536/],
-  [[KEY, VECTOR, field('2nd', DataType.bool)], /'2nd' is no name for a field/],
+  [[KEY, VECTOR, field('2nd', DataType.bool)], /'2nd' is not a valid field name/],
   [[KEY, VECTOR, field('', DataType.bool)], /needs a name/],
-  [[KEY, VECTOR, field('like', DataType.bool)], /word of filters/],
+  [[KEY, VECTOR, field('like', DataType.bool)], /reserved filter keyword/],
   [[KEY, VECTOR, field('a', 106)], /ArrayOfVector, which is not supported/],
   [[KEY, VECTOR, field('a', DataType.array, { element_type: DataType.json })], /array of JSON/],
   [[KEY, VECTOR, field('a', DataType.array, { element_type: DataType.bool })], /needs max_capacity/],
@@ -107,12 +107,15 @@ const REFUSED: readonly (readonly [readonly FieldSchemaMessage[], RegExp])[] = [
     [KEY, VECTOR, field('a', DataType.bool, { is_partition_key: true })],
     /partition key, which must be Int64/,
   ],
-  [[{ ...KEY, is_partition_key: true }, VECTOR], /can not be the partition key too/],
-  [[KEY, VECTOR, { ...TITLE, default_value: { long_data: '1' } }], /default value that is no VarChar/],
+  [[{ ...KEY, is_partition_key: true }, VECTOR], /cannot be the partition key too/],
+  [
+    [KEY, VECTOR, { ...TITLE, default_value: { long_data: '1' } }],
+    /default value that is not of type VarChar/,
+  ],
   [[KEY, VECTOR, { ...TITLE, default_value: { string_data: '0123456789' } }], /longer than its max_length/],
   [[KEY, VECTOR, field('a', DataType.int8, { default_value: { int_data: 128 } })], /too large for Int8/],
   [[KEY, VECTOR, field('a', DataType.int8, { default_value: { long_data: '128' } })], /too large for Int8/],
-  [[KEY, VECTOR, field('a', DataType.json, { default_value: {} })], /JSON, which can not have a default/],
+  [[KEY, VECTOR, field('a', DataType.json, { default_value: {} })], /JSON, which cannot have a default/],
 ]
 
 test('what can not be is refused with a reason', () => {
@@ -125,5 +128,5 @@ test('what can not be is refused with a reason', () => {
   }
   assert.throws(() => decodeSchema(collection([KEY, VECTOR], { functions: [{ name: 'bm25' }] })), /functions/)
   for (const name of ['a-b', '../a', 'a/b', 'a\0', '.'])
-    assert.throws(() => decodeSchema(collection([KEY, VECTOR], { name })), /no name for a collection/)
+    assert.throws(() => decodeSchema(collection([KEY, VECTOR], { name })), /not a valid collection name/)
 })

@@ -54,27 +54,27 @@ const vectors = (type: number, ...values: Uint8Array[]) => ({
 
 const REFUSED: readonly (readonly [SearchRequestMessage, RegExp])[] = [
   [search({ anns_field: '' }), /anns_field must say which field to search: vector, bits/],
-  [search({ anns_field: 'title' }), /'title' is no vector field/],
-  [search({ topk: 0 }), /topk must be a whole number from 1 to 16384/],
+  [search({ anns_field: 'title' }), /'title' is not a vector field/],
+  [search({ topk: 0 }), /topk must be an integer from 1 to 16384/],
   [search({ topk: '' }), /needs a limit/],
   [search({ topk: 16_000, offset: 1_000 }), /use an iterator/],
   [search({ params: '[1]' }), /params must be a JSON object/],
-  [search({ params: '{"range_filter": 1}' }), /radius, the other, is missing/],
+  [search({ params: '{"range_filter": 1}' }), /range_filter requires radius/],
   [search({ round_decimal: 7 }), /from -1 to 6/],
   [search({ group_by_field: 'price' }), /not by 'price'/],
   [search({ iterator: 'True' }), /search_iter_v2/],
   [
     search({ iterator: 'True', search_iter_v2: 'True', search_iter_batch_size: 9, group_by_field: 'title' }),
-    /iterator can not group/,
+    /iterator cannot group/,
   ],
   [search({}, { output_fields: ['color'] }), /no field 'color' to return/],
-  [search({}, { consistency_level: 9 }), /no consistency level 9/],
+  [search({}, { consistency_level: 9 }), /invalid consistency level 9/],
   [search({}, { highlighter: {} }), /highlighting are not supported/],
-  [search({}, vectors(DataType.floatVector)), /no vectors to look for/],
+  [search({}, vectors(DataType.floatVector)), /no query vectors/],
   [search({}, vectors(DataType.varChar, Buffer.from('text'))), /is FloatVector; .* not VarChar/],
   [search({}, vectors(DataType.floatVector, new Uint8Array(12))), /dim 2, not of dim 3/],
   [search({}, vectors(DataType.floatVector, new Uint8Array(8).fill(255))), /not finite/],
-  [search({}, { ids: { str_id: { data: [] } } }), /another type than the primary key 'id'/],
+  [search({}, { ids: { str_id: { data: [] } } }), /do not match the type of the primary key 'id'/],
 ]
 
 test('searches that can not be are refused with a reason', () => {
@@ -136,7 +136,7 @@ test('hybrid searches need searches of the same number of vectors, and a ranker 
   const refused: readonly (readonly [HybridSearchRequestMessage, RegExp])[] = [
     [hybrid({}, []), /needs searches/],
     [hybrid({ strategy: 'weighted', params: '{"weights": [1]}' }), /needs 2 weights/],
-    [hybrid({ strategy: 'best' }), /no ranker 'best'/],
+    [hybrid({ strategy: 'best' }), /unknown ranker 'best'/],
     [hybrid({ strategy: 'rrf', params: '{"k": 0}' }), /above 0/],
   ]
   for (const [message, reason] of refused)

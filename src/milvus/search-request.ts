@@ -111,7 +111,7 @@ export function decodeHybridSearch(schema: Schema, message: HybridSearchRequestM
   if (counts.size !== 1)
     throw fail('parameterInvalid', 'a hybrid search needs searches, all for the same number of vectors')
   if (searches.some(({ iterator, groupBy }) => iterator !== null || groupBy !== null))
-    throw fail('parameterInvalid', 'a hybrid search can not be iterated or grouped')
+    throw fail('parameterInvalid', 'a hybrid search cannot be iterated or grouped')
   const functions = message.function_score?.functions ?? []
   const [only] = functions.length === 1 ? functions : []
   const ranker = only === undefined ? null : decodeRankFunction(only.params, searches.length)
@@ -148,12 +148,10 @@ function decodeVectorSearch(
   const field = searchedField(schema, parameters.text('anns_field'))
   const radius = parameters.number('radius')
   const rangeFilter = parameters.number('range_filter')
-  if (radius === null && rangeFilter !== null)
-    throw fail('parameterMissing', 'range_filter is one end of a range; radius, the other, is missing')
+  if (radius === null && rangeFilter !== null) throw fail('parameterMissing', 'range_filter requires radius')
   const groupBy = decodeGroupBy(schema, parameters)
   const iterator = decodeIterator(parameters)
-  if (groupBy !== null && iterator !== null)
-    throw fail('parameterInvalid', 'an iterator can not group hits: each page would have the groups anew')
+  if (groupBy !== null && iterator !== null) throw fail('parameterInvalid', 'an iterator cannot group hits')
   return {
     field,
     queries: decodeQueries(schema, field, message),
@@ -176,7 +174,7 @@ function decodeWindow(parameters: Parameters): { readonly limit: number; readonl
   if (limit + offset > RESULTS_MAX)
     throw fail(
       'parameterTooLarge',
-      `offset and limit together go up to ${RESULTS_MAX}; use an iterator for more`,
+      `offset plus limit must not exceed ${RESULTS_MAX}; use an iterator for more`,
     )
   return { limit, offset }
 }
@@ -188,7 +186,8 @@ function searchedField(schema: Schema, name: string | null): Field {
   const names = vectors.map((field) => field.name).join(', ')
   if (name === null) throw fail('parameterMissing', `anns_field must say which field to search: ${names}`)
   const field = vectors.find((vector) => vector.name === name)
-  if (field === undefined) throw fail('parameterInvalid', `'${name}' is no vector field; there are: ${names}`)
+  if (field === undefined)
+    throw fail('parameterInvalid', `'${name}' is not a vector field; vector fields: ${names}`)
   return field
 }
 
@@ -224,7 +223,10 @@ function decodeGroupBy(schema: Schema, parameters: Parameters): VectorSearch['gr
 function decodeIterator(parameters: Parameters): SearchIterator | null {
   if (!parameters.isSet('iterator')) return null
   if (!parameters.isSet('search_iter_v2'))
-    throw fail('parameterInvalid', 'this client iterates in an old way; take one that knows search_iter_v2')
+    throw fail(
+      'parameterInvalid',
+      'legacy search iterators are not supported; use a client with search_iter_v2',
+    )
   const batchSize = parameters.integer('search_iter_batch_size', 1, RESULTS_MAX)
   if (batchSize === null) throw fail('parameterMissing', 'an iterator needs search_iter_batch_size')
   return {
@@ -237,7 +239,7 @@ function decodeIterator(parameters: Parameters): SearchIterator | null {
 function refuseUnsupported(message: Refused): void {
   const { function_score, function_chains = [], highlighter, search_aggregation, namespace } = message
   const unsupported = {
-    'rerank functions (but for rrf and weighted in hybrid searches)':
+    'rerank functions (except rrf and weighted in hybrid searches)':
       (function_score?.functions.length ?? 0) > 0 || function_chains.length > 0,
     highlighting: (highlighter ?? null) !== null,
     aggregations: (search_aggregation ?? null) !== null,

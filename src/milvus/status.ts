@@ -101,9 +101,7 @@ export function statusOf(error: unknown): Status {
   if (error === null)
     return { error_code: 0, reason: '', code: 0, retriable: false, detail: '', extra_info: {} }
   const known =
-    error instanceof MilvusError
-      ? error
-      : new MilvusError('unexpected', 'the node could not answer; its log says why')
+    error instanceof MilvusError ? error : new MilvusError('unexpected', 'internal error; see the node log')
   return {
     error_code: known.legacyCode,
     reason: known.message,

@@ -31,7 +31,7 @@ export function decodeVectors(source: ValueSource, message: VectorFieldMessage):
   if (bytes.length % width !== 0)
     throw new MilvusError(
       'parameterInvalid',
-      `field '${field.name}' takes vectors of dim ${field.dimension}; what was sent for it is no whole number of them`,
+      `field '${field.name}' takes vectors of dim ${field.dimension}; the data length is not a multiple of that`,
     )
   const length = bytes.length / width
   const broken = findNotFinite(field.type, bytes)
@@ -102,14 +102,14 @@ function decodeSparse(source: ValueSource, contents: readonly Uint8Array[]): Col
 
 /** Ascending by index; shares memory with `row` when it is that already. */
 export function sortSparse(row: Uint8Array, fail: (what: string) => never): Uint8Array {
-  if (row.length % SPARSE_ITEM_BYTES !== 0) fail('a sparse vector is cut short')
+  if (row.length % SPARSE_ITEM_BYTES !== 0) fail('a sparse vector is truncated')
   const view = Buffer.from(row.buffer, row.byteOffset, row.length)
   let isSorted = true
   let before = -1
   for (let at = 0; at < row.length; at += SPARSE_ITEM_BYTES) {
     const index = view.readUInt32LE(at)
     if (index > SPARSE_INDEX_MAX)
-      fail(`a sparse vector has the index ${index}; they end at ${SPARSE_INDEX_MAX}`)
+      fail(`a sparse vector has the index ${index}; the maximum is ${SPARSE_INDEX_MAX}`)
     if (!Number.isFinite(view.readFloatLE(at + 4))) fail('a sparse vector has a number that is not finite')
     if (index <= before) isSorted = false
     before = index

@@ -32,7 +32,7 @@ export async function dropGroup(world: DropWorld, group: GroupId, isStopped: () 
       return
     } catch (error) {
       if (isStopped()) return
-      world.logger.warning('a removed group could not be forgotten yet', { group, error })
+      world.logger.warning('deleting a removed group failed; retrying', { group, error })
       await sleep(world.clock, PAUSE_MS)
       if (isStopped()) return
     }

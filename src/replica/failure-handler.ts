@@ -57,7 +57,7 @@ export class FailureHandler<Command, Reply> {
   onLogFailure(error: Error): void {
     const { id, raft, isSoleVoter } = this.#replica
     const { parts, callbacks, logger } = this.#context
-    logger.error('the log failed: this replica acknowledges nothing until it writes again', {
+    logger.error('the WAL failed; this replica acknowledges nothing until it recovers', {
       group: id,
       error,
     })
@@ -87,7 +87,7 @@ export class FailureHandler<Command, Reply> {
   stopIfLogOutgrown(): boolean {
     const { fitness, logBytesMax } = this.#context
     if (this.#replica.raft.logBytes - this.#unfitSinceBytes <= UNFIT_LOG_FACTOR * logBytesMax) return false
-    this.#fail(`too much of the log waits for the engine: ${fitness.reason}`)
+    this.#fail(`the unapplied log exceeds its limit: ${fitness.reason}`)
     return true
   }
 
@@ -99,7 +99,7 @@ export class FailureHandler<Command, Reply> {
     const news = fitness.suffer(trouble, hasStopped)
     if (news === null) return
     if (wasWhole) this.#unfitSinceBytes = raft.logBytes
-    logger.error('a replica can not use its engine: it takes no writes', {
+    logger.error('the engine is unavailable; the replica rejects writes', {
       group: id,
       error: errorOf(fitness.health),
     })

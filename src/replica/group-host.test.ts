@@ -248,7 +248,7 @@ test('all disks are as slow: the leader stays, since another would be no better 
       disk.releaseStalls()
     }
     assert.equal(await written, '2')
-    assert(!cluster.log.lines.some(({ message }) => message.endsWith('leadership is offered')))
+    assert(!cluster.log.lines.some(({ message }) => message.endsWith('transferring leadership')))
   })
 })
 
@@ -447,7 +447,7 @@ test('a node whose log forgot a group of which it holds a state does not start',
     await append(cluster, 3)
     await cluster.stop(node)
     for (const path of node.disk.paths()) node.disk.loseFile(path)
-    await assert.rejects(cluster.start(node), /the log has lost everything of group 0/)
+    await assert.rejects(cluster.start(node), /the WAL has lost all records of group 0/)
     assert.deepEqual(await node.engines.list(), [groupEngineName(CLUSTER_GROUP)], 'and throws nothing away')
   })
 })

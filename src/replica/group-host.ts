@@ -177,15 +177,12 @@ export class GroupHost {
     for (const found of recovered) {
       if (this.#dropped.has(found.group)) continue
       if (found.damage !== null) {
-        this.#world.logger.error(
-          'the log of a group is damaged; its replica asks its peers before it votes',
-          {
-            group: found.group,
-            path: found.damage.path,
-            offset: found.damage.offset,
-            error: storageError('logDamaged', { message: found.damage.detail }),
-          },
-        )
+        this.#world.logger.error('WAL corruption detected; the replica will not vote until peers repair it', {
+          group: found.group,
+          path: found.damage.path,
+          offset: found.damage.offset,
+          error: storageError('logDamaged', { message: found.damage.detail }),
+        })
       }
       await this.#open(found.group, (engine) => this.#recoverState(engine, found), missed).catch(
         async (error: unknown) => {
@@ -209,10 +206,10 @@ export class GroupHost {
    * same. Without peers, or with a damaged log as well, it is for the operator to decide.
    */
   #openDamaged(found: RecoveredGroup, error: unknown): Promise<AnyGroup> {
-    const trouble = engineTrouble('the engine can not be opened', error)
+    const trouble = engineTrouble('the engine cannot be opened', error)
     if (trouble?.kind !== 'damaged' || found.damage !== null || hasNoPeers(found, this.#self))
       throw explainDamage(found.group, error)
-    this.#world.logger.error('an engine is damaged: its replica asks a peer for the state', {
+    this.#world.logger.error('engine corruption detected; requesting a snapshot from a peer', {
       group: found.group,
       error: trouble.error,
     })
@@ -302,7 +299,7 @@ export class GroupHost {
       logger.warning('closing the engine of a removed group failed', { group: id, error })
     })
     await dropGroup(this.#world, id, () => this.#isStopped)
-    logger.info('a removed group was forgotten', { group: id })
+    logger.info('deleted a removed group', { group: id })
   }
 
   start(): void {
@@ -380,7 +377,7 @@ export class GroupHost {
     if (this.#busy.has(id) || this.#dropped.has(id) || !this.#callbacks.mayCreate(id)) return
     // Its first record could not be written now; the peer repeats itself.
     if (this.#world.log.status.kind !== 'running') return
-    this.#world.logger.info('a peer made this node a replica of a group', { group: id, from })
+    this.#world.logger.info('created a replica at the request of a peer', { group: id, from })
     const [loss] = this.#world.log.losses
     const create = (engine: Engine): Promise<OpenedState> =>
       loss === undefined ? createGroupState(engine, id, NO_MEMBERSHIP) : createDoubtfulState(engine, id, loss)
@@ -427,8 +424,8 @@ export class GroupHost {
     const { version } = this.#callbacks.machineOf(group).machine
     if (machineVersion <= version) return
     const error = storageError('newerFormat', {
-      message: `group ${group} runs version ${machineVersion} of its machine, and this program knows those up to ${version}`,
-      hint: 'Start this node with the release that the other nodes run, or ran last. It has lost nothing.',
+      message: `group ${group} uses state machine version ${machineVersion}; this release supports up to ${version}`,
+      hint: 'Start this node with the same release as the other nodes. No data was lost.',
     })
     this.#callbacks.onOutdated(error)
     throw error

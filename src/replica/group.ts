@@ -415,8 +415,7 @@ export class Group<Command, Reply> {
   /** Everything that its engine holds; durable on return. Fails where that can't be read. */
   async copyState(to: Engine): Promise<void> {
     // A copy of nothing would take the place of the only state there is.
-    if (this.#fitness.isHollow)
-      throw new EngineFault('corruption', `group-${this.id}`, 'it can not be opened')
+    if (this.#fitness.isHollow) throw new EngineFault('corruption', `group-${this.id}`, 'it cannot be opened')
     await copyEngine(this.#engine, to)
   }
 
@@ -517,9 +516,9 @@ export class Group<Command, Reply> {
     if (!this.#isFit && quorumNeedsSnapshot(this.raft)) {
       // It can't send one, and its heartbeats keep the follower from voting for a replica that can.
       this.resign()
-      logger.warning(`${what} for a while: leadership is given up`, { group: this.id })
+      logger.warning(`${what} for too long; stepping down`, { group: this.id })
     } else if (this.handOver()) {
-      logger.warning(`${what} for a while: leadership is offered`, { group: this.id })
+      logger.warning(`${what} for too long; transferring leadership`, { group: this.id })
     }
   }
 

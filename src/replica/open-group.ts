@@ -190,7 +190,7 @@ function reconcile(
     return { hardState, base, membership, entries, applied: applied.position.index, ...trust }
   }
   logger[found.damage === null ? 'warning' : 'error'](
-    'the state is ahead of the log, which starts anew behind it',
+    'the state is ahead of the log; restarting the log at the applied index',
     {
       group,
       applied: applied.position,
@@ -223,15 +223,12 @@ async function startEmpty(
 ): Promise<OpenedState> {
   const last = (found.base.index + found.entries.length) as LogIndex
   if (hasNoPeers(found, self)) throw irreplaceable(found)
-  logger.error(
-    'the engine lost what the log no longer holds: this replica waits for a snapshot from a peer',
-    {
-      group: found.group,
-      replica: self,
-      base: found.base.index,
-      last,
-    },
-  )
+  logger.error('the engine is behind the compacted log; waiting for a snapshot from a peer', {
+    group: found.group,
+    replica: self,
+    base: found.base.index,
+    last,
+  })
   const empty = await createGroupState(engine, found.group, NO_MEMBERSHIP)
   const mayVoteFrom = Math.max(last, found.damage?.lastSyncedIndex ?? 0) as LogIndex
   const hardState = { ...found.hardState, commit: INDEX_ZERO }
@@ -272,7 +269,7 @@ export function hasNoPeers(found: RecoveredGroup, self: ReplicaId): boolean {
 
 function irreplaceable({ group, base }: RecoveredGroup): Error {
   return storageError('engineDamaged', {
-    message: `the engine of group ${group} lost what was cut from the log up to entry ${base.index}, and this replica is the only one`,
+    message: `the engine of group ${group} is behind the log, which is compacted up to entry ${base.index}, and this replica is the only one`,
     hint: 'Nothing was changed. Put the directory of the engine (engines/group-N) back as it was, or restore a backup into an empty data directory.',
   })
 }

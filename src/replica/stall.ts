@@ -96,16 +96,16 @@ export class Stalls {
       () => persister.oldestWaiting,
       tickMs,
       () => {
-        if (isOvertaken()) onStall('the log has not finished a write')
+        if (isOvertaken()) onStall('the WAL has stalled')
       },
     )
-    this.#applying = watch(() => (applier.queuedEntries > 0 ? applier.progress : null), 'nothing was applied')
+    this.#applying = watch(() => (applier.queuedEntries > 0 ? applier.progress : null), 'apply has stalled')
     this.#cutting = watch(
       () => (compactor.isFull ? compactor.cuts : null),
-      'the engine has not persisted what a full log waits for',
+      'the engine flush has stalled with a full log',
     )
-    this.#unfit = watch(() => (isUnfit() ? 0 : null), 'the engine has taken no writes')
-    this.#shortage = watch(() => (isShort() ? 0 : null), 'disk or memory have been short', SHORTAGE_MS)
+    this.#unfit = watch(() => (isUnfit() ? 0 : null), 'the engine has rejected writes')
+    this.#shortage = watch(() => (isShort() ? 0 : null), 'disk space or memory has been low', SHORTAGE_MS)
   }
 
   /** How long what is committed has waited to become part of the state, without any progress. */

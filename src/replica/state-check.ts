@@ -61,7 +61,7 @@ export class StateCheck {
       this.#callbacks.onDivergence(reason, false)
       return
     }
-    this.#logger.error('the states of the replicas differ', { group: this.#group, ...verdict })
+    this.#logger.error('replica states have diverged', { group: this.#group, ...verdict })
     if (!verdict.minority.includes(this.#raft.id)) {
       // Who differs has to hear it from a majority, and may have been starting when they spoke: they speak again.
       this.#lastIndex = null

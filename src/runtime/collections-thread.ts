@@ -115,7 +115,7 @@ export class ThreadViews implements CollectionViews {
     const flag = this.#flags.acquire()
     if (flag === null)
       throw storageError('overloaded', {
-        message: `${QUESTIONS_MAX} searches and queries of collections wait already`,
+        message: `${QUESTIONS_MAX} searches and queries are already queued`,
       })
     const cancel = (): void => this.#flags.cancel(flag)
     signal?.addEventListener('abort', cancel)
@@ -187,9 +187,7 @@ export class ThreadViews implements CollectionViews {
         this.#open.delete(number)
       }
     })
-    worker.on('error', (error) =>
-      this.#logger.error('the thread that searches collections has died; another one takes over', { error }),
-    )
+    worker.on('error', (error) => this.#logger.error('the search thread died; restarting it', { error }))
     worker.on('exit', () => this.#onExit())
     // It never keeps the process alive.
     worker.unref()
@@ -203,9 +201,7 @@ export class ThreadViews implements CollectionViews {
     const open = [...this.#open.values()]
     this.#open.clear()
     for (const { reject } of open)
-      reject(
-        storageError('groupUnavailable', { message: 'the rows of the collection are being loaded again' }),
-      )
+      reject(storageError('groupUnavailable', { message: 'the collection is being reloaded' }))
     if (!this.#isClosing) this.#onLost()
   }
 }

@@ -25,7 +25,7 @@ test('a port in use names the option that asks for it and where that was said', 
   assert.equal(byFlag.name, 'portInUse')
   assert.match(
     byFlag.message,
-    /^port 7500 of 127\.0\.0\.1 is in use by another process; option peer-port \(--peer-port\)/,
+    /^port 7500 of 127\.0\.0\.1 is in use by another process; set by option peer-port \(--peer-port\)/,
   )
   assert.match(byFlag.hint, /--peer-port 0/)
   const byDefault = explainFailure(new NetworkFault('listen on 127.0.0.1:6379', 'EADDRINUSE'), resolved())
@@ -38,7 +38,10 @@ test('a port that is forbidden is told from a file that is', () => {
     new NetworkFault('listen on 127.0.0.1:80', 'EACCES'),
     resolved({ 'http-port': '80' }),
   )
-  assert.match(port.message, /may not listen on port 80 of 127\.0\.0\.1; option http-port/)
+  assert.match(
+    port.message,
+    /permission denied to listen on port 80 of 127\.0\.0\.1; set by option http-port/,
+  )
   const file = explainFailure(new DiskFault('open', 'log/1', 'EACCES'), resolved())
   assert.match(file.message, /open log\/1: EACCES/)
 })
@@ -52,7 +55,7 @@ test('what the directory refuses names the directory, and how it was chosen', ()
   }
   const full = explainDirectory(new DiskFault('write', 'identity.tmp', 'ENOSPC'), options)
   assert.equal(full.name, 'diskFull')
-  assert.match(full.message, /in \/d; option data-dir \(--data-dir\) asks for it$/)
+  assert.match(full.message, /in \/d; set by option data-dir \(--data-dir\)$/)
   const used = storageError('dataDirectoryInUse', { message: 'process 7 uses it' })
   assert.equal(explainDirectory(used, options), used)
 })
@@ -68,7 +71,7 @@ test('an error is told as one line with its code, and one with what to do', () =
   const [first, second, ...rest] = renderError("can't start", error).split('\n')
   assert.equal(
     first,
-    "holdfast: can't start: 2002 diskFull: no room (heals by itself when the cause is gone)",
+    "holdfast: can't start: 2002 diskFull: no room (recovers automatically once the cause is resolved)",
   )
   assert.match(second ?? '', /^ {2}Free or add space/)
   assert.deepEqual(rest, [''])

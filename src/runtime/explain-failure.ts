@@ -17,7 +17,7 @@ export function explainFailure(thrown: unknown, resolved: ResolvedOptions): Stor
       return explainPort(error, resolved) ?? error
     case 'addressNotAvailable':
     case 'nameNotResolved':
-      return named(error, resolved, 'host', `this machine has no address ${resolved.values.host}`)
+      return named(error, resolved, 'host', `this host has no address ${resolved.values.host}`)
     case 'diskFull':
     case 'quotaExceeded':
       return named(error, resolved, 'data-dir', `${error.message}, in ${resolved.values['data-dir']}`)
@@ -30,13 +30,12 @@ export function explainFailure(thrown: unknown, resolved: ResolvedOptions): Stor
 export function explainDirectory(thrown: unknown, resolved: ResolvedOptions): StorageError {
   const error = toStorageError(thrown)
   if (!NOT_WRITABLE.has(error.name)) return explainFailure(error, resolved)
-  const reason =
-    error.name === 'fileConflict' ? 'something that is no directory is in its way' : error.message
+  const reason = error.name === 'fileConflict' ? 'a path component is not a directory' : error.message
   return storageError('dataDirectoryNotWritable', {
     message: `can't write in the data directory ${resolved.values['data-dir']} (${where(resolved, 'data-dir')}): ${reason}`,
     cause: error,
     context: { ...error.context },
-    hint: `${error.name === 'readOnlyFileSystem' ? 'Mount the file system writable' : 'Give the account Holdfast runs under write access'}, or choose another place with --data-dir.`,
+    hint: `${error.name === 'readOnlyFileSystem' ? 'Mount the file system writable' : 'Grant the Holdfast user write access'}, or choose another directory with --data-dir.`,
   })
 }
 
@@ -47,13 +46,13 @@ function explainPort(error: StorageError, resolved: ResolvedOptions): StorageErr
   const { host } = resolved.values
   const message =
     error.name === 'portInUse'
-      ? `port ${port} of ${host} is in use by another process; option ${name} (${where(resolved, name)}) asks for it`
-      : `this account may not listen on port ${port} of ${host}; option ${name} (${where(resolved, name)}) asks for it`
+      ? `port ${port} of ${host} is in use by another process; set by option ${name} (${where(resolved, name)})`
+      : `permission denied to listen on port ${port} of ${host}; set by option ${name} (${where(resolved, name)})`
   return storageError(error.name, {
     message,
     cause: error,
     context: { host, port, option: name },
-    hint: `Stop the other process, choose another port with --${name}, or let --${name} 0 take any free one.`,
+    hint: `Stop the other process, choose another port with --${name}, or use --${name} 0 for any free port.`,
   })
 }
 
@@ -64,7 +63,7 @@ function named(
   message: string,
 ): StorageError {
   return storageError(error.name, {
-    message: `${message}; option ${name} (${where(resolved, name)}) asks for it`,
+    message: `${message}; set by option ${name} (${where(resolved, name)})`,
     cause: error,
     context: { ...error.context, option: name },
     hint: error.hint,

@@ -10,7 +10,7 @@ const TELL_EVERY_MS = 60_000
 /** Throws where the certificates can't be used. */
 export function loadPeerCertificates(directory: string, logger: Logger): PeerCertificates {
   return new PeerCertificates(directory, (error) =>
-    logger.error('the new certificates can not be used; the last good ones go on', { error }),
+    logger.error('the new certificates are invalid; keeping the previous ones', { error }),
   )
 }
 
@@ -22,7 +22,7 @@ export function createPeerNetwork(certificates: PeerCertificates, logger: Logger
       const nowMs = performance.now()
       if (nowMs - toldMs < TELL_EVERY_MS) return
       toldMs = nowMs
-      logger.warning('a connection to the peer port was refused: it showed no certificate of our authority', {
+      logger.warning('rejected a peer connection without a certificate from the cluster CA', {
         error,
       })
     },

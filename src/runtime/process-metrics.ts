@@ -13,14 +13,9 @@ export function makeProcessMetrics(loop: EventLoopMonitor): () => readonly Metri
     const { rss, heapUsed } = processMemory()
     const { user, system } = process.cpuUsage()
     return [
-      single('gauge', 'process_resident_memory_bytes', 'Memory the process occupies', rss),
-      single('gauge', 'holdfast_process_heap_bytes', 'Memory that objects occupy', heapUsed),
-      single(
-        'counter',
-        'process_cpu_seconds_total',
-        'Time the processors spent on the process',
-        (user + system) / 1e6,
-      ),
+      single('gauge', 'process_resident_memory_bytes', 'Resident memory of the process', rss),
+      single('gauge', 'holdfast_process_heap_bytes', 'JavaScript heap in use', heapUsed),
+      single('counter', 'process_cpu_seconds_total', 'CPU time of the process', (user + system) / 1e6),
       single(
         'counter',
         'holdfast_log_lines_dropped_total',
@@ -30,7 +25,7 @@ export function makeProcessMetrics(loop: EventLoopMonitor): () => readonly Metri
       {
         name: 'holdfast_event_loop_delay_seconds',
         kind: 'summary',
-        help: 'How late the main loop turned within the last minute',
+        help: 'Event loop delay over the last minute',
         samples: [
           { labels: { quantile: '0.5' }, value: p50Ms / MS_PER_SECOND },
           { labels: { quantile: '0.99' }, value: p99Ms / MS_PER_SECOND },
@@ -40,7 +35,7 @@ export function makeProcessMetrics(loop: EventLoopMonitor): () => readonly Metri
       single(
         'gauge',
         'holdfast_event_loop_busy_ratio',
-        'Part of the last minute in which the main loop worked, 0 to 1',
+        'Event loop utilization over the last minute, 0 to 1',
         busyRatio,
       ),
     ]

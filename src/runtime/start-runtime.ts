@@ -190,17 +190,17 @@ async function watch(resolved: ResolvedOptions, logger: Logger, isPretty: boolea
       logger.error('the watchdog thread died; event loop stalls are no longer detected', { error }),
   })
   if (watchdog.address !== null)
-    logger.info('the watchdog answers GET /livez', { address: showAddress(watchdog.address) })
+    logger.info('the watchdog serves GET /livez', { address: showAddress(watchdog.address) })
   return watchdog
 }
 
 function warnOfExposure({ values }: ResolvedOptions, logger: Logger): void {
   if (isLoopback(values.host)) return
   if (values['force-insecure-bind']) {
-    logger.warning('ports are open to other machines by force-insecure-bind', { host: values.host })
+    logger.warning('force-insecure-bind exposes ports to other hosts', { host: values.host })
   } else {
     const ports = values['peer-tls-dir'] === null ? 'the peer and HTTP ports are' : 'the HTTP port is'
-    logger.warning(`${ports} open to other machines and without a password: keep strangers away`, {
+    logger.warning(`${ports} exposed without a password; restrict access with a firewall`, {
       host: values.host,
     })
   }

@@ -8,7 +8,7 @@ import { LOG_DIRECTORY } from '../storage/log/open-shared-log.ts'
 /** A member without its log has lost its votes: it must not come back as if it had never voted. */
 export function lostLog(identity: Identity): StorageError {
   return storageError('logDamaged', {
-    message: `node ${identity.nodeId} is replica ${identity.replicaId} of cluster ${identity.clusterId}, but its log is gone`,
+    message: `node ${identity.nodeId} is replica ${identity.replicaId} of cluster ${identity.clusterId}, but its WAL is missing`,
     healsByItself: false,
     hint: 'Put the log directory back, or start the node on an empty data directory with --join so that it comes back as a new replica.',
   })

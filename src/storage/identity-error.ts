@@ -8,7 +8,7 @@ const FILES_SHOWN_MAX = 5
 export const identityError = {
   corrupt(detail: string): StorageError {
     return storageError('checksumMismatch', {
-      message: `the file identity in the data directory is damaged: ${detail}`,
+      message: `the identity file in the data directory is corrupt: ${detail}`,
       context: { path: 'identity' },
       healsByItself: false,
       hint:
@@ -28,7 +28,7 @@ export const identityError = {
     return storageError('dataDirectoryOfAnotherNode', {
       message: `the data directory belongs to node ${owner}, and --node-id says ${asked}`,
       context: { owner, asked },
-      hint: `Leave out --node-id or say ${owner}; a second node needs an empty directory of its own. Never copy one.`,
+      hint: `Omit --node-id or set it to ${owner}. Each node needs its own directory; never copy one.`,
     })
   },
 
@@ -36,15 +36,15 @@ export const identityError = {
     return storageError('dataDirectoryOfAnotherNode', {
       message: `the data directory already holds the cluster ${clusterId}, created by this node: it can't join another`,
       context: { clusterId },
-      hint: 'Start without --join to go on with that cluster, or join with an empty directory.',
+      hint: 'Start without --join to keep that cluster, or join with an empty directory.',
     })
   },
 
   unfinishedRestore(): StorageError {
     return storageError('fileMissing', {
-      message: 'a restore into the data directory was not finished: what is there is a part of a backup',
+      message: 'the data directory holds an incomplete restore',
       context: { path: 'identity' },
-      hint: 'Run holdfast backup restore on this directory again: it begins anew. Or choose an empty one with --data-dir.',
+      hint: 'Run holdfast backup restore on this directory again, or choose an empty one with --data-dir.',
     })
   },
 
@@ -60,7 +60,7 @@ export const identityError = {
     const more = names.length > FILES_SHOWN_MAX ? ` and ${names.length - FILES_SHOWN_MAX} more` : ''
     const shown = `${names.slice(0, FILES_SHOWN_MAX).join(', ')}${more}`
     return storageError('fileMissing', {
-      message: `the data directory has no file identity, but is not empty: it holds ${shown}`,
+      message: `the data directory has no identity file but is not empty: it holds ${shown}`,
       context: { path: 'identity' },
       hint:
         'If this is the wrong directory, choose an empty one with --data-dir. If the file was lost, restore it from ' +

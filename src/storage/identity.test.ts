@@ -219,7 +219,7 @@ test('a bit that rots on disk is found', async () => {
 test('a record that rots under a node is written anew, and what was wrong is told', async () => {
   const spoilt: readonly (readonly [RegExp | null, (sim: SimDisk) => void])[] = [
     [null, () => undefined],
-    [/damaged/, (sim) => sim.flipBit(IDENTITY_FILE, 20, 3)],
+    [/corrupt/, (sim) => sim.flipBit(IDENTITY_FILE, 20, 3)],
     [/gone/, (sim) => sim.loseFile(IDENTITY_FILE)],
     [/EIO/, (sim) => sim.breakSector(IDENTITY_FILE, 0)],
   ]

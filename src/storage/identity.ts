@@ -188,7 +188,8 @@ export function decodeIdentity(bytes: Buffer): Identity {
   const [, line, stated] = frame
   assert(line !== undefined && stated !== undefined)
   const computed = checksum(line)
-  if (computed !== stated) throw identityError.corrupt(`checksum says ${stated}, the bytes give ${computed}`)
+  if (computed !== stated)
+    throw identityError.corrupt(`checksum mismatch: stored ${stated}, computed ${computed}`)
   return checkFields(parseLine(line))
 }
 

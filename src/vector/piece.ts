@@ -133,5 +133,5 @@ function decodePlain(bytes: Buffer): PlainPiece {
   const rows = decodeRows(bytes.subarray(HEAD_BYTES))
   if (kind === Kind.rows) return { kind: 'rows', partition: detail, rows }
   if (kind === Kind.deletion) return { kind: 'deletion', rows }
-  throw new MalformedBytes(`piece of an unknown kind ${kind}`)
+  throw new MalformedBytes(`unknown record batch kind ${kind}`)
 }

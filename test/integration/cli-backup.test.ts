@@ -95,7 +95,7 @@ test('made, listed, verified, restored elsewhere: every key, type and expiry', a
 
   const restore = ['backup', 'restore', ...from, '--data-dir', restored]
   await refuses(t, restore, /6011 backupKeyMismatch: .* there is no key/)
-  await refuses(t, restore, /6011 backupKeyMismatch: .* another key/, {
+  await refuses(t, restore, /6011 backupKeyMismatch: .* a different key/, {
     HOLDFAST_BACKUP_KEY: '18'.repeat(32),
   })
   await holdfast(t, restore, { HOLDFAST_BACKUP_KEY: KEY })
@@ -200,7 +200,7 @@ test('a schedule makes them unasked; a damaged object is named, and the backup b
   )
   const restore = ['backup', 'restore', '--from', url, '--data-dir', restored, '--name']
   await refuses(t, [...restore, poisoned], /6010 backupDamaged/)
-  await refuses(t, ['start', '--data-dir', restored], /a restore into the data directory was not finished/)
+  await refuses(t, ['start', '--data-dir', restored], /the data directory holds an incomplete restore/)
   const before = (await made()).filter((name) => name < poisoned).at(-1) as string
   await holdfast(t, [...restore, before])
   await startNodeProcess(t, restored)

@@ -90,13 +90,13 @@ test('a damaged identity is corruption, and an identity that is gone is not repl
   await writeFile(join(directory, 'identity'), '{"format":1}\ncrc32 00000000\n')
   assert.match(
     await refusal(t, directory, []),
-    /1001 checksumMismatch: the file identity in the data directory is damaged/,
+    /1001 checksumMismatch: the identity file in the data directory is corrupt/,
   )
   const lost = await temporaryDirectory(t)
   await mkdir(join(lost, 'log'))
   assert.match(
     await refusal(t, lost, []),
-    /2009 fileMissing: .*no file identity, but is not empty: it holds log/,
+    /2009 fileMissing: .*no identity file but is not empty: it holds log/,
   )
   assert.ok(!(await readdir(lost)).includes('identity'))
 })
@@ -110,7 +110,7 @@ test('a damaged engine is refused with what to do; done so, the node starts', as
   await writeFile(join(engine, 'CURRENT'), 'MANIFEST-0000\n')
   for (let attempt = 1; attempt <= 2; attempt++) {
     const err = await refusal(t, directory, [])
-    assert.match(err, /1006 engineDamaged: the engine of group 1 is damaged: .*CURRENT/)
+    assert.match(err, /1006 engineDamaged: the engine of group 1 is corrupt: .*CURRENT/)
     assert.match(err, /Move engines\/group-1 out of the data directory/)
   }
   await rename(engine, `${directory}-evidence`)
@@ -125,7 +125,7 @@ test('a log that is gone is refused, at every start', async (t) => {
   await first.exited
   await rm(join(directory, 'log'), { recursive: true })
   for (let attempt = 1; attempt <= 2; attempt++) {
-    assert.match(await refusal(t, directory, []), /1005 logDamaged: .*its log is gone/)
+    assert.match(await refusal(t, directory, []), /1005 logDamaged: .*its WAL is missing/)
   }
   assert.ok(!(await readdir(directory)).includes('log'))
 })
@@ -152,7 +152,10 @@ test('a directory that can not be written is refused', async (t) => {
 test('a file in the place of the directory is refused', async (t) => {
   const path = join(await temporaryDirectory(t), 'data')
   await writeFile(path, '')
-  assert.match(await refusal(t, path, []), /9004 dataDirectoryNotWritable: .*something that is no directory/)
+  assert.match(
+    await refusal(t, path, []),
+    /9004 dataDirectoryNotWritable: .*a path component is not a directory/,
+  )
 })
 
 test('a full disk is named, with the directory', async (t) => {
@@ -196,7 +199,7 @@ test('an address that this machine does not have is refused', async (t) => {
   const err = await refusal(t, directory, ['--host', '203.0.113.1', '--force-insecure-bind'])
   assert.match(
     err,
-    /3009 addressNotAvailable: this machine has no address 203\.0\.113\.1; option host \(--host\)/,
+    /3009 addressNotAvailable: this host has no address 203\.0\.113\.1; set by option host \(--host\)/,
   )
 })
 

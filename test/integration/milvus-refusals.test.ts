@@ -209,11 +209,15 @@ test('names and sizes that can not be', async () => {
     'many shards': [INVALID, /1 to 16 shards, not 17/, create({ shards_num: 17 })],
     'many partitions': [INVALID, /1 to 1024 partitions, not 1025/, create({ num_partitions: 1_025 })],
     'renamed to nothing': [INVALID, /needs a name/, rename('')],
-    'renamed to two words': [INVALID, /'a b' is no name/, rename('a b')],
-    alias: [INVALID, /'a b' is no name/, () => client.createAlias({ collection_name, alias: 'a b' })],
+    'renamed to two words': [INVALID, /'a b' is not a valid \w+ name/, rename('a b')],
+    alias: [
+      INVALID,
+      /'a b' is not a valid \w+ name/,
+      () => client.createAlias({ collection_name, alias: 'a b' }),
+    ],
     partition: [
       INVALID,
-      /'a b' is no name for a partition/,
+      /'a b' is not a valid partition name/,
       () => client.createPartition({ collection_name, partition_name: 'a b' }),
     ],
     'a length that is none': [INVALID, /'title' has max_length abc/, limit({ max_length: 'abc' })],

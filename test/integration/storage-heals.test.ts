@@ -113,7 +113,7 @@ test('a full disk: reads and deletes go on, writes say why, and go on when there
     await sleep(20)
     refusal = await ask(node.client, 'SET', 'small', '1')
   }
-  assert.match(String(refusal), /^MISCONF 2002 diskFull: .*Reads and deletes go on/)
+  assert.match(String(refusal), /^MISCONF 2002 diskFull: .*Reads and deletes continue/)
   await checkAll(node, 7)
   assert.equal(await ask(node.client, 'DEL', 'd1', 'd2'), 2)
   assert.match(String(await ask(node.client, 'RESUME')), /^MISCONF 2002 diskFull/)

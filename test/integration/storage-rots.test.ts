@@ -62,10 +62,10 @@ test('whatever rots under a node is found and made good while it serves', async 
   assert.equal(await ask(client, 'SCRUB'), 'OK')
   const log = join(directory, 'log', '0000000001.segment')
   for (const [path, offset, told] of [
-    [join(directory, 'identity'), 30, /damage in identity: .*\(written anew\)/],
-    [log, 100_000, /damage in log: log\/0000000001\.segment at \d+: .*\(written anew\)/],
-    [fileIn(engine, '.log'), 1_000, /damage in engine 1: .*\.log: .*\(written anew\)/],
-    [join(engine, 'CURRENT'), 3, /damage in engine 1: group-1\/CURRENT .*\(written anew\)/],
+    [join(directory, 'identity'), 30, /corruption in identity: .*\(rewritten\)/],
+    [log, 100_000, /corruption in log: log\/0000000001\.segment at \d+: .*\(rewritten\)/],
+    [fileIn(engine, '.log'), 1_000, /corruption in engine 1: .*\.log: .*\(rewritten\)/],
+    [join(engine, 'CURRENT'), 3, /corruption in engine 1: group-1\/CURRENT .*\(rewritten\)/],
   ] as const) {
     flip(path, offset)
     assert.match(await ask(client, 'SCRUB'), told)
@@ -73,7 +73,10 @@ test('whatever rots under a node is found and made good while it serves', async 
   }
   // By now what was written is in a table.
   flip(fileIn(engine, '.sst'), 20)
-  assert.match(await ask(client, 'SCRUB'), /damage in engine 1: .*\.sst: its bytes changed .*no other copy/)
+  assert.match(
+    await ask(client, 'SCRUB'),
+    /corruption in engine 1: .*\.sst: its bytes changed .*no other replica/,
+  )
   const endMs = Date.now() + HEALS_MS
   for (;;) {
     const answer = await ask(client, 'GET', 'k1')
@@ -87,7 +90,7 @@ test('whatever rots under a node is found and made good while it serves', async 
 
   const listed = await quarantine('list', directory)
   assert.match(listed, /^engines\/evidence\/group-1 .* its bytes changed since it was written/m)
-  assert.match(listed, /^log\/evidence\/0000000001\.segment +64\.0 MiB /m)
+  assert.match(listed, /^log\/evidence\/0000000001\.segment +32\.0 MiB /m)
   assert.match(await quarantine('inspect', directory, 'engines/evidence/group-1'), /\.sst: its bytes changed/)
   assert.match(await quarantine('inspect', directory, 'log/evidence/0000000001.segment'), / DAMAGED: /)
   assert.match(

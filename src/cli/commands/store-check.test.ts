@@ -48,7 +48,7 @@ test('what can not be opened or reached is an error with a hint', async () => {
   assert.equal(wrong.code, 1)
   assert.match(
     wrong.err,
-    /9006 invalidConfiguration: ftp: is the beginning of no object store\n {2}It is one of file/,
+    /9006 invalidConfiguration: ftp: is not a supported object store scheme\n {2}Use one of file/,
   )
   const missing = await run((context) => checkStore('file:///nonexistent/backups', context))
   assert.equal(missing.code, 1)

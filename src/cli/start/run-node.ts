@@ -66,8 +66,8 @@ export async function runNode(
     started.node.failed.then((failure) => ({ failure })),
   ])
   if ('failure' in ended) {
-    logger.error('the node can not go on', { error: ended.failure })
-    reportError(context, 'the node can not go on', explainFailure(ended.failure, resolved))
+    logger.error('fatal error; the node is stopping', { error: ended.failure })
+    reportError(context, 'fatal error; the node is stopping', explainFailure(ended.failure, resolved))
   } else logger.info('stopping', { because: ended.signal })
   const isStopped = await stopAll(started, logger, stopMs, context)
   if ('failure' in ended) return exitCodeOf(ended.failure)
@@ -97,8 +97,8 @@ async function stopAll(
     logger.info('stopped')
     return true
   } catch (thrown) {
-    logger.error('the stop failed', { error: thrown })
-    reportError(context, 'the stop was not orderly', thrown)
+    logger.error('shutdown failed', { error: thrown })
+    reportError(context, 'shutdown was not clean', thrown)
     return false
   } finally {
     logger.flushSync()
@@ -113,9 +113,9 @@ function logsText({ values }: ResolvedOptions): boolean {
 /** What nobody foresaw must end the process: it may have left anything half done. */
 function endOnUncaught(logger: NodeLogger, context: CommandContext): void {
   process.on('uncaughtException', (thrown, origin) => {
-    logger.error('the process ends: an error that nobody handled', { error: thrown, origin })
+    logger.error('exiting after an unhandled error', { error: thrown, origin })
     logger.flushSync()
-    reportError(context, 'the process ends', thrown)
+    reportError(context, 'the process is exiting', thrown)
     context.exit(EXIT_FAILED)
   })
 }

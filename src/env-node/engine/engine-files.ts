@@ -107,7 +107,7 @@ export async function checkIdentity(
 function checkAgainstWitness(name: string, manifest: string, bytes: Buffer, witness: Witness): void {
   const number = (file: string) => Number(file.slice('MANIFEST-'.length))
   if (number(manifest) < number(witness.manifest)) {
-    throw damage(`${name}/CURRENT`, `names ${manifest}, but ${witness.manifest} was the newest already`)
+    throw damage(`${name}/CURRENT`, `names ${manifest}, which is older than ${witness.manifest}`)
   }
   // A newer MANIFEST begins with everything the old one said; its own witness was not written yet.
   if (manifest !== witness.manifest) return
@@ -115,7 +115,7 @@ function checkAgainstWitness(name: string, manifest: string, bytes: Buffer, witn
   if (!isAllThere || crc32(bytes.subarray(0, witness.manifestBytes)) !== witness.manifestCrc) {
     throw damage(
       `${name}/${manifest}`,
-      `its first ${witness.manifestBytes} bytes are not those that were synced`,
+      `its first ${witness.manifestBytes} bytes differ from the synced content`,
     )
   }
 }

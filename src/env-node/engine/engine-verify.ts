@@ -90,7 +90,7 @@ export async function verifyIdentity(place: EngineFolder, witness: Witness): Pro
     if (bytes !== witness.manifestBytes || crc !== witness.manifestCrc) {
       throw damage(
         `${name}/${live}`,
-        `its first ${witness.manifestBytes} bytes are not those that were synced`,
+        `its first ${witness.manifestBytes} bytes differ from the synced content`,
       )
     }
   }
@@ -188,7 +188,7 @@ async function readChunks(
     return offset
   } catch (error) {
     if ((error as { code?: unknown }).code !== 'EIO') throw error
-    throw damage(`${name}/${file}`, 'the disk can not read it')
+    throw damage(`${name}/${file}`, 'the disk cannot read it')
   } finally {
     await handle.close()
   }

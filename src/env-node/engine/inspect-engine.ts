@@ -8,10 +8,9 @@ export async function inspectEngine(folder: string, name: string): Promise<strin
   try {
     const { witness } = await readWitness(folder)
     await checkIdentity(folder, name, witness)
-    if (witness === null)
-      return `${name}: its WITNESS is gone or damaged, nothing else tells what its tables were`
+    if (witness === null) return `${name}: WITNESS is missing or corrupt, so the tables cannot be verified`
     await verifyTables({ folder, name }, witness.tables, new VerifyCount(() => undefined))
-    return `${name}: every table is what was written; its state may have differed from the other replicas'`
+    return `${name}: all tables are intact; its state may have diverged from the other replicas`
   } catch (error) {
     if (error instanceof EngineFault && error.kind === 'corruption') return error.message
     throw error

@@ -406,7 +406,7 @@ export class RocksEngine implements Engine {
     const wrong = await verifyIdentity(this.#options, this.#witness)
     if (await hasWitness(folder, this.#witness)) return wrong
     await writeWitness(folder, this.#witness)
-    return wrong ?? `${name}/WITNESS was not what was written`
+    return wrong ?? `${name}/WITNESS was corrupt`
   }
 
   /** What is in them is in memory too, until it is in a table: that makes a damaged one useless, and removes it. */

@@ -60,11 +60,11 @@ export function checkIndexFile(file: string, shape: IndexShape): void {
     const footer = Buffer.alloc(FOOTER_BYTES)
     readWhole(descriptor, file, footer, graphBytes)
     if (footer.toString('latin1', 0, 8) !== MAGIC)
-      throw damaged('invalidHeader', file, 'does not end as an index does: cut short, or something else')
+      throw damaged('invalidHeader', file, 'invalid trailer: truncated or not an index')
     const hash = hashFile(descriptor, file, graphBytes)
     const sum = hash.update(footer.subarray(0, CHECKSUM_AT)).digest()
     if (!sum.equals(footer.subarray(CHECKSUM_AT)))
-      throw damaged('checksumMismatch', file, 'not the bytes that were written')
+      throw damaged('checksumMismatch', file, 'checksum mismatch')
     checkFooter(file, footer, graphBytes, shape)
   } finally {
     closeSync(descriptor)
@@ -89,7 +89,7 @@ function damaged(
   return storageError(name, {
     message: `index of vectors ${path.basename(file)}: ${what}`,
     context: { path: file },
-    hint: 'The index is built again from the vectors; searches scan them until then. Replace a disk that does this twice.',
+    hint: 'The index is rebuilt; searches scan the vectors until then. Replace the disk if this recurs.',
   })
 }
 

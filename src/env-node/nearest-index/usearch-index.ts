@@ -124,7 +124,7 @@ function open(file: string, shape: IndexShape): NearestIndex {
     throw storageError('invalidHeader', {
       message: `index of vectors ${path.basename(file)}: the checksum is valid, but usearch cannot read it`,
       cause,
-      hint: 'Another version of Holdfast wrote it. The index is built again from the vectors.',
+      hint: 'Another version of Holdfast wrote it. The index is rebuilt from the vectors.',
     })
   }
   assert.equal(index.size(), shape.count)

@@ -34,7 +34,7 @@ export class CallSlots {
     }
     if (this.#waiting.size >= this.#waitingMax) {
       throw storageError('overloaded', {
-        message: `${this.#waitingMax} calls wait for the object store already; this one was not begun`,
+        message: `the object store queue is full (${this.#waitingMax} calls); the request was not sent`,
       })
     }
     const { promise, resolve, reject } = Promise.withResolvers<void>()

@@ -255,8 +255,8 @@ class DirectoryStore implements ObjectStore {
     } catch (cause) {
       if (errnoOf(cause) !== 'ENOENT') throw cause
       throw storageError('bucketMissing', {
-        message: `the folder ${this.#directory} does not exist`,
-        hint: 'Create it, or mount the disk that it is on. Holdfast does not make it, since it might write to the wrong disk.',
+        message: `the directory ${this.#directory} does not exist`,
+        hint: 'Create it, or mount its disk. Holdfast does not create it, to avoid writing to the wrong disk.',
         cause,
         context: { store: this.location },
       })

@@ -186,7 +186,7 @@ export class EndpointGuard {
     const { clock } = this.#world
     const limit = startTimeLimit(clock, limitMs, signal, () =>
       storageError('networkTimeout', {
-        message: `${this.#endpoint} did not answer within ${Math.round(limitMs)} ms`,
+        message: `${this.#endpoint} timed out after ${Math.round(limitMs)} ms`,
         context: { endpoint: this.#endpoint, operation },
       }),
     )
@@ -250,7 +250,7 @@ export class EndpointGuard {
   #leftAlone(waitMs: number): StorageError {
     const last = this.#lastFailure === null ? '' : `, last with: ${this.#lastFailure.message}`
     return storageError('breakerOpen', {
-      message: `${this.#endpoint} failed again and again${last}; it is left alone for ${Math.ceil(waitMs / 1_000)} s more`,
+      message: `${this.#endpoint} failed repeatedly${last}; the circuit breaker stays open for ${Math.ceil(waitMs / 1_000)} s`,
       context: { endpoint: this.#endpoint },
     })
   }
@@ -258,7 +258,7 @@ export class EndpointGuard {
   #tooLate(error: StorageError | null, attempts: number): StorageError {
     if (error !== null) return retriesExhausted(error, attempts)
     return storageError('deadlineExceeded', {
-      message: `too many calls wait for ${this.#endpoint}; this one never had its turn`,
+      message: `the request to ${this.#endpoint} timed out in the queue`,
       context: { endpoint: this.#endpoint },
     })
   }

@@ -47,29 +47,28 @@ const BUCKET = /^[a-zA-Z0-9][a-zA-Z0-9._-]{1,221}$/
 /** `invalidConfiguration` for what is none. */
 export function parseObjectUrl(text: string): ObjectPlace {
   const url = URL.canParse(text) ? new URL(text) : null
-  if (url === null) throw refuse('an object store is given by its URL')
-  if (url.username !== '' || url.password !== '')
-    throw refuse('the URL of an object store has no credentials in it')
-  if (url.hash !== '') throw refuse(`${where(url)}: nothing can follow a #`)
+  if (url === null) throw refuse('an object store must be specified as a URL')
+  if (url.username !== '' || url.password !== '') throw refuse('an object store URL must have no credentials')
+  if (url.hash !== '') throw refuse(`${where(url)}: the URL must not have a # fragment`)
   return url.protocol === 'file:' ? parseFolder(url) : parseRemote(url)
 }
 
 function parseFolder(url: URL): DirectoryPlace {
-  if (url.search !== '') throw refuse('file: a folder has no parameters')
-  if (url.host !== '') throw refuse('file: three slashes come before the path, which begins at the top')
+  if (url.search !== '') throw refuse('file: a directory has no parameters')
+  if (url.host !== '') throw refuse('file: the URL needs three slashes and an absolute path')
   const path = fileURLToPath(url)
   return { kind: 'directory', directory: path.length > 1 ? path.replace(/\/+$/, '') : path }
 }
 
 function parseRemote(url: URL): RemotePlace {
   const scheme = SCHEMES.get(url.protocol)
-  if (scheme === undefined) throw refuse(`${url.protocol} is the beginning of no object store`)
+  if (scheme === undefined) throw refuse(`${url.protocol} is not a supported object store scheme`)
   for (const name of url.searchParams.keys()) {
     if (!scheme.parameters.includes(name))
       throw refuse(`${where(url)}: ${name} is not one of its parameters: ${scheme.parameters.join(', ')}`)
   }
   if (!BUCKET.test(url.host))
-    throw refuse(`${where(url)}: ${JSON.stringify(url.host)} is no name of a bucket`)
+    throw refuse(`${where(url)}: ${JSON.stringify(url.host)} is not a valid bucket name`)
   const endpoint = url.searchParams.get('endpoint')
   if (endpoint !== null && !isPlainHttp(endpoint))
     throw refuse(`${where(url)}: the endpoint must begin with http:// or https:// and have no credentials`)
@@ -88,7 +87,7 @@ function parseRemote(url: URL): RemotePlace {
 function parseLabel(url: URL, name: string, endpoint: string | null): string | null {
   const label = url.searchParams.get(name)
   if (label === null || endpoint !== null || HOST_LABEL.test(label)) return label
-  throw refuse(`${where(url)}: the ${name} has only letters, digits and hyphens`)
+  throw refuse(`${where(url)}: the ${name} may contain only letters, digits and hyphens`)
 }
 
 function parsePrefix(url: URL): string {
@@ -97,7 +96,10 @@ function parsePrefix(url: URL): string {
   try {
     assertObjectName(path)
   } catch (error) {
-    throw refuse(`${where(url)}: a prefix has letters, digits, and . _ = - between single slashes`, error)
+    throw refuse(
+      `${where(url)}: a prefix may contain only letters, digits and . _ = - between single slashes`,
+      error,
+    )
   }
   if (path.length > PREFIX_MAX) throw refuse(`a prefix has at most ${PREFIX_MAX} characters`)
   return `${path}/`
@@ -113,5 +115,5 @@ function where(url: URL): string {
 }
 
 function refuse(message: string, cause?: unknown): Error {
-  return storageError('invalidConfiguration', { message, hint: `It is one of ${FORMS}.`, cause })
+  return storageError('invalidConfiguration', { message, hint: `Use one of ${FORMS}.`, cause })
 }

@@ -46,8 +46,8 @@ test('stores of one endpoint share what is known of it, and so does the next run
   await assert.rejects(second.head('a'), named('breakerOpen'))
   await assert.rejects(elsewhere.head('a'), named('retriesExhausted'))
   assert.deepEqual(lines.slice(0, 2), [
-    'info a call to an object store is repeated',
-    'warning an object store fails and is left alone for a while',
+    'info object store request failed; retrying',
+    'warning object store circuit breaker opened',
   ])
   const saved = JSON.parse(JSON.stringify(stores.saveBreakers())) as SavedBreakers
   const next = make([], saved)

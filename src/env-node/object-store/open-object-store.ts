@@ -98,7 +98,7 @@ function checkEndpoint({ endpoint, location }: RemotePlace, allowed: readonly st
   if (allowed.includes(endpoint)) return
   throw storageError('invalidConfiguration', {
     message: `${location}: this node does not send its credentials to the endpoint ${new URL(endpoint).origin}`,
-    hint: 'If the server is yours, start the node with --backup-endpoint URL, written exactly as behind endpoint=.',
+    hint: 'To trust the server, start the node with --backup-endpoint URL, matching the endpoint= parameter exactly.',
   })
 }
 
@@ -111,7 +111,7 @@ function logEvent(log: Logger, event: GuardEvent): void {
   const { endpoint } = event
   switch (event.kind) {
     case 'retry':
-      log.info('a call to an object store is repeated', {
+      log.info('object store request failed; retrying', {
         endpoint,
         operation: event.operation,
         attempt: event.attempt,
@@ -121,12 +121,13 @@ function logEvent(log: Logger, event: GuardEvent): void {
       return
     case 'breaker':
       if (event.state === 'open')
-        log.warning('an object store fails and is left alone for a while', {
+        log.warning('object store circuit breaker opened', {
           endpoint,
           error: event.cause,
         })
-      else if (event.state === 'halfOpen') log.info('an object store is tried again', { endpoint })
-      else log.warning('an object store is back', { endpoint })
+      else if (event.state === 'halfOpen')
+        log.info('object store circuit breaker is half-open; probing', { endpoint })
+      else log.warning('object store circuit breaker closed', { endpoint })
       return
     case 'call':
   }

@@ -82,7 +82,7 @@ export class WriteSettlement {
 
 export function outcomeUnknown(location: string, name: string, cause: unknown): StorageError {
   return storageError('outcomeUnknown', {
-    message: `${name} in ${location}: no answer said whether it was written`,
+    message: `${name} in ${location}: the outcome of the write is unknown`,
     cause,
     context: { store: location, object: name },
   })

@@ -10,7 +10,7 @@ export const clusterCountkeysinslotCommand: KvCommandSpec = {
     keys: null,
     categories: [],
     docs: {
-      summary: 'Answers the number of keys in a hash slot.',
+      summary: 'Returns the number of keys in a hash slot.',
       since: '3.0.0',
       group: 'cluster',
       complexity: 'O(N) in the keys of the slot',

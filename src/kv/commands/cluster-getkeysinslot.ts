@@ -10,7 +10,7 @@ export const clusterGetkeysinslotCommand: KvCommandSpec = {
     keys: null,
     categories: [],
     docs: {
-      summary: 'Answers keys of a hash slot, up to a number of them.',
+      summary: 'Returns keys of a hash slot, up to a number of them.',
       since: '3.0.0',
       group: 'cluster',
       complexity: 'O(N) in the keys of the slot',

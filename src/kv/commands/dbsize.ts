@@ -9,7 +9,7 @@ export const dbsizeCommand: KvCommandSpec = {
     keys: null,
     categories: ['@keyspace'],
     docs: {
-      summary: 'Answers the number of keys, with those that have expired but are not deleted yet.',
+      summary: 'Returns the number of keys, including expired keys that are not yet deleted.',
       since: '1.0.0',
       group: 'server',
       complexity: 'O(1)',

@@ -10,7 +10,7 @@ export const memoryUsageCommand: KvCommandSpec = {
     keys: { first: 2, last: 2, step: 1 },
     categories: [],
     docs: {
-      summary: 'Answers the bytes of the records of a key.',
+      summary: 'Returns the storage size of a key in bytes.',
       since: '4.0.0',
       group: 'server',
       complexity: 'O(N) in the samples',

@@ -37,7 +37,7 @@ export const CLIENT_CACHING = subcommand(
   3,
   '6.0.0',
   PLAIN,
-  'Refused: there is no tracking.',
+  'Rejected: there is no tracking.',
   () => CACHING_WITHOUT_TRACKING,
 )
 
@@ -46,7 +46,7 @@ export const CLIENT_GETREDIR = subcommand(
   2,
   '6.0.0',
   PLAIN,
-  'Answers -1: there is no tracking.',
+  'Returns -1: there is no tracking.',
   () => -1,
 )
 
@@ -55,7 +55,7 @@ export const CLIENT_PAUSE = subcommand(
   -3,
   '3.0.0',
   ADMIN,
-  'Lets the commands of all clients, or only the writes, wait for so many milliseconds.',
+  'Pauses all client commands, or only writes, for the given milliseconds.',
   (_session, args, server) => {
     const mode = args[3] === undefined ? 'all' : lowerCase(args[3])
     if (args.length > 4) return SYNTAX_ERROR
@@ -73,7 +73,7 @@ export const CLIENT_REPLY = subcommand(
   3,
   '3.2.0',
   PLAIN,
-  'Answers nothing any more, or not the next command, or everything again.',
+  'Disables, skips or enables replies on this connection.',
   (session, args) => {
     const mode = lowerCase(args[2] as ByteString)
     if (mode !== 'on' && mode !== 'off' && mode !== 'skip') return SYNTAX_ERROR
@@ -88,7 +88,7 @@ export const CLIENT_TRACKING = subcommand(
   -3,
   '6.0.0',
   PLAIN,
-  'Refused unless it is OFF.',
+  'Rejected unless it is OFF.',
   (_session, args) => {
     const mode = lowerCase(args[2] as ByteString)
     if (mode === 'off' && args.length === 3) return OK
@@ -117,7 +117,7 @@ export const CLIENT_UNBLOCK = subcommand(
   -3,
   '5.0.0',
   ADMIN,
-  'Answers 0: no command blocks.',
+  'Returns 0: no command blocks.',
   (_session, args) => {
     const reason = args[3] === undefined ? 'timeout' : lowerCase(args[3])
     if (args.length > 4) return SYNTAX_ERROR

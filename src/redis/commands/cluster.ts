@@ -24,7 +24,7 @@ const HELP: readonly (readonly [usage: string, help: string])[] = [
   ['NODES', 'Return one line for each node.'],
   ['REPLICAS <node-id>', 'Return the lines of the nodes that follow <node-id>.'],
   ['SHARDS', 'Return the groups of nodes that serve the same slots.'],
-  ['SLOTS', 'Return who serves which slots.'],
+  ['SLOTS', 'Return the mapping of slots to nodes.'],
 ]
 
 type About = {
@@ -85,7 +85,7 @@ const SUBCOMMANDS: readonly RedisCommandSpec[] = [
     }),
     run: () => helpReply('CLUSTER', HELP),
   },
-  aboutCluster({ name: 'info', since: '3.0.0', summary: 'Answers the state of the cluster.' }, (view) => ({
+  aboutCluster({ name: 'info', since: '3.0.0', summary: 'Returns the state of the cluster.' }, (view) => ({
     kind: 'verbatim',
     format: 'txt',
     text: clusterFacts(view),
@@ -97,17 +97,17 @@ const SUBCOMMANDS: readonly RedisCommandSpec[] = [
       flags: ['stale'],
       categories: [],
       since: '3.0.0',
-      summary: 'Answers the hash slot of a key.',
+      summary: 'Returns the hash slot of a key.',
       group: 'cluster',
     }),
     run: (_session, args) => slotOf(args[2] as ByteString),
   },
   aboutCluster(
-    { name: 'links', since: '7.0.0', summary: 'Answers the connections to other nodes.' },
+    { name: 'links', since: '7.0.0', summary: 'Returns the connections to other nodes.' },
     linksOf,
   ),
-  aboutCluster({ name: 'myid', since: '3.0.0', summary: 'Answers the id of this node.' }, ({ self }) => self),
-  aboutCluster({ name: 'nodes', since: '3.0.0', summary: 'Answers one line for each node.' }, (view) => ({
+  aboutCluster({ name: 'myid', since: '3.0.0', summary: 'Returns the id of this node.' }, ({ self }) => self),
+  aboutCluster({ name: 'nodes', since: '3.0.0', summary: 'Returns one line for each node.' }, (view) => ({
     kind: 'verbatim',
     format: 'txt',
     text: nodeLines(view)
@@ -115,11 +115,17 @@ const SUBCOMMANDS: readonly RedisCommandSpec[] = [
       .join(''),
   })),
   aboutCluster(
-    { name: 'replicas', since: '5.0.0', summary: 'Answers the nodes that follow a node.', arity: 3 },
+    { name: 'replicas', since: '5.0.0', summary: 'Returns the nodes that follow a node.', arity: 3 },
     (view, args) => replicasOf(view, args[2] as ByteString),
   ),
-  aboutCluster({ name: 'shards', since: '7.0.0', summary: 'Answers who serves which slots.' }, shardRows),
-  aboutCluster({ name: 'slots', since: '3.0.0', summary: 'Answers who serves which slots.' }, slotRows),
+  aboutCluster(
+    { name: 'shards', since: '7.0.0', summary: 'Returns the mapping of slots to nodes.' },
+    shardRows,
+  ),
+  aboutCluster(
+    { name: 'slots', since: '3.0.0', summary: 'Returns the mapping of slots to nodes.' },
+    slotRows,
+  ),
 ]
 
 export const CLUSTER: RedisCommandSpec = {

@@ -49,25 +49,19 @@ const SUBCOMMANDS: readonly RedisCommandSpec[] = [
     'Counts the commands.',
     (_session, _args, server) => server.commands.entries.length,
   ),
-  subcommand('docs', -2, '7.0.0', 'Describes commands for people.', (_session, args, server) => {
+  subcommand('docs', -2, '7.0.0', 'Returns command documentation.', (_session, args, server) => {
     const entries = args.length > 2 ? named(args.slice(2), server.commands) : server.commands.entries
     const known = entries.filter((entry) => entry !== null)
     return { kind: 'map', entries: known.map((entry) => [entry.info.name, docsReply(entry)] as const) }
   }),
-  subcommand(
-    'getkeys',
-    -4,
-    '2.8.13',
-    'Answers the keys among the words of a command.',
-    (_session, args, server) => {
-      return keysReply(args.slice(2), server.commands)
-    },
-  ),
+  subcommand('getkeys', -4, '2.8.13', 'Returns the keys of a command.', (_session, args, server) => {
+    return keysReply(args.slice(2), server.commands)
+  }),
   subcommand(
     'getkeysandflags',
     -4,
     '7.0.0',
-    'Answers the keys among the words of a command, and what it does to them.',
+    'Returns the keys of a command and their access flags.',
     (_session, args, server) => {
       const words = args.slice(2)
       const keys = keysReply(words, server.commands)
@@ -78,23 +72,23 @@ const SUBCOMMANDS: readonly RedisCommandSpec[] = [
   ),
   subcommand('help', 2, '5.0.0', 'Lists the subcommands.', () =>
     helpReply('COMMAND', [
-      ['(no subcommand)', 'Describe all commands for programs.'],
+      ['(no subcommand)', 'Return the metadata of all commands.'],
       ['COUNT', 'Return the number of commands.'],
-      ['DOCS [<name> ...]', 'Describe commands for people.'],
+      ['DOCS [<name> ...]', 'Return command documentation.'],
       ['GETKEYS <full-command>', 'Return the keys of a full command.'],
       ['GETKEYSANDFLAGS <full-command>', 'Return the keys of a full command and what it does to them.'],
-      ['INFO [<name> ...]', 'Describe commands for programs.'],
+      ['INFO [<name> ...]', 'Return command metadata.'],
       [
         'LIST [FILTERBY (MODULE <name>|ACLCAT <category>|PATTERN <pattern>)]',
         'Return the names of commands.',
       ],
     ]),
   ),
-  subcommand('info', -2, '2.8.13', 'Describes commands for programs.', (_session, args, server) => {
+  subcommand('info', -2, '2.8.13', 'Returns command metadata.', (_session, args, server) => {
     const entries = args.length > 2 ? named(args.slice(2), server.commands) : server.commands.entries
     return entries.map((entry) => (entry === null ? null : infoReply(entry)))
   }),
-  subcommand('list', -2, '7.0.0', 'Answers the names of the commands.', (_session, args, server) => {
+  subcommand('list', -2, '7.0.0', 'Returns the names of the commands.', (_session, args, server) => {
     return listReply(args, server.commands)
   }),
 ]
@@ -105,7 +99,7 @@ export const COMMAND: RedisCommandSpec = {
     arity: -1,
     flags: ['loading', 'stale'],
     since: '2.8.13',
-    summary: 'Describes all commands for programs.',
+    summary: 'Returns the metadata of all commands.',
     group: 'server',
     complexity: 'O(N) where N is the number of commands',
   }),

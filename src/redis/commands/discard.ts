@@ -10,7 +10,7 @@ export const DISCARD: RedisCommandSpec = {
     arity: 1,
     flags: ['noscript', 'loading', 'stale', 'fast', 'allow_busy'],
     categories: ['@transaction'],
-    summary: 'Ends a transaction without executing anything of it.',
+    summary: 'Discards the queued commands of a transaction.',
     since: '2.0.0',
     group: 'transactions',
     complexity: 'O(N) where N is the number of queued commands',

@@ -6,7 +6,7 @@ export const ECHO: RedisCommandSpec = {
     name: 'echo',
     arity: 2,
     flags: ['loading', 'stale', 'fast'],
-    summary: 'Answers the message.',
+    summary: 'Returns the message.',
     since: '1.0.0',
   }),
   run: (_session, args) => args[1] as string,

@@ -7,10 +7,10 @@ export const EXEC: RedisCommandSpec = {
     arity: 1,
     flags: ['noscript', 'loading', 'stale', 'skip_slowlog'],
     categories: ['@transaction'],
-    summary: 'Executes the queued commands at once, unless a watched key was changed.',
+    summary: 'Executes the queued commands atomically, unless a watched key has changed.',
     since: '1.2.0',
     group: 'transactions',
-    complexity: 'That of the commands.',
+    complexity: 'Depends on the queued commands.',
   }),
   run: 'exec',
 }

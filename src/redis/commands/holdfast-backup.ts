@@ -29,7 +29,7 @@ export const HOLDFAST_BACKUP: RedisCommandSpec = {
       'create',
       -2,
       '0.1.0',
-      'Begins a backup of the cluster and answers the number of the attempt.',
+      'Starts a cluster backup and returns its attempt number.',
       (_session, args, server) => {
         const words = args.slice(2)
         const isFull = words.length > 0 && lowerCase(words.at(-1) as string) === 'full'
@@ -43,16 +43,12 @@ export const HOLDFAST_BACKUP: RedisCommandSpec = {
     ),
     subcommand('help', 2, '0.1.0', 'Lists the subcommands.', () =>
       helpReply('HOLDFAST.BACKUP', [
-        ['CREATE [TO <url>] [FULL]', 'Begin a backup; FULL: one that builds on no other.'],
-        ['STATUS', 'Return what runs, what was made last and what failed, as JSON.'],
+        ['CREATE [TO <url>] [FULL]', 'Start a backup; FULL makes it non-incremental.'],
+        ['STATUS', 'Return the running, last and failed backups as JSON.'],
       ]),
     ),
-    subcommand(
-      'status',
-      2,
-      '0.1.0',
-      'Answers what is known of the backups of this node.',
-      (_session, _args, server) => utf8ToBytes(server.backups.status()),
+    subcommand('status', 2, '0.1.0', 'Returns the backup status of this node.', (_session, _args, server) =>
+      utf8ToBytes(server.backups.status()),
     ),
   ],
 }

@@ -50,29 +50,24 @@ export const HOLDFAST_PLACEMENT: RedisCommandSpec = {
         reply: server.placement.change({ kind: 'addGroup' }),
       }),
     ),
-    subcommand(
-      'cancel',
-      3,
-      '0.1.0',
-      'Lets the slots of a move stay, if they have not gone yet.',
-      (_session, args, server) =>
-        withNumbers(args.slice(2), ([move]) =>
-          server.placement.change({ kind: 'cancel', move: move as number }),
-        ),
+    subcommand('cancel', 3, '0.1.0', 'Cancels an unfinished slot migration.', (_session, args, server) =>
+      withNumbers(args.slice(2), ([move]) =>
+        server.placement.change({ kind: 'cancel', move: move as number }),
+      ),
     ),
     subcommand('help', 2, '0.1.0', 'Lists the subcommands.', () =>
       helpReply('HOLDFAST.PLACEMENT', [
         ['ADDGROUP', 'Add a group, which has no slots yet.'],
-        ['CANCEL <move>', 'Let the slots of a move stay, if they have not gone yet.'],
-        ['MOVE <first> <last> <group>', 'Let slots go to another group.'],
-        ['REBALANCE', 'Move as few slots as it takes for all groups to have equally many.'],
-        ['REMOVEGROUP <group>', 'Let the slots of a group go to the others, and then end it.'],
-        ['REMOVENODE <node> [FORCE]', 'Take a node out of the cluster; FORCE: also where too few are left.'],
-        ['SHOW [<configuration>]', 'Return who has which slots, now or then, as JSON.'],
-        ['TRANSFERLEADER <group> <node>', 'Let another node lead a group that this one leads.'],
+        ['CANCEL <move>', 'Cancel an unfinished slot migration.'],
+        ['MOVE <first> <last> <group>', 'Move slots to another group.'],
+        ['REBALANCE', 'Balance slots across groups with the fewest moves.'],
+        ['REMOVEGROUP <group>', 'Move the slots of a group away and remove it.'],
+        ['REMOVENODE <node> [FORCE]', 'Remove a node; FORCE allows fewer nodes than replicas.'],
+        ['SHOW [<configuration>]', 'Return the current or an earlier slot assignment as JSON.'],
+        ['TRANSFERLEADER <group> <node>', 'Transfer the leadership of a group from this node.'],
       ]),
     ),
-    subcommand('move', 5, '0.1.0', 'Lets slots go to another group.', (_session, args, server) =>
+    subcommand('move', 5, '0.1.0', 'Moves slots to another group.', (_session, args, server) =>
       withNumbers(args.slice(2), ([first, last, to]) =>
         server.placement.change({
           kind: 'move',
@@ -82,21 +77,15 @@ export const HOLDFAST_PLACEMENT: RedisCommandSpec = {
         }),
       ),
     ),
-    subcommand(
-      'rebalance',
-      2,
-      '0.1.0',
-      'Lets all groups have equally many slots.',
-      (_session, _args, server) => ({
-        kind: 'late',
-        reply: server.placement.change({ kind: 'rebalance' }),
-      }),
-    ),
+    subcommand('rebalance', 2, '0.1.0', 'Balances slots across groups.', (_session, _args, server) => ({
+      kind: 'late',
+      reply: server.placement.change({ kind: 'rebalance' }),
+    })),
     subcommand(
       'removegroup',
       3,
       '0.1.0',
-      'Lets the slots of a group go to the others, and then ends it.',
+      'Moves the slots of a group away and removes it.',
       (_session, args, server) =>
         withNumbers(args.slice(2), ([group]) =>
           server.placement.change({ kind: 'removeGroup', group: group as number }),
@@ -106,7 +95,7 @@ export const HOLDFAST_PLACEMENT: RedisCommandSpec = {
       'removenode',
       -3,
       '0.1.0',
-      'Takes a node out of the cluster.',
+      'Removes a node from the cluster.',
       (_session, [, , nodeId, force, ...more], server) => {
         const isForced = force !== undefined
         if (more.length > 0 || (isForced && lowerCase(force) !== 'force')) return SYNTAX_ERROR
@@ -118,7 +107,7 @@ export const HOLDFAST_PLACEMENT: RedisCommandSpec = {
       'show',
       -2,
       '0.1.0',
-      'Answers who has which slots, now or in an earlier configuration.',
+      'Returns the current or an earlier slot assignment.',
       (_session, args, server) =>
         withNumbers(args.slice(2), ([configuration]) => server.placement.show(configuration ?? null)),
     ),
@@ -126,7 +115,7 @@ export const HOLDFAST_PLACEMENT: RedisCommandSpec = {
       'transferleader',
       4,
       '0.1.0',
-      'Lets another node lead a group that this one leads.',
+      'Transfers the leadership of a group from this node.',
       (_session, [, , number, nodeId], server) =>
         withNumbers([number as ByteString], ([group]) =>
           server.placement.change({

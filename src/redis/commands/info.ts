@@ -38,7 +38,7 @@ export const INFO: RedisCommandSpec = {
     flags: ['loading', 'stale'],
     categories: ['@dangerous'],
     since: '1.0.0',
-    summary: 'Answers facts and counters of the server.',
+    summary: 'Returns server information and statistics.',
     group: 'server',
   }),
   run: (_session, args, server) => {

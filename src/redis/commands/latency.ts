@@ -30,25 +30,25 @@ export const LATENCY: RedisCommandSpec = {
   run: () => wrongArity('latency'),
   subcommands: [
     subcommand('doctor', 2, '2.8.13', 'Says where to look instead.', () => DOCTOR),
-    subcommand('graph', 3, '2.8.13', 'Refused: there are no samples.', (_session, args) =>
+    subcommand('graph', 3, '2.8.13', 'Rejected: there are no samples.', (_session, args) =>
       error(`ERR No samples available for event '${args[2]}'`),
     ),
     subcommand('help', 2, '2.8.13', 'Lists the subcommands.', () =>
       helpReply('LATENCY', [
         ['DOCTOR', 'Say where to look instead.'],
-        ['GRAPH <event>', 'Refused: there are no samples.'],
+        ['GRAPH <event>', 'Rejected: there are no samples.'],
         ['HISTOGRAM [COMMAND ...]', 'Return nothing: no histograms are kept.'],
         ['HISTORY <event>', 'Return nothing: there are no samples.'],
         ['LATEST', 'Return nothing: there are no samples.'],
         ['RESET [<event> ...]', 'Return 0: there is nothing to reset.'],
       ]),
     ),
-    subcommand('histogram', -2, '7.0.0', 'Answers nothing: no histograms are kept.', () => ({
+    subcommand('histogram', -2, '7.0.0', 'Returns nothing: no histograms are kept.', () => ({
       kind: 'map',
       entries: [],
     })),
-    subcommand('history', 3, '2.8.13', 'Answers nothing: there are no samples.', () => EMPTY_ARRAY),
-    subcommand('latest', 2, '2.8.13', 'Answers nothing: there are no samples.', () => EMPTY_ARRAY),
-    subcommand('reset', -2, '2.8.13', 'Answers 0: there is nothing to reset.', () => 0),
+    subcommand('history', 3, '2.8.13', 'Returns nothing: there are no samples.', () => EMPTY_ARRAY),
+    subcommand('latest', 2, '2.8.13', 'Returns nothing: there are no samples.', () => EMPTY_ARRAY),
+    subcommand('reset', -2, '2.8.13', 'Returns 0: there is nothing to reset.', () => 0),
   ],
 }

@@ -10,7 +10,7 @@ export const LOLWUT: RedisCommandSpec = {
     flags: ['readonly', 'fast'],
     categories: [],
     since: '5.0.0',
-    summary: 'Answers the version.',
+    summary: 'Returns the version.',
     group: 'server',
   }),
   run: (_session, _args, server) => {

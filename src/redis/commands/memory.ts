@@ -12,7 +12,7 @@ const MEMORY_STATS: RedisCommandSpec = {
     flags: [],
     categories: [],
     since: '4.0.0',
-    summary: 'Answers the memory of the process and the number of keys.',
+    summary: 'Returns the memory of the process and the number of keys.',
     group: 'server',
   }),
   run: (_session, _args, server) => ({ kind: 'map', entries: memoryStats(server) }),

@@ -16,7 +16,7 @@ const OBJECT_HELP: RedisCommandSpec = {
   run: () =>
     helpReply('OBJECT', [
       ['ENCODING <key>', 'Return what Redis calls the encoding of such a value.'],
-      ['FREQ <key>', 'Refused: how often keys are used is not counted.'],
+      ['FREQ <key>', 'Rejected: how often keys are used is not counted.'],
       ['IDLETIME <key>', 'Return 0: when keys are used is not recorded.'],
       ['REFCOUNT <key>', 'Return 1: values are not shared.'],
     ]),

@@ -10,7 +10,7 @@ export const PING: RedisCommandSpec = {
     name: 'ping',
     arity: -1,
     flags: ['fast'],
-    summary: 'Answers PONG, or the message.',
+    summary: 'Returns PONG, or the message.',
     since: '1.0.0',
   }),
   run: (_session, args) => (args.length > 2 ? wrongArity('ping') : (args[1] ?? PONG)),

@@ -5,13 +5,9 @@ import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts
 export const READONLY = makeSwitch(
   'readonly',
   true,
-  'Lets this node answer reads from the state it has, which may be an old one, also when it is cut off.',
+  'Allows stale reads from the local replica, including during a partition.',
 )
-export const READWRITE = makeSwitch(
-  'readwrite',
-  false,
-  'Ends READONLY: every read sees all that was acknowledged before it.',
-)
+export const READWRITE = makeSwitch('readwrite', false, 'Restores linearizable reads after READONLY.')
 
 function makeSwitch(name: string, takesOldReads: boolean, summary: string): RedisCommandSpec {
   return {

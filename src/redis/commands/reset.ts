@@ -10,7 +10,7 @@ export const RESET: RedisCommandSpec = {
     name: 'reset',
     arity: 1,
     flags: ['noscript', 'loading', 'stale', 'fast', 'no_auth', 'allow_busy'],
-    summary: 'Puts the connection back into its first state; a password must be given again.',
+    summary: 'Resets the connection state, including authentication.',
     since: '6.2.0',
   }),
   run: (session, _args, server) => {

@@ -10,7 +10,7 @@ export const RESUME: RedisCommandSpec = {
     flags: ['admin', 'noscript', 'loading', 'stale', 'no_multi'],
     categories: [],
     since: '0.1.0',
-    summary: 'Tries at once to write again after a failure of the disk, and answers what came of it.',
+    summary: 'Retries storage recovery immediately and returns the result.',
     group: 'server',
   }),
   run: (_session, _args, server) => ({

@@ -10,7 +10,7 @@ export const SCRUB: RedisCommandSpec = {
     flags: ['admin', 'noscript', 'stale', 'no_multi'],
     categories: [],
     since: '0.2.0',
-    summary: 'Reads everything that this node stores, and answers what was damaged and what becomes of it.',
+    summary: 'Verifies all data on this node and reports corruption and repairs.',
     group: 'server',
   }),
   run: (_session, _args, server) => ({

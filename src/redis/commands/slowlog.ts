@@ -50,7 +50,7 @@ export const SLOWLOG: RedisCommandSpec = {
       'get',
       -2,
       '2.2.12',
-      'Answers the newest slow commands.',
+      'Returns the newest slow commands.',
       (_session, args, server) => {
         if (args.length > 3) return BAD_USE
         const count = args[2] === undefined ? COUNT_DEFAULT : readCount(args[2])
@@ -67,10 +67,10 @@ export const SLOWLOG: RedisCommandSpec = {
         ['RESET', 'Forget them.'],
       ]),
     ),
-    subcommand('len', 2, '2.2.12', 'Answers how many slow commands are kept.', (_session, _args, server) => {
+    subcommand('len', 2, '2.2.12', 'Returns how many slow commands are kept.', (_session, _args, server) => {
       return server.statistics.slow.length
     }),
-    subcommand('reset', 2, '2.2.12', 'Forgets the slow commands.', (_session, _args, server) => {
+    subcommand('reset', 2, '2.2.12', 'Clears the slow log.', (_session, _args, server) => {
       server.statistics.resetSlow()
       return OK
     }),

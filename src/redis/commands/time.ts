@@ -7,7 +7,7 @@ export const TIME: RedisCommandSpec = {
     arity: 1,
     flags: ['loading', 'stale', 'fast'],
     categories: [],
-    summary: 'Answers the time of the server that the client is connected to.',
+    summary: 'Returns the time of the server that the client is connected to.',
     since: '2.6.0',
     group: 'server',
   }),

@@ -8,7 +8,7 @@ export const UNWATCH: RedisCommandSpec = {
     arity: 1,
     flags: ['noscript', 'loading', 'stale', 'fast', 'allow_busy'],
     categories: ['@transaction'],
-    summary: 'Forgets the keys that the connection watches.',
+    summary: 'Clears the watched keys of the connection.',
     since: '2.2.0',
     group: 'transactions',
   }),

@@ -8,7 +8,7 @@ export const WATCH: RedisCommandSpec = {
       arity: -2,
       flags: ['noscript', 'loading', 'stale', 'fast', 'allow_busy'],
       categories: ['@transaction'],
-      summary: 'Lets the next EXEC execute nothing if one of the keys is changed before it.',
+      summary: 'Aborts the next EXEC if one of the keys changes.',
       since: '2.2.0',
       group: 'transactions',
       complexity: 'O(1) for every key; one entry of the log if a key does not exist',

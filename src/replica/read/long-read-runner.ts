@@ -138,7 +138,7 @@ export class LongReadRunner<Command, Reply> {
       if (outcome.kind !== 'need') return outcome
       await state.fulfil(outcome.keys, outcome.ranges)
     }
-    throw new Error(`the machine asked for data more than ${NEED_ROUNDS_MAX} times for one query`)
+    throw new Error(`the state machine fetched data more than ${NEED_ROUNDS_MAX} times for one query`)
   }
 
   async #walk(

@@ -106,15 +106,12 @@ test('nor does the base of a replica that has begun anew since', async () => {
 })
 
 test('a replica does not begin anew on a log that shows other entries than it has acknowledged', async () => {
-  assert.match(
-    String((await afterLostReplacement([1, 2, 2])).loss),
-    /the log lost what this replica had written/,
-  )
+  assert.match(String((await afterLostReplacement([1, 2, 2])).loss), /the WAL lost records of this replica/)
   assert.equal((await afterLostReplacement([1, 1, 1])).loss, null, 'the damage alone is no reason')
 })
 
 test('nor on the base of its earlier life (seed 615984)', async () => {
   const earlier = begin({ index: makeLogIndex(400), term: makeTerm(2) })
   const { loss } = await afterSecondLoss(earlier, [{ kind: 'dropGroup', group }, ...begin(START)], [])
-  assert.match(String(loss), /the log lost what this replica had written/)
+  assert.match(String(loss), /the WAL lost records of this replica/)
 })

@@ -112,7 +112,7 @@ export class LogRepair {
     if (written === null) return this.#persister.hold(lostLog(loss.detail))
     this.#loss = null
     this.#persister.restore(written, this.#isRepairing ? loss : null)
-    this.#logger.warning('what the log lost is written again from memory', {
+    this.#logger.warning('rewriting lost WAL records from memory', {
       group: this.#group,
       detail: loss.detail,
     })
@@ -124,7 +124,7 @@ export class LogRepair {
     this.#persister.markRepaired(() => {
       this.#isDamageKnown = false
     })
-    this.#logger.warning('the damaged log of this replica was filled from its peers', {
+    this.#logger.warning('the corrupt log was repaired from peers', {
       group: this.#group,
       last: this.#raft.lastIndex,
     })

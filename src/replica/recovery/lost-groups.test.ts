@@ -8,7 +8,7 @@ const LOSS = { path: 'log/2', offset: 0, lastSyncedIndex: null, isVoteLost: true
 test('a crash amid the making of a replica, after a loss in the log, stops only a node that is alone', async () => {
   const engines = createMemoryEngineStore()
   await (await engines.open('group-5')).close()
-  await assert.rejects(tidyEngines(engines, new Set(), [LOSS], true), /lost everything of group 5/)
+  await assert.rejects(tidyEngines(engines, new Set(), [LOSS], true), /lost all records of group 5/)
   assert.deepEqual(await engines.list(), ['group-5'])
   await tidyEngines(engines, new Set(), [LOSS], false)
   assert.deepEqual(await engines.list(), [])

@@ -68,26 +68,26 @@ export function explainDamage(group: GroupId, error: unknown): unknown {
   if (!(error instanceof EngineFault) || error.kind !== 'corruption') return error
   const directory = `engines/${groupEngineName(group)}`
   return storageError('engineDamaged', {
-    message: `the engine of group ${group} is damaged: ${error.message}`,
+    message: `the engine of group ${group} is corrupt: ${error.message}`,
     cause: error,
     healsByItself: false,
-    hint: `Nothing was changed. Move ${directory} out of the data directory, keep it as evidence, and start again: its content comes from the log, or from a peer. A node without peers whose log does not go back far enough refuses again: then put ${directory} back, or restore a backup.`,
+    hint: `Nothing was changed. Move ${directory} out of the data directory and restart; the engine is rebuilt from the WAL or a peer. If a single node still refuses to start, put ${directory} back or restore a backup.`,
   })
 }
 
 /** A replica whose process lives on: its peers count on what it has forgotten. */
 export function lostLog(detail: string): StorageError {
   return storageError('logDamaged', {
-    message: `the log lost what this replica had written: ${detail}`,
-    hint: 'Restart the node: the replica then asks its peers before it votes again.',
+    message: `the WAL lost records of this replica: ${detail}`,
+    hint: 'Restart the node; peers then repair the replica before it votes again.',
   })
 }
 
 export function lostGroup(group: GroupId, losses: readonly LogDamage[]): Error {
   const what = losses.map(({ path, offset, detail }) => `${path} at ${offset}: ${detail}`).join('; ')
   return storageError('logDamaged', {
-    message: `the log has lost everything of group ${group}, of which this node is a replica (${what || 'no trace of it is left'})`,
+    message: `the WAL has lost all records of group ${group}, of which this node is a replica (${what || 'no trace of it is left'})`,
     healsByItself: false,
-    hint: 'This node may have forgotten a vote, so it must not come back under its old identity: start it on an empty data directory with --join, and remove the old node from the cluster. Keep the old directory until that is done.',
+    hint: 'This node may have lost a vote and must not reuse its identity. Start it on an empty data directory with --join, and remove the old node from the cluster. Keep the old directory until then.',
   })
 }

@@ -179,8 +179,8 @@ async function replaceBy(
   const evidence = await replaceEngine(engines, id, successor, why)
   logger.warning(
     isSoleVoter
-      ? 'a damaged engine was replaced by one with all that it held'
-      : 'a damaged engine was replaced by one with the state of the leader',
+      ? 'rebuilt a corrupt engine from its readable data'
+      : 'rebuilt a corrupt engine from the leader',
     { group: id, evidence },
   )
 }
@@ -191,7 +191,7 @@ async function reopen(context: RecoveryContext, found: RecoveredGroup, isSoleVot
   const replica = await factory
     .open(id, (engine) => recoveredState(engine, found, self, logger))
     .catch((error: unknown) => {
-      const trouble = engineTrouble('the engine can not be opened again', error)
+      const trouble = engineTrouble('the engine cannot be opened again', error)
       // Without a state it is still a vote and a copy of the log, where others have a state.
       if (trouble === null || isSoleVoter || found.damage !== null) throw explainDamage(id, error)
       return factory.openHollow(found, trouble)

@@ -174,9 +174,7 @@ for (const role of ['leader', 'follower'] as const) {
       await cluster.start(other)
       await append(cluster, 10)
       await cluster.until('all agree', () => agree(cluster))
-      const told = cluster.log.lines.filter(({ message }) =>
-        message.startsWith('a damaged engine was replaced'),
-      )
+      const told = cluster.log.lines.filter(({ message }) => message.startsWith('rebuilt a corrupt engine'))
       assert.equal(told.length, 1)
     })
   })

@@ -22,11 +22,11 @@ test('a whole log has nothing to report', () => {
 test('one damaged of three says whom it waits for, and that waiting is enough', () => {
   const bench = new Bench(LOST)
   const first = reportRepair(bench.raft.status())
-  assert.match(first?.text ?? '', /no leader has shown.*did not from replicas 2, 3/)
+  assert.match(first?.text ?? '', /no leader has sent.*no response from replicas 2, 3/)
   bench.append(2, 2, position(2, 2), [], 2)
   answer(bench, 2, true)
   const second = reportRepair(bench.raft.status())
-  assert.match(second?.text ?? '', /did not from replica 3$/)
+  assert.match(second?.text ?? '', /no response from replica 3$/)
   assert.equal(second?.needsOperator, false)
 })
 
@@ -37,7 +37,7 @@ test('two damaged of three need an operator, and it is said how many whole copie
   assert.equal(report?.needsOperator, true)
   assert.match(
     report?.text ?? '',
-    /replica 3 lost its votes too; at most 1 of 3 copies are whole and 2 must be/,
+    /replica 3 also lost its vote; at most 1 of 3 replicas are intact and 2 are required/,
   )
 })
 

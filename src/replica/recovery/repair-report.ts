@@ -28,15 +28,15 @@ export function reportRepair(status: RaftStatus): RepairReport | null {
   const voters = allVoters(status.membership)
   const whole = voters.filter((id) => id !== status.id && !damagedPeers.includes(id)).length
   const needsOperator = voters.length > 0 && whole < majorityOf(voters.length)
-  const parts = ['the log here was damaged and this replica has no vote']
-  if (!isGoalKnown) parts.push('no leader has shown what it must hold')
+  const parts = ['the WAL is corrupt and this replica cannot vote']
+  if (!isGoalKnown) parts.push('no leader has sent a repair target')
   else if (status.persistedIndex < goal) parts.push(`it holds ${status.persistedIndex} of ${goal} entries`)
   const silent = waitsFor.filter((id) => !damagedPeers.includes(id))
-  if (silent.length > 0) parts.push(`it waits to hear from every voter, and did not from ${list(silent)}`)
-  if (damagedPeers.length > 0) parts.push(`the disk of ${list(damagedPeers)} lost its votes too`)
+  if (silent.length > 0) parts.push(`waiting for the term of every voter; no response from ${list(silent)}`)
+  if (damagedPeers.length > 0) parts.push(`${list(damagedPeers)} also lost its vote`)
   if (needsOperator) {
     parts.push(
-      `at most ${whole} of ${voters.length} copies are whole and ${majorityOf(voters.length)} must be: put the data directory of a damaged one back as it was before, or restore a backup`,
+      `at most ${whole} of ${voters.length} replicas are intact and ${majorityOf(voters.length)} are required: recover the data directory of a corrupt one, or restore a backup`,
     )
   }
   return { text: parts.join('; '), needsOperator }

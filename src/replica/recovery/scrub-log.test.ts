@@ -109,7 +109,7 @@ test('a log that lost something when it is opened again after a failure gets it 
       await cluster.until('the log writes again', () => node.log.status.kind === 'running')
       assert(isHealthy(node), place)
       await append(cluster, 5, round)
-      const told = cluster.log.lines.filter(({ message }) => message.startsWith('what the log lost'))
+      const told = cluster.log.lines.filter(({ message }) => message.startsWith('rewriting lost WAL records'))
       restored = told.length
       cluster.crash(node)
       await cluster.start(node)

@@ -100,7 +100,7 @@ export class StateTransfer {
       chunks = this.receiver.chunksTaken
       if (nowMs - newsMs > GIVE_UP_MS) {
         throw storageError('noLeader', {
-          message: `nobody sends the state of group ${group} to this replica, whose engine is damaged`,
+          message: `no peer is sending a snapshot of group ${group} to replace the corrupt engine`,
         })
       }
       if (leader !== heard) {

@@ -83,7 +83,7 @@ async function expectOutcome(
     const { health } = replicaOf(victim)
     assert.match(
       health.kind === 'failed' ? health.reason : health.kind,
-      /the log lost what this replica had written/,
+      /the WAL lost records of this replica/,
     )
     await cluster.until('it says so', () => victim.groups.recoveryOf(CLUSTER_GROUP)?.needsOperator === true)
     await cluster.stop(victim)

@@ -121,7 +121,7 @@ export class SnapshotReceiver {
       this.#receiving = null
       const isWhole = receiving.nextOrdinal === end.chunks && receiving.hash.digest() === end.digest
       if (!isWhole) {
-        this.#dependencies.logger.error('a received snapshot does not match its digest and is thrown away', {
+        this.#dependencies.logger.error('discarded a snapshot that does not match its digest', {
           from,
           chunks: receiving.nextOrdinal,
           expectedChunks: end.chunks,

@@ -82,7 +82,7 @@ test('a jump is not seen for one moment, and is logged once with its end', () =>
   node.hear(1, 0)
   assert.equal(node.offsetMs(), 0)
   assert.equal(node.lines.length, 2)
-  assert.match(node.lines.join('\n'), /is not believed.*agrees with/s)
+  assert.match(node.lines.join('\n'), /skew detected.*skew resolved/s)
 })
 
 test('a peer counts until he has left, also when nobody is heard any more', () => {

@@ -116,11 +116,11 @@ export class ClusterClock implements Clock {
     const aheadMs = this.#aheadMs()
     if (this.#isSkewed && aheadMs === 0) {
       this.#isSkewed = false
-      this.#logger.info('the clock of this node agrees with those of its peers again')
+      this.#logger.info('clock skew resolved')
     } else if (!this.#isSkewed && Math.abs(aheadMs) >= LARGE_CORRECTION_MS) {
       this.#isSkewed = true
       const error = storageError('clockSkewed', { context: { aheadMs, peers: this.#peers.size } })
-      this.#logger.warning('the clock of this node is not believed', { error })
+      this.#logger.warning('clock skew detected; using cluster time', { error })
     }
   }
 }

@@ -148,7 +148,7 @@ export class PeerConnection {
       return
     }
     // The other side would close the connection, and everything else on it would fail too.
-    this.#callbacks.onProblem(`an answer of ${frame.length} bytes is too long for a frame and is refused`)
+    this.#callbacks.onProblem(`rejected a response of ${frame.length} bytes that exceeds the frame limit`)
     this.respond(id, null)
   }
 

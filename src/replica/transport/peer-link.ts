@@ -164,15 +164,12 @@ export class PeerLink {
       return
     }
     // A node that is joining does not know its number yet when its peers first hear of it.
-    this.#world.logger[hello.from === null ? 'debug' : 'warning'](
-      'the node at a peer address is another one',
-      {
-        address: this.#address,
-        expected: this.#peer,
-        found: hello.from,
-        nodeId: hello.nodeId,
-      },
-    )
+    this.#world.logger[hello.from === null ? 'debug' : 'warning']('unexpected node at a peer address', {
+      address: this.#address,
+      expected: this.#peer,
+      found: hello.from,
+      nodeId: hello.nodeId,
+    })
     this.#connection?.close()
   }
 

@@ -321,7 +321,7 @@ test('a connection of a process that was started again comes too late', () => {
     const old = await raw(wire, two, [process(8), raftFrame(4, 'old')])
     assert.equal(old.isClosed, true)
     assert.deepEqual(withEvents('raft', one), ['raft 4 from 2: new'])
-    assert(one.lines.some((line) => line.includes('before it was started again')))
+    assert(one.lines.some((line) => line.includes('stale incarnation')))
     const same = await raw(wire, two, [process(9), raftFrame(4, 'same')])
     assert.equal(same.isClosed, false)
     assert.deepEqual(withEvents('restarted', one), [])

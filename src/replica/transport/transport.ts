@@ -264,7 +264,7 @@ export class Transport {
     if (from === null) return null
     const meeting = this.#incarnations.meet(from, incarnation)
     if (meeting === 'outdated') {
-      return `node ${nodeId} (replica ${from}) says what it said before it was started again; if it goes on, its data directory is older than it was`
+      return `node ${nodeId} (replica ${from}) sent a stale incarnation; if this persists, its data directory was restored from an older copy`
     }
     if (meeting !== 'restarted') return null
     for (const peer of this.#incoming) {

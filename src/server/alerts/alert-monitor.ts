@@ -62,7 +62,7 @@ export class AlertMonitor {
 
   #log({ kind, alert: { rule, labels, value } }: AlertChange): void {
     const fields = { alert: rule.name, severity: rule.severity, labels, value }
-    if (kind === 'clears') this.#logger.info(`the alert is over: ${rule.summary}`, fields)
+    if (kind === 'clears') this.#logger.info(`alert resolved: ${rule.summary}`, fields)
     else if (rule.severity === 'critical') this.#logger.error(`alert: ${rule.summary}`, fields)
     else this.#logger.warning(`alert: ${rule.summary}`, fields)
   }

@@ -20,9 +20,9 @@ export const ALERT_RULES: readonly AlertRule[] = [
     clearsAt: 5,
     forMs: 0,
     summary: 'More than 10 errors in a minute',
-    meaning: 'Clients are refused, or the node fights with its disk, its network or its peers.',
+    meaning: 'Client requests are failing, or the node has disk, network or peer errors.',
     action:
-      'See which errors they are: `holdfast_errors_total` has their codes, `holdfast explain CODE` says what each wants. The log has a line for those that no client was told.',
+      'Find the codes in `holdfast_errors_total` and run `holdfast explain CODE`. Background errors are in the log.',
   },
   {
     name: 'HoldfastDataCorruption',
@@ -32,11 +32,11 @@ export const ALERT_RULES: readonly AlertRule[] = [
     threshold: 0,
     clearsAt: 0,
     forMs: 0,
-    summary: 'Damaged data was found within the last hour',
+    summary: 'Data corruption was detected within the last hour',
     meaning:
-      'Bytes on the disk are not those that were written, or a replica differs from the others. Damage is never returned as data, and is repaired from the peers where there are any; but a disk that did it once does it again.',
+      'Stored data failed a checksum, or a replica diverged. Corrupt data is never returned and is repaired from peers if possible, but the disk may be failing.',
     action:
-      'Read the log line for the file and the place. Check the disk (SMART, kernel log) and the memory, and replace the node on another machine if either is in doubt.',
+      'Find the file and offset in the log. Check the disk (SMART, kernel log) and the memory, and replace the host if either is suspect.',
   },
   {
     name: 'HoldfastRecoveryFailed',
@@ -48,9 +48,9 @@ export const ALERT_RULES: readonly AlertRule[] = [
     forMs: 5 * MINUTE_MS,
     summary: 'Storage has not recovered within 5 minutes',
     meaning:
-      'A part of the node takes no writes, or waits for its peers. It tries again by itself, and its groups go on with the other replicas as long as those are a majority.',
+      'A storage component rejects writes or is waiting for peers. The node keeps retrying, and its groups stay available while the other replicas have a quorum.',
     action:
-      '`/healthz?format=json` has the cause for each part: make room, mend the disk, or bring the missing peers back. It recovers without a restart; the command `RESUME` tries at once.',
+      'See `/healthz?format=json` for the cause, then free space, repair the disk or start the missing peers. No restart is needed; `RESUME` retries immediately.',
   },
   {
     name: 'HoldfastStorageNeedsOperator',
@@ -60,11 +60,10 @@ export const ALERT_RULES: readonly AlertRule[] = [
     threshold: 0,
     clearsAt: 0,
     forMs: 0,
-    summary: 'Storage will not recover by itself',
-    meaning:
-      'A replica of this node has stopped, or waits for peers that can not help it. One more lost replica may cost the group its majority.',
+    summary: 'Storage recovery needs an operator',
+    meaning: 'A replica has stopped, or its peers cannot repair it. Another failure may cause quorum loss.',
     action:
-      '`/healthz?format=json` has the cause and what to do. Remove it, then send `RESUME`; if that does not help, replace the node by one on an empty data directory.',
+      'Fix the cause shown by `/healthz?format=json`, then send `RESUME`. If that fails, replace the node, using an empty data directory.',
   },
   {
     name: 'HoldfastBackupFailed',
@@ -74,10 +73,9 @@ export const ALERT_RULES: readonly AlertRule[] = [
     threshold: 0,
     clearsAt: 0,
     forMs: 0,
-    summary: 'The newest backup that this node tried to make has failed',
-    meaning:
-      'The backups there are were left as they are, and grow older. One that is scheduled is tried again after five minutes.',
-    action: '`holdfast backup status` has the cause and what to do about it.',
+    summary: 'The last backup attempt on this node failed',
+    meaning: 'Existing backups are unchanged. A scheduled backup is retried after five minutes.',
+    action: 'Run `holdfast backup status` for the cause and remedy.',
   },
   {
     name: 'HoldfastSnapshotStoreFailing',
@@ -127,9 +125,9 @@ export const ALERT_RULES: readonly AlertRule[] = [
     threshold: 1,
     clearsAt: 1,
     forMs: 15 * SECOND_MS,
-    summary: 'This node knows no leader of a group',
+    summary: 'A group has no known leader',
     meaning:
-      'Commands for the group wait and then fail. If all nodes say so, a majority of the replicas is gone or can not reach each other; if one does, it is cut off.',
+      'Commands for the group time out. If all nodes report this, the group has lost quorum; if one does, that node is partitioned.',
     action:
       'Start the missing nodes and check the network between the peer ports. Nothing acknowledged is lost meanwhile.',
   },
@@ -141,9 +139,9 @@ export const ALERT_RULES: readonly AlertRule[] = [
     threshold: 1,
     clearsAt: 1,
     forMs: 30 * SECOND_MS,
-    summary: 'A replica on this node can not use its state',
-    meaning: 'It takes no writes, and the group has one failure less to spare.',
-    action: '`holdfast status` says why. Most causes end by themselves or with the trouble of the disk.',
+    summary: 'A replica on this node is unhealthy',
+    meaning: 'It rejects writes, and the group tolerates one failure fewer.',
+    action: 'Run `holdfast status` for the cause. The replica usually recovers when the disk does.',
   },
   {
     name: 'HoldfastNodeUnreachable',
@@ -154,8 +152,8 @@ export const ALERT_RULES: readonly AlertRule[] = [
     clearsAt: 0,
     forMs: MINUTE_MS,
     summary: 'This node has no connection to another member',
-    meaning: 'The other node is down, frozen or cut off. Its groups have one failure less to spare.',
-    action: 'Start it again, or look at the network between the two peer ports.',
+    meaning: 'The other node is down, paused or partitioned. Its groups tolerate one failure fewer.',
+    action: 'Restart it, or check connectivity between the peer ports.',
   },
   {
     name: 'HoldfastLogStalled',
@@ -165,9 +163,9 @@ export const ALERT_RULES: readonly AlertRule[] = [
     threshold: 5,
     clearsAt: 1,
     forMs: 0,
-    summary: 'A write of the log has not returned for 5 seconds',
-    meaning: 'The disk stands still without an error. Leadership moves away where there is another replica.',
-    action: 'Look for other heavy users of the disk, a failing disk, or a storage network that is gone.',
+    summary: 'A WAL write has been pending for 5 seconds',
+    meaning: 'The disk is stalled. Leadership moves to another replica if there is one.',
+    action: 'Check for I/O contention, a failing disk or a storage network outage.',
   },
   {
     name: 'HoldfastEngineStalled',
@@ -177,20 +175,21 @@ export const ALERT_RULES: readonly AlertRule[] = [
     threshold: 30,
     clearsAt: 1,
     forMs: 0,
-    summary: 'The engine has not taken a batch for 30 seconds',
-    meaning: 'What is committed stays in memory and in the log until both are full; then writes wait.',
-    action: 'As for a stalled log: the disk is overloaded or failing.',
+    summary: 'An engine write has been pending for 30 seconds',
+    meaning: 'Committed entries accumulate in memory and in the WAL until writes block.',
+    action: 'Check for an overloaded or failing disk.',
   },
   ...spaceRules('Disk', 'holdfast_storage_available_bytes', 'holdfast_storage_size_bytes', {
     what: 'space',
-    meaning: 'On a full disk a node refuses writes and hands its leadership over; reads go on.',
+    meaning: 'On a full disk a node rejects writes and transfers leadership; reads continue.',
     action:
-      'Delete data or other files, enlarge the file system, or move the node to a larger one. Writes go on by themselves once there is room.',
+      'Delete data or other files, enlarge the file system, or move the node to a larger one. Writes then resume automatically.',
   }),
   ...spaceRules('Inodes', 'holdfast_storage_free_inodes', 'holdfast_storage_inodes', {
     what: 'inodes',
-    meaning: 'Without inodes no file can be created, whatever the free space: the node refuses writes.',
-    action: 'Find the folder with the many small files on this file system; it is hardly one of Holdfast.',
+    meaning: 'Without free inodes the node cannot create files and rejects writes.',
+    action:
+      'Find the directory with many small files on this file system; it is unlikely to belong to Holdfast.',
   }),
   {
     name: 'HoldfastReplicaLag',
@@ -201,9 +200,8 @@ export const ALERT_RULES: readonly AlertRule[] = [
     clearsAt: 1_000,
     forMs: MINUTE_MS,
     summary: 'A replica is more than 10,000 entries behind its leader',
-    meaning: 'It can not take over, and a snapshot will be sent when the log no longer reaches back so far.',
-    action:
-      'Check that the node runs; if it does, its disk or its network is slower than the writes that come in.',
+    meaning: 'It cannot become leader, and will need a snapshot once the log is compacted.',
+    action: 'Check that the node is running and that its disk and network keep up with the write rate.',
   },
   {
     name: 'HoldfastApplyLag',
@@ -213,9 +211,9 @@ export const ALERT_RULES: readonly AlertRule[] = [
     threshold: 10_000,
     clearsAt: 1_000,
     forMs: MINUTE_MS,
-    summary: 'More than 10,000 committed entries wait to be applied here',
-    meaning: 'Reads at this node wait. The processor or the engine does not keep up with the writes.',
-    action: 'Look at the processor, `holdfast_event_loop_busy_ratio` and the latencies of the engine.',
+    summary: 'More than 10,000 committed entries are not yet applied on this node',
+    meaning: 'Reads on this node are delayed, because the CPU or the engine cannot keep up with writes.',
+    action: 'Check CPU usage, `holdfast_event_loop_busy_ratio` and engine latency.',
   },
   {
     name: 'HoldfastEventLoopDelay',
@@ -225,10 +223,9 @@ export const ALERT_RULES: readonly AlertRule[] = [
     threshold: 0.1,
     clearsAt: 0.05,
     forMs: MINUTE_MS,
-    summary: 'The main loop turns more than 100 ms late',
-    meaning: 'Every command waits as long, and followers begin to doubt the leader.',
-    action:
-      'Find what takes the processor: other processes, too small a CPU quota, or commands over huge values (`SLOWLOG GET`).',
+    summary: 'Event loop delay exceeds 100 ms',
+    meaning: 'Every command on this node is delayed.',
+    action: 'Check for CPU contention, a low CPU quota, or commands on large values (`SLOWLOG GET`).',
   },
 ]
 

@@ -110,7 +110,9 @@ test('a receiver that hangs holds up nothing, and news that nobody takes is boun
   look([])
   assert.equal(monitor.firing().length, 0)
   assert.equal(posts.length, 1)
-  assert.ok(lines().some(({ message, fields }) => /given up/.test(message) && fields['alerts'] === 10))
+  assert.ok(
+    lines().some(({ message, fields }) => /dropped undelivered/.test(message) && fields['alerts'] === 10),
+  )
   monitor.stop()
 })
 

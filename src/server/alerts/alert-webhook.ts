@@ -100,8 +100,7 @@ export class AlertWebhook {
       return
     }
     // Once: the alerts are in the log too, and each attempt would count as an error of its own.
-    if (this.#failures === 0)
-      this.#world.logger.warning('the alert webhook takes nothing; trying again', { error })
+    if (this.#failures === 0) this.#world.logger.warning('alert webhook delivery failed; retrying', { error })
     const pauseMs = backoff(PAUSE_MS_MIN, PAUSE_MS_MAX, this.#failures)
     this.#failures += 1
     this.#timer = this.#world.clock.setTimer(pauseMs * (0.5 + this.#world.random.next() / 2), () => {
@@ -114,7 +113,7 @@ export class AlertWebhook {
     const lost = [...this.#waiting].filter(([, news], index) => isLost(news, index))
     for (const [key] of lost) this.#waiting.delete(key)
     if (lost.length === 0) return
-    this.#world.logger.warning('news of alerts is given up: the webhook did not take it', {
+    this.#world.logger.warning('dropped undelivered alert webhook notifications', {
       alerts: lost.length,
       because,
     })
@@ -158,7 +157,7 @@ const NO_END = '0001-01-01T00:00:00Z'
 
 function refusal(status: number): Error {
   return storageError('connectionFailed', {
-    message: `the alert webhook answered with status ${status}`,
-    hint: 'Check the address in alert-webhook, and what the receiver says about it.',
+    message: `the alert webhook returned status ${status}`,
+    hint: 'Check the alert-webhook URL and the log of the receiver.',
   })
 }

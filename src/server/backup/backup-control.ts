@@ -10,7 +10,7 @@ export function backupControl(service: BackupService | null): BackupControl {
     begin: (url, isFull) => {
       try {
         if (service === null)
-          throw storageError('invalidConfiguration', { message: 'this node makes no backups' })
+          throw storageError('invalidConfiguration', { message: 'backups are not available on this node' })
         return service.begin(url, isFull)
       } catch (thrown) {
         return error(redisErrorLine(toStorageError(thrown)))

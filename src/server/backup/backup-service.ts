@@ -92,14 +92,16 @@ export class BackupService {
     const target = url ?? this.#parts.options.to
     if (target === null) {
       throw storageError('invalidConfiguration', {
-        message: 'the node does not know where to put a backup',
-        hint: 'Say it: holdfast backup create --to URL. Or start the node with --backup-to.',
+        message: 'no backup location is configured',
+        hint: 'Run holdfast backup create --to URL, or start the node with --backup-to.',
       })
     }
     if (this.#isStopped) throw storageError('nodeDraining')
     if (this.#running !== null) {
       const { location } = this.#running
-      throw storageError('backupInProgress', { message: `this node is making a backup in ${location}` })
+      throw storageError('backupInProgress', {
+        message: `this node is already running a backup to ${location}`,
+      })
     }
     this.#attempts += 1
     this.#isScheduledFailure = false
@@ -128,13 +130,13 @@ export class BackupService {
       const outcome = await this.#make(url, isFull)
       this.#last = describe(outcome, { attempt, location, tookMs: clock.monotonicMs() - beginMs })
       this.#failure = null
-      logger.info('a backup was made', { ...this.#last })
+      logger.info('backup completed', { ...this.#last })
       if (outcome.problem !== null)
-        logger.warning('something failed after a backup was made', { error: outcome.problem })
+        logger.warning('backup completed with a warning', { error: outcome.problem })
     } catch (thrown) {
       const error = this.#fail(attempt, location, thrown)
       const level = this.#isStopped ? 'info' : 'error'
-      logger[level]('no backup was made', { location, error })
+      logger[level]('backup failed', { location, error })
     } finally {
       this.#running = null
     }
@@ -189,7 +191,7 @@ export class BackupService {
 
   #catalog(): Catalog {
     const catalog = this.#parts.catalog()
-    if (catalog === null) throw storageError('groupUnavailable', { message: 'the node does not serve yet' })
+    if (catalog === null) throw storageError('groupUnavailable', { message: 'the node is not serving yet' })
     return catalog
   }
 
@@ -226,7 +228,7 @@ export class BackupService {
       (thrown: unknown) => {
         const error = this.#fail(0, withoutParameters(url), thrown)
         this.#isScheduledFailure = true
-        logger.error('it is not known whether a backup is due', { error })
+        logger.error('checking the backup schedule failed', { error })
       },
     )
   }
@@ -256,7 +258,7 @@ async function assertFit(store: ObjectStore): Promise<void> {
   const { createsOnce, comparesVersions, readsBack } = await store.probe()
   if (createsOnce && comparesVersions && readsBack) return
   throw storageError('invalidConfiguration', {
-    message: `${store.location} can't hold backups: it does not keep its conditions on writes`,
+    message: `${store.location} cannot hold backups: it ignores write preconditions`,
     hint: 'holdfast store check URL says what is missing.',
   })
 }

@@ -30,7 +30,7 @@ export type LenderWorld = {
 /** By the first replica that can; throws what the last one said. */
 export async function freezeElsewhere(world: LenderWorld, group: GroupId): Promise<FrozenState> {
   let failure: StorageError = storageError('groupUnavailable', {
-    message: `no node that has group ${group} can be reached: no backup can be made now`,
+    message: `backup failed: no replica of group ${group} is reachable`,
   })
   for (const replica of world.replicasOf(group).filter((one) => world.transport.isConnected(one))) {
     try {
@@ -110,7 +110,7 @@ class LentState implements FrozenState {
       await sleep(this.#world.clock, PAUSE_MS)
     }
     throw storageError('groupUnavailable', {
-      message: `replica ${this.#lender}, which lends the state of a group for a backup, can not be reached any more`,
+      message: `replica ${this.#lender}, the source of a group for this backup, is unreachable`,
     })
   }
 

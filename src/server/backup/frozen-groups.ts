@@ -42,7 +42,7 @@ export async function freezeGroups(request: FreezeRequest): Promise<FrozenGroups
     if (request.isStopped()) throw storageError('cancelled', { message: 'the node is stopping' })
     if (request.clock.monotonicMs() >= endMs) {
       throw storageError('groupUnavailable', {
-        message: `slots have been moving between groups for ${MOVES_PATIENCE_MS / 60_000} minutes: no backup can be made now`,
+        message: `backup failed: slots have been migrating for ${MOVES_PATIENCE_MS / 60_000} minutes`,
       })
     }
     await sleep(request.clock, PAUSE_MS)
@@ -90,7 +90,7 @@ function sourceOf(group: GroupId, state: FrozenState, machines: Machines): State
   const { machine } = machines.of(group)
   // The state may be another node's.
   if (decodeApplied(state.encoded).machineVersion > machine.version) {
-    const message = `group ${group} runs a version of its machine that this node does not know: it can make no backup`
+    const message = `backup failed: group ${group} uses an unsupported state machine version`
     throw storageError('newerFormat', { message })
   }
   return {

@@ -46,9 +46,9 @@ async function* pagesOf(state: WholeState, group: GroupId): AsyncGenerator<reado
 /** Throws when the replica here has damage that it knows of. */
 function assertSound({ health, raft, id }: AnyGroup): void {
   if (health.kind === 'healthy' && !raft.isRepairing) return
-  const reason = health.kind === 'healthy' ? 'its log is damaged' : health.reason
+  const reason = health.kind === 'healthy' ? 'its log is corrupt' : health.reason
   const isDamage = raft.isRepairing || (health.kind === 'unfit' && health.trouble.kind !== 'refused')
-  const message = `the replica of group ${id} on this node is no source for a backup: ${reason}`
+  const message = `the local replica of group ${id} cannot be backed up: ${reason}`
   throw storageError(isDamage ? 'backupSourceDamaged' : 'groupUnavailable', {
     message,
     context: { group: id },
@@ -61,7 +61,7 @@ async function readCurrent(group: AnyGroup, clock: Clock): Promise<void> {
     if (failure === null) return
     if (attempt === READ_ATTEMPTS_MAX || failure.kind === 'unhealthy') {
       throw storageError('groupUnavailable', {
-        message: `group ${group.id} does not say what was committed (${failure.kind}): no backup can be made now`,
+        message: `backup failed: the commit index of group ${group.id} is unavailable (${failure.kind})`,
       })
     }
     await sleep(clock, READ_PAUSE_MS)

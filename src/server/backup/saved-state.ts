@@ -15,6 +15,6 @@ export function refuseNewerBackup({ name, version, groups }: Manifest): void {
   const newer = groups.find((one) => appliedOf(one).machineVersion > newestVersionOf(makeGroupId(one.group)))
   if (newer === undefined) return
   throw storageError('newerFormat', {
-    message: `backup ${name} was made by Holdfast ${version}; this version does not know the state of its group ${newer.group}`,
+    message: `backup ${name} was created by Holdfast ${version}; this version cannot read its group ${newer.group}`,
   })
 }

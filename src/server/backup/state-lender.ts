@@ -87,7 +87,7 @@ export class StateLender {
   async #freeze(id: GroupId): Promise<(writer: ByteWriter) => void> {
     const group = this.#groupHere(id)
     if (group === null || this.#isStopped || this.#lent.size >= LENT_MAX)
-      throw storageError('groupUnavailable', { message: `this node can't lend the state of group ${id}` })
+      throw storageError('groupUnavailable', { message: `this node cannot serve a snapshot of group ${id}` })
     const state = await freezeHere(group, this.#clock)
     this.#last += 1
     const number = this.#last
@@ -147,7 +147,9 @@ function nextPage(lent: Lent, pass: number, page: number): Promise<readonly KeyV
   if (pass === lent.pass && page === lent.page) return lent.reading
   const isNewPass = pass > lent.pass && page === 0
   if (!isNewPass && (pass !== lent.pass || page !== lent.page + 1))
-    throw storageError('peerProtocol', { message: `page ${page} of a frozen state was asked out of turn` })
+    throw storageError('peerProtocol', {
+      message: `page ${page} of a frozen state was requested out of order`,
+    })
   const before = lent.reading
   const left = isNewPass ? lent.pages : null
   if (isNewPass) lent.pages = inPieces(lent.state.pages())
@@ -165,6 +167,6 @@ function nextPage(lent: Lent, pass: number, page: number): Promise<readonly KeyV
 
 function unknownState(number: number): Error {
   return storageError('groupUnavailable', {
-    message: `the frozen state ${number} is not here any more: the node was started again, or heard nothing for too long`,
+    message: `the frozen state ${number} has expired or the node has restarted`,
   })
 }

@@ -80,7 +80,7 @@ export class CollectionCatalog {
     if (toWideJson(change).length > CHANGE_CHARS_MAX)
       throw new ChangeRefused(
         'invalid',
-        `names, descriptions and properties have up to ${CHANGE_CHARS_MAX} characters together: every node keeps them in memory`,
+        `names, descriptions and properties are limited to ${CHANGE_CHARS_MAX} characters in total`,
       )
     return this.#ask({ kind: 'changeCollections', change, setsScope: true }, true)
   }

@@ -41,8 +41,8 @@ export class LoadingRoom {
     if (available >= bytes + KEPT_BYTES) return null
     const [missing, free] = [bytes + KEPT_BYTES, available].map((size) => Math.ceil(size / MIB))
     return storageError('memoryExhausted', {
-      message: `the rows of a collection do not fit into memory: ${missing} MiB must be free to go on, and ${free} MiB are`,
-      hint: 'Release a collection, or give the process more memory: loading goes on by itself then.',
+      message: `the rows of a collection do not fit into memory: ${missing} MiB required, ${free} MiB free`,
+      hint: 'Release a collection or give the process more memory; loading then resumes automatically.',
     })
   }
 }

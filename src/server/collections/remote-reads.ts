@@ -82,7 +82,7 @@ export class RemoteReads {
     const reply = await promise
     signal?.removeEventListener('abort', cancel)
     signal?.throwIfAborted()
-    if (reply?.kind === 'failed') throw new Error(`another node could not answer: ${reply.message}`)
+    if (reply?.kind === 'failed') throw new Error(`the read failed on another node: ${reply.message}`)
     return reply
   }
 

@@ -191,7 +191,7 @@ export class ShardFeed {
     const run = this.#run
     this.#load(run).catch((error: unknown) => {
       if (run !== this.#run) return
-      this.#world.logger.warning('the rows of a collection could not be read; they are tried again', {
+      this.#world.logger.warning('loading a collection failed; retrying', {
         error,
       })
       this.#timer = this.#world.clock.setTimer(RETRY_MS, () => this.begin())

@@ -71,7 +71,7 @@ test('while rows are being loaded here, a node that has them answers', async () 
 test('a fault of another node is told at once, as a fault', async () => {
   const { scheduler, nodes } = createWorld([null, { reaches: NEXT, laterMs: 0, fails: 'out of luck' }])
   const reply = driveUntilSettled(scheduler, async () => nodes[0]?.reader.ask(SHARD, COUNT, true))
-  await assert.rejects(reply, { name: 'Error', message: 'another node could not answer: out of luck' })
+  await assert.rejects(reply, { name: 'Error', message: 'the read failed on another node: out of luck' })
   assert.equal(scheduler.nowMs, 0)
 })
 

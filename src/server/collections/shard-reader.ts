@@ -89,8 +89,8 @@ export class ShardReader {
       await sleep(clock, PAUSE_MS)
     }
     throw storageError('groupUnavailable', {
-      message: 'the rows of the collection are not in memory yet on any node that can be reached',
-      hint: 'Loading takes longer the more rows there are; GetLoadingProgress tells how far it is. Try again.',
+      message: 'the collection is not yet loaded on any reachable node',
+      hint: 'Retry; GetLoadingProgress reports the progress.',
     })
   }
 

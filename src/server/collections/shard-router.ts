@@ -76,7 +76,7 @@ export class ShardRouter {
   #submit(group: GroupId, command: KvCommand, isWrite: boolean, isTagged: boolean): Promise<Answer> {
     const router = this.#world.router()
     if (router === null) {
-      const refusal = storageError('groupUnavailable', { message: 'this node does not serve yet' })
+      const refusal = storageError('groupUnavailable', { message: 'this node is not serving yet' })
       return Promise.reject(isTagged ? storageError('outcomeUnknown') : refusal)
     }
     const args = command.kind === 'shard' ? command.args : []

@@ -32,7 +32,7 @@ export function bootstrapCluster(parts: FoundingParts, command: ClusterCommand, 
         if (!isFirst) clock.setTimer(BOOTSTRAP_PAUSE_MS, () => bootstrapCluster(parts, command, false))
         else if (failure.kind === 'storage') onFailure(toStorageError(failure.error))
         else {
-          const message = `the cluster could not be founded: its first entry was not committed (${failure.kind})`
+          const message = `cluster bootstrap failed: the first entry was not committed (${failure.kind})`
           onFailure(storageError('groupUnavailable', { message }))
         }
       },

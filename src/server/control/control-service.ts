@@ -250,7 +250,7 @@ export class ControlService {
   }
 
   #serveJoin(node: NodeFacts, respond: Respond): void {
-    this.#options.logger.info('a node asks to join', { nodeId: node.nodeId, address: node.peer })
+    this.#options.logger.info('received a join request', { nodeId: node.nodeId, address: node.peer })
     this.#options.router.submit(
       {
         group: CONTROL_GROUP,

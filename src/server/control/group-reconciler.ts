@@ -94,7 +94,7 @@ export class GroupReconciler {
     const { host, self, logger } = this.#options
     host
       .found(group, { voters: [self], votersOutgoing: [], learners: [], learnersNext: [] })
-      .catch((error: unknown) => logger.warning('a new group could not be made yet', { group, error }))
+      .catch((error: unknown) => logger.warning('creating a group failed; retrying', { group, error }))
       .finally(() => {
         this.#isFounding = false
       })

@@ -79,9 +79,9 @@ async function transferLeader(
   const to = nodes.find((node) => node.nodeId === nodeId)?.replicaId
   if (to === undefined) return `there is no node ${nodeId}`
   const { voters } = group.raft.status().membership
-  if (!voters.includes(to)) return `node ${nodeId} has no vote in group ${number}`
+  if (!voters.includes(to)) return `node ${nodeId} is not a voter of group ${number}`
   if (to !== group.raft.id && !isCaughtUp(group.raft.status(), to))
-    return `node ${nodeId} does not answer, or lacks too much of group ${number}`
+    return `node ${nodeId} is unreachable or lagging in group ${number}`
   const endMs = clock.monotonicMs() + TRANSFER_MS_MAX
   for (;;) {
     const { leader } = group.raft

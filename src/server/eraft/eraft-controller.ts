@@ -73,7 +73,7 @@ export class EraftController {
       if (known !== undefined && known.founding === null) continue
       if (known !== undefined) return 'again'
       if (gid !== catalog.nextGroup)
-        return refusal(`groups are numbered one after the other, and the next is ${catalog.nextGroup}`)
+        return refusal(`groups are numbered consecutively, and the next is ${catalog.nextGroup}`)
       // Whoever is asked again, and by whom, asks for the same group.
       const request = REQUESTS_FROM + gid
       const added = await this.#ask({ kind: 'addGroup', reachable: this.#sources.reachable(), request }, true)

@@ -51,7 +51,7 @@ test('readiness names each thing that is missing', async () => {
     [leaderless, 'group 1 has no leader\n'],
     [draining, 'the node is draining\n'],
     [withLocal({ applyLag: READY_APPLY_LAG_MAX + 1 }), 'group 1 has 1001 committed entries still to apply\n'],
-    [{ ...STATUS, nodes: [] }, 'the node does not know itself yet\n'],
+    [{ ...STATUS, nodes: [] }, 'the node has not loaded its identity yet\n'],
   ]
   for (const [status, body] of cases) {
     const answer = await ask('/readyz', status)
@@ -162,7 +162,7 @@ test('errors and latencies are scraped by type, code, operation and status', asy
 test('unknown paths and methods are refused as problems', async () => {
   const missing = await ask('/nothing', STATUS)
   assert.equal(missing.status, 404)
-  assert.match(String(missing.body), /there is nothing at \/nothing/)
+  assert.match(String(missing.body), /\/nothing not found/)
   const posted = await ask('/status', STATUS, { method: 'POST' })
   assert.equal(posted.status, 405)
   assert.equal(posted.headers['allow'], 'GET, HEAD')

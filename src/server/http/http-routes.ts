@@ -39,7 +39,7 @@ export function makeHttpRoutes(options: HttpRoutesOptions): HttpHandler {
 function route(request: HttpRequest, options: HttpRoutesOptions): HttpResponse {
   const found = ROUTES.get(request.path)
   if (found === undefined) {
-    return problemResponse(404, 'Not Found', `there is nothing at ${request.path}; / lists what there is`)
+    return problemResponse(404, 'Not Found', `${request.path} not found; / lists the endpoints`)
   }
   if (request.method !== 'GET' && request.method !== 'HEAD') {
     const refused = problemResponse(405, 'Method Not Allowed', `${request.path} takes GET and HEAD`)
@@ -83,7 +83,7 @@ function probe({ node }: HttpRoutesOptions, find: (status: NodeStatus) => readon
 export function findNotReady(status: NodeStatus): readonly string[] {
   const reasons: string[] = []
   const self = status.nodes.find(({ id }) => id === status.nodeId)
-  if (self === undefined) reasons.push('the node does not know itself yet')
+  if (self === undefined) reasons.push('the node has not loaded its identity yet')
   else if (self.state !== 'serving') reasons.push(`the node is ${self.state}`)
   const local = status.groups.filter((group) => group.local !== null)
   for (const { gid, leader, local: replica } of local) {

@@ -184,12 +184,12 @@ export const addCollectionField: Method<OfCollection & { readonly schema: FieldS
   if (field.isPartitionKey)
     throw new MilvusError(
       'parameterInvalid',
-      `field '${field.name}' can not be the partition key: the rows that are there have their partitions`,
+      `field '${field.name}' cannot be the partition key: existing rows are already partitioned`,
     )
   if (!field.isNullable && field.defaultValue === null)
     throw new MilvusError(
       'parameterInvalid',
-      `field '${field.name}' must be nullable: the rows that are there have no value`,
+      `field '${field.name}' must be nullable: existing rows have no value`,
     )
   return change(call, { kind: 'addField', ...nameOf(call, request), field })
 }
@@ -256,7 +256,7 @@ export const createDatabase: Method<OfDatabase & { readonly properties: readonly
   if (!/^[A-Za-z_]\w{0,254}$/.test(database))
     throw new MilvusError(
       'databaseNameInvalid',
-      `'${database}' is no name for a database: letters, digits and _, no digit first`,
+      `'${database}' is not a valid database name: use letters, digits and _, and do not start with a digit`,
     )
   return change(call, {
     kind: 'createDatabase',

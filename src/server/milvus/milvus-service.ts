@@ -30,7 +30,7 @@ export interface MilvusService {
 
 const NOT_AUTHENTICATED = new MilvusError(
   'notAuthenticated',
-  'auth check failure: give the user root and the password of the node',
+  'auth check failure: use the user root and the password of the node',
 )
 
 const ROW_WRITES: ReadonlySet<string> = new Set(['Insert', 'Upsert', 'Delete', 'TruncateCollection'])
@@ -69,7 +69,7 @@ export function createMilvusService(
     if (method === undefined)
       throw new MilvusError(
         'unimplemented',
-        `${name} is not supported by this server; docs/reference/milvus.md lists what is`,
+        `${name} is not supported by this server; see docs/reference/milvus.md`,
       )
     context.signal?.throwIfAborted()
     const ready = parts()

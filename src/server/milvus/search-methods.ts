@@ -151,7 +151,7 @@ async function hitsOf(
   if (queries.kind !== 'vectors')
     throw new MilvusError(
       'unimplemented',
-      `'${field.name}' holds sparse vectors: they are stored and returned, but can not be searched yet`,
+      `'${field.name}' holds sparse vectors: they are stored and returned, but cannot be searched yet`,
     )
   const shown = output.fields.map(({ id }) => id)
   return askForHits(

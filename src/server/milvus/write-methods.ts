@@ -78,7 +78,7 @@ export const upsert: Method<
   if (changed !== undefined)
     throw new MilvusError(
       'unimplemented',
-      `field_ops of '${changed.field_name}': items can not be added to an array or taken out of it; read the row, and upsert the whole array`,
+      `field_ops of '${changed.field_name}': items cannot be added to an array or taken out of it; read the row, and upsert the whole array`,
     )
   const collection = await writtenCollection(call, request)
   const isPartial = request.partial_update
@@ -128,7 +128,7 @@ export const deleteRows: Method<
 > = async (call, request) => {
   const collection = await describedCollection(call, request)
   if (request.expr.trim() === '')
-    throw new MilvusError('parameterMissing', 'a deletion needs an expression that says which rows')
+    throw new MilvusError('parameterMissing', 'a delete requires a filter expression')
   const { expression, values } = decodeFilter(request.expr, request.expr_template_values)
   const named = request.partition_name === '' ? namedKeys(collection, expression, values as never) : null
   const parameters = ['Delete', request.partition_name, expression, [...values]]
@@ -189,7 +189,7 @@ function writtenPartition(collection: Collection, partitionName: string): number
   if (collection.hasPartitionKey && partitionName !== '')
     throw new MilvusError(
       'parameterInvalid',
-      'the collection has a partition key, which chooses the partition; name none',
+      'the collection has a partition key, so a partition name is not allowed',
     )
   return collection.hasPartitionKey
     ? 0

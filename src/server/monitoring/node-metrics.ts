@@ -26,7 +26,7 @@ function backupMetrics({ backup }: NodeStatus): readonly Metric[] {
     single(
       'gauge',
       'holdfast_backup_failed',
-      '1 if the newest backup that this node tried has failed',
+      '1 if the last backup attempt on this node failed',
       bit(failure !== null),
     ),
     ...(last === null
@@ -35,11 +35,16 @@ function backupMetrics({ backup }: NodeStatus): readonly Metric[] {
           single(
             'gauge',
             'holdfast_backup_made_seconds',
-            'Moment of the newest backup of this node, since 1970',
+            'Unix time of the last backup on this node',
             last.madeMs / 1_000,
           ),
-          single('gauge', 'holdfast_backup_took_seconds', 'How long it took', last.tookMs / 1_000),
-          single('gauge', 'holdfast_backup_stored_bytes', 'What it has written', last.storedBytes),
+          single('gauge', 'holdfast_backup_took_seconds', 'Duration of the last backup', last.tookMs / 1_000),
+          single(
+            'gauge',
+            'holdfast_backup_stored_bytes',
+            'Bytes written by the last backup',
+            last.storedBytes,
+          ),
         ]),
   ]
 }
@@ -51,7 +56,7 @@ export function measuredMetrics({ errors, openCalls }: Measurements): readonly M
     {
       name: 'holdfast_errors_total',
       kind: 'counter',
-      help: 'Errors handled since the start, each once; `holdfast explain CODE` says what each means',
+      help: 'Errors since startup; see `holdfast explain CODE`',
       samples: errors.all().map(({ name, code, type, count }) => ({
         labels: { type, code: String(code), name },
         value: count,
@@ -69,7 +74,7 @@ export function measuredMetrics({ errors, openCalls }: Measurements): readonly M
     ),
     gauge(
       'holdfast_waiting_seconds',
-      'How long the oldest call that has not returned is under way; 0 when there is none',
+      'Age of the oldest pending call; 0 if none',
       WATCHED_OPERATIONS.map((operation) => ({
         labels: { operation },
         value: openCalls.oldestMs(operation) / MS_PER_SECOND,
@@ -82,7 +87,7 @@ export function latencyMetric({ latencies }: Measurements): Metric {
   return {
     name: 'holdfast_operation_duration_seconds',
     kind: 'histogram',
-    help: 'How long operations took, by how they ended: success, refused (a mistake of the client), an error type, unknown',
+    help: 'Operation latency by outcome: success, refused (client error), an error type, or unknown',
     bounds: LATENCY_BOUNDS_SECONDS,
     samples: latencies.all().map(({ operation, status, histogram }) => ({
       labels: { operation, status },
@@ -95,7 +100,7 @@ export function latencyMetric({ latencies }: Measurements): Metric {
 function processMetrics(status: NodeStatus): readonly Metric[] {
   const { version, nodeId, nodes } = status
   return [
-    gauge('holdfast_build_info', 'Always 1; the labels say which program answers', [
+    gauge('holdfast_build_info', 'Always 1; the labels identify the build', [
       { labels: { version, node: nodeId }, value: 1 },
     ]),
     single(
@@ -141,30 +146,30 @@ function groupMetrics({ groups, moves, nodeId }: NodeStatus): readonly Metric[] 
       all(({ leader }) => bit(leader === nodeId)),
     ),
     gauge('holdfast_group_slots', 'Hash slots the group owns', all(countSlots)),
-    single('gauge', 'holdfast_slot_moves', 'Ranges of hash slots on their way to another group', moves),
+    single('gauge', 'holdfast_slot_moves', 'Slot ranges migrating to another group', moves),
     gauge(
       'holdfast_group_applied_index',
-      'Last entry applied here',
+      'Local applied index',
       local(({ applied }) => applied),
     ),
     gauge(
       'holdfast_group_apply_lag_entries',
-      'Committed and not applied here',
+      'Committed entries not yet applied locally',
       local(({ applyLag }) => applyLag),
     ),
     gauge(
       'holdfast_group_log_entries',
-      'Entries in the log here',
+      'Entries in the local log',
       local(({ logEntries }) => logEntries),
     ),
     gauge(
       'holdfast_group_healthy',
-      '1 if the replica here votes and applies',
+      '1 if the local replica votes and applies',
       local(({ healthy }) => bit(healthy)),
     ),
     gauge(
       'holdfast_group_replica_lag_entries',
-      'Committed and not confirmed by the replica; only the leader knows',
+      'Committed entries not acknowledged by the replica; reported by the leader',
       lags(groups),
     ),
   ]
@@ -182,7 +187,7 @@ function storageMetrics({ storage }: NodeStatus): readonly Metric[] {
   return [
     gauge(
       'holdfast_storage_state',
-      '1 at the state the data directory is in',
+      '1 for the current storage state',
       STORAGE_STATES.map((state) => ({ labels: { state }, value: bit(state === storage.state) })),
     ),
     single('gauge', 'holdfast_storage_log_bytes', 'Size of the write-ahead log', storage.logBytes),
@@ -199,27 +204,22 @@ function storageMetrics({ storage }: NodeStatus): readonly Metric[] {
       'Size of the file system of the data directory',
       storage.totalBytes,
     ),
-    single('gauge', 'holdfast_storage_free_inodes', 'Files that can still be made there', storage.freeInodes),
-    single('gauge', 'holdfast_storage_inodes', 'Files that the file system can hold', storage.totalInodes),
     single(
-      'counter',
-      'holdfast_scrub_bytes_total',
-      'Bytes that were read again to look for damage',
-      storage.scrub.bytes,
+      'gauge',
+      'holdfast_storage_free_inodes',
+      'Free inodes of the data file system',
+      storage.freeInodes,
     ),
-    single(
-      'counter',
-      'holdfast_scrub_damages_total',
-      'Damages found by reading everything again',
-      storage.scrub.found,
-    ),
+    single('gauge', 'holdfast_storage_inodes', 'Total inodes of the data file system', storage.totalInodes),
+    single('counter', 'holdfast_scrub_bytes_total', 'Bytes scrubbed', storage.scrub.bytes),
+    single('counter', 'holdfast_scrub_damages_total', 'Corruptions found by scrubbing', storage.scrub.found),
     single(
       'gauge',
       'holdfast_scrub_last_pass_timestamp_seconds',
-      'Everything has been read at this time or later; 0: not yet',
+      'Unix time since which all data has been scrubbed; 0 if never',
       (storage.scrub.lastPassMs ?? 0) / 1_000,
     ),
-    single('counter', 'holdfast_storage_syncs_total', 'Times the log was made durable', storage.syncs),
+    single('counter', 'holdfast_storage_syncs_total', 'Number of WAL syncs', storage.syncs),
   ]
 }
 
@@ -231,7 +231,7 @@ function clientMetrics({ clients }: NodeStatus): readonly Metric[] {
     single(
       'counter',
       'holdfast_client_refused_connections_total',
-      'Connections refused because there were too many',
+      'Connections rejected at the connection limit',
       clients.refusedConnections,
     ),
   ]

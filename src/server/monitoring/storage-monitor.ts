@@ -126,13 +126,13 @@ export class StorageMonitor {
 function inodeShortage(free: number, needed: number): StorageError {
   return storageError('diskFull', {
     message: `${free} inodes are free on the data directory's filesystem; writes need ${Math.ceil(needed)}`,
-    hint: 'Reads and deletes go on. Remove files from that filesystem; writes then resume automatically.',
+    hint: 'Reads and deletes continue. Remove files from that filesystem; writes then resume automatically.',
   })
 }
 
 function memoryShortage(freeBytes: number, neededBytes: number): StorageError {
   return storageError('memoryExhausted', {
     message: `${formatMib(freeBytes)} MiB of memory are available to the process; writes need ${formatMib(neededBytes)} MiB`,
-    hint: 'Reads and deletes go on. Lower max-memory or the load, or give the process more memory; writes then resume automatically.',
+    hint: 'Reads and deletes continue. Lower max-memory or the load, or give the process more memory; writes then resume automatically.',
   })
 }

@@ -121,7 +121,7 @@ export class MoveService {
         await this.#end(move, source, outcome === 'done')
         // The catalog here may not know of it yet.
         this.#pause(number)
-        logger.info(outcome === 'done' ? 'slots moved to another group' : 'a move of slots was given up', {
+        logger.info(outcome === 'done' ? 'slots moved to another group' : 'slot migration aborted', {
           move: number,
           slots: `${first}-${last}`,
           from,
@@ -131,7 +131,7 @@ export class MoveService {
       }
     } catch (error) {
       this.#pause(number)
-      if (!this.#isStopped) logger.info('a move of slots begins again', { move: number, error })
+      if (!this.#isStopped) logger.info('retrying a slot migration', { move: number, error })
     } finally {
       this.#movers.delete(number)
       if (!this.#isStopped) this.#look()
@@ -154,7 +154,7 @@ export class MoveService {
         timer = clock.setTimer(POLL_MS, insist)
         return
       }
-      logger.info('slots that move still wait, and no other node took over: leadership is given up', {
+      logger.info('slot migration is stalled and the leadership transfer failed; stepping down', {
         move: number,
       })
     }
@@ -165,7 +165,7 @@ export class MoveService {
         return
       }
       this.#handOvers.set(number, handOvers + 1)
-      logger.info('slots that move wait for a group that does not answer here: another node is to lead', {
+      logger.info('slot migration is waiting for an unreachable group; transferring leadership', {
         move: number,
       })
       timer = clock.setTimer(POLL_MS, insist)

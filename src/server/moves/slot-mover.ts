@@ -173,7 +173,7 @@ export class SlotMover {
     const { to, number } = this.move
     const reply = await this.#ask(to, this.#takeOverCommand(0), this.#hashBytes)
     if (Array.isArray(reply) && reply[0] === 'taken') return reply[1] as number
-    throw new Error(`group ${to} does not take move ${number}: ${JSON.stringify(reply)}`)
+    throw new Error(`group ${to} rejected move ${number}: ${JSON.stringify(reply)}`)
   }
 
   #takeOverCommand(revision: number): TakeOverSlots {
@@ -194,7 +194,7 @@ export class SlotMover {
       if (Array.isArray(reply) && reply[0] === 'taken') return reply[1] as number
       const differing = rangesOf(reply, 'differs')
       if (mends === MENDS_MAX)
-        throw new Error(`slots ${JSON.stringify(differing)} do not arrive as they are here`)
+        throw new Error(`hash mismatch after copying slots ${JSON.stringify(differing)}`)
       await this.#sendRanges(sender, dataOf(differing))
     }
   }

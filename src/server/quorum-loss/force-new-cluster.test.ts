@@ -92,7 +92,7 @@ test('a directory of nobody, and one whose log has lost something, are left as t
     return startNode(world, options)
   })
   await story.cluster.runUntil('it refuses', () => node.startFailure !== null, 10_000)
-  assert.match(String(node.startFailure), /its log is gone/)
+  assert.match(String(node.startFailure), /its WAL is missing/)
   assert.deepEqual(
     node.disk.paths().filter((path) => path === 'identity'),
     before,
@@ -125,7 +125,7 @@ test('a loss that was repaired, and that no majority is left to settle, keeps a 
     await (await world.engines.open('group-7')).close()
     await assert.rejects(
       forceNewCluster(world, () => true, SEGMENT_BYTES),
-      /shows nothing of group 7/,
+      /has none of group 7/,
     )
     await world.engines.destroy('group-7')
     await forceNewCluster(world, () => true, SEGMENT_BYTES)

@@ -103,7 +103,7 @@ export async function forceNewCluster(
     await writeIdentity(world.disk, next)
     await carryOut(world, log, groups, records, replicaId).catch((cause: unknown) => {
       throw storageError('storageNeedsOperator', {
-        message: `the node has left its old cluster, and is not ready to go on: ${String(cause)}`,
+        message: `the node has left its old cluster, but recovery is incomplete: ${String(cause)}`,
         cause,
         hint: `Run it again with --cluster ${next.clusterId}. Until then the node does not start.`,
       })
@@ -119,10 +119,10 @@ async function readWhole({ engines }: SurvivorWorld, log: SharedLog): Promise<re
   const groups: Whole[] = []
   const names = await engines.list()
   const recovered = log.takeRecovered()
-  if (!recovered.some(({ group }) => group === CONTROL_GROUP)) throw refusal('its log has lost something')
+  if (!recovered.some(({ group }) => group === CONTROL_GROUP)) throw refusal('its WAL has lost records')
   for (const found of recovered) {
     const { group } = found
-    if (found.damage !== null) throw refusal(`its log of group ${group} is damaged: ${found.damage.detail}`)
+    if (found.damage !== null) throw refusal(`its log of group ${group} is corrupt: ${found.damage.detail}`)
     if (names.includes(droppedEngineName(group))) throw unfinished(group)
     // To open one makes it.
     if (!names.includes(groupEngineName(group))) throw refusal(`the engine of group ${group} is missing`)
@@ -143,7 +143,7 @@ function refuseNewerVersion({ found: { group, entries }, applied }: Whole): void
   const version = logged.reduce<number>((most, one) => Math.max(most, one ?? 0), 0)
   if (Math.max(version, applied?.machineVersion ?? 0) <= newestVersionOf(group)) return
   throw storageError('newerFormat', {
-    message: `this node can not go on alone: group ${group} runs a version of its machine that this program does not know`,
+    message: `cannot force a new cluster from this node: group ${group} uses an unsupported state machine version`,
   })
 }
 
@@ -179,7 +179,7 @@ async function refuseHiddenGroups(
 ): Promise<void> {
   for (const group of [...groupsOf(catalog, self), ...(await engines.list()).map(groupOfEngine)]) {
     if (group !== null && !groups.some(({ found }) => found.group === group))
-      throw refusal(`its log has lost something, and shows nothing of group ${group}`)
+      throw refusal(`its WAL has lost records and has none of group ${group}`)
   }
 }
 
@@ -280,14 +280,14 @@ function append(log: SharedLog, records: readonly LogRecord[]): Promise<void> {
 
 function refusal(reason: string): Error {
   return storageError('requestRefused', {
-    message: `this node can not go on alone: ${reason}`,
-    hint: 'Nothing was changed. Try another node that is left, or restore a backup.',
+    message: `cannot force a new cluster from this node: ${reason}`,
+    hint: 'Nothing was changed. Try another surviving node, or restore a backup.',
   })
 }
 
 function unfinished(group: GroupId): Error {
   return storageError('requestRefused', {
-    message: `a crash has cut short what this node was doing with group ${group}`,
-    hint: 'Start the node once, though it will find no majority, and stop it again: it finishes that by itself.',
+    message: `a crash interrupted an operation on group ${group}`,
+    hint: 'Start the node once and stop it again; it completes the operation without a quorum.',
   })
 }

@@ -78,7 +78,7 @@ function pickOne(replies: readonly Reply[], random: number): Reply {
 }
 
 const ALL_IN_TRANSACTION = error(
-  'CROSSSLOT a command of this transaction is about the keys of all groups, and a transaction is carried out by one: ' +
+  'CROSSSLOT a transaction runs in one group, but one of its commands spans all groups: ' +
     'send it outside of MULTI',
 )
 

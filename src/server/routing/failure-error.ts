@@ -17,7 +17,7 @@ export function failureError(failure: OperationFailure): StorageError {
       return toStorageError(failure.error)
     case 'replyTooLarge':
       return storageError('valueTooLarge', {
-        message: 'the reply is larger than what nodes send each other in one message',
+        message: 'the reply exceeds the peer message size limit',
         hint: 'Read it in parts (HSCAN, GETRANGE, MGET with fewer keys), or ask the leader directly.',
       })
     case 'stopping':

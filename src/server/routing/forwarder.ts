@@ -157,7 +157,7 @@ function settle<Command, Reply>(
   attempt: number,
   answer: Answer<Reply> | undefined,
 ): void {
-  if (answer === undefined) throw new MalformedBytes('a forwarded command was not answered')
+  if (answer === undefined) throw new MalformedBytes('a forwarded command got no response')
   if (answer.kind === 'reply') operation.reply(answer.reply)
   else if (answer.kind === 'replyTooLarge') operation.giveUp(operation.isWrite ? { kind: 'unknown' } : answer)
   else operation.failSent(attempt, answer)

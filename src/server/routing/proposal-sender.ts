@@ -253,6 +253,6 @@ class OperationSender<Command, Reply> implements Sender<Reply> {
 
 function failureOf(closedBy: ClosedBy): Failure {
   if (closedBy === 'overloaded') return { kind: 'overloaded' }
-  const reason = closedBy === 'behind' ? 'this replica is behind' : 'the leader of the group takes no writes'
+  const reason = closedBy === 'behind' ? 'this replica is behind' : 'the group leader is rejecting writes'
   return { kind: 'unhealthy', reason }
 }

@@ -62,6 +62,6 @@ export class ScrubPace {
   }
 
   #throwIfStopped(): void {
-    if (this.#isStopped) throw storageError('cancelled', { message: 'reading everything again was stopped' })
+    if (this.#isStopped) throw storageError('cancelled', { message: 'the scrub was stopped' })
   }
 }

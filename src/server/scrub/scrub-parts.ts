@@ -58,7 +58,7 @@ async function checkEngine(replica: AnyGroup, pace: Pace): Promise<readonly Foun
   if (health.kind !== 'healthy') {
     throw storageError('groupUnavailable', {
       message: `the replica of group ${replica.id} is not in use: ${health.reason}`,
-      hint: 'holdfast status says how it stands.',
+      hint: 'See holdfast status.',
     })
   }
   let reached = 0

@@ -84,7 +84,7 @@ test('asked for it, all is read at once; what was found is told with its fate', 
     assert(clock.monotonicMs() < 10_000, 'not at the usual pace')
     damage.set('log', { what: 'log/7 at 512: rotten', fate: 'repaired' })
     const error = await scrubber.runNow()
-    assert.match(error?.message ?? '', /^damage in log: log\/7 at 512: rotten \(written anew\)$/)
+    assert.match(error?.message ?? '', /^corruption in log: log\/7 at 512: rotten \(rewritten\)$/)
     assert.equal(error?.healsByItself, true)
     assert.equal(scrubber.status.found, 1)
     assert.deepEqual(scrubber.status.findings[0]?.part, 'log')

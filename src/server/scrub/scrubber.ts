@@ -72,7 +72,7 @@ export class Scrubber {
       this.#pace.hurry(true)
       const parts = this.#parts()
       if (parts.length === 0)
-        return storageError('groupUnavailable', { message: 'the node does not serve yet' })
+        return storageError('groupUnavailable', { message: 'the node is not serving yet' })
       return describe(await this.#run(parts))
     } finally {
       this.#pace.hurry(false)
@@ -131,14 +131,13 @@ export class Scrubber {
       } catch (thrown) {
         const error = toStorageError(thrown)
         failures.push(error)
-        if (!this.#isStopped)
-          logger.warning('storage could not be read again to the end', { part: name, error })
+        if (!this.#isStopped) logger.warning('scrub failed', { part: name, error })
       }
     }
     const bytes = this.#pace.bytes - fromBytes
     const tookMs = Math.round(clock.monotonicMs() - fromMs)
     const names = parts.map(({ name }) => name)
-    logger.info('storage was read again', { parts: names, bytes, tookMs, damages: findings.length })
+    logger.info('scrub completed', { parts: names, bytes, tookMs, damages: findings.length })
     return { findings, failures }
   }
 
@@ -147,7 +146,7 @@ export class Scrubber {
     this.#found += 1
     this.#findings = [...this.#findings, finding].slice(-FINDINGS_MAX)
     const error = storageError('checksumMismatch', { message: what })
-    this.#world.logger.error('stored bytes are not those that were written', { part, fate, error })
+    this.#world.logger.error('scrub detected corruption', { part, fate, error })
     return finding
   }
 
@@ -155,7 +154,7 @@ export class Scrubber {
     const { disk, logger } = this.#world
     // Without it more is read again after a restart than has to be.
     await writeScrubTimes(disk, times).catch((error: unknown) =>
-      logger.info('when storage was read could not be noted', { error }),
+      logger.info('saving the scrub progress failed', { error }),
     )
   }
 
@@ -163,7 +162,7 @@ export class Scrubber {
     if (this.#times !== null) return this.#times
     const { disk, logger } = this.#world
     const found = await readScrubTimes(disk).catch((error: unknown) => {
-      logger.warning('when storage was read last is not known', { error })
+      logger.warning('reading the scrub progress failed', { error })
       return new Map<string, number>()
     })
     this.#times ??= new Map(found)
@@ -172,14 +171,13 @@ export class Scrubber {
 }
 
 const FATES: Readonly<Record<ScrubFinding['fate'], string>> = {
-  repaired: 'written anew',
-  replacing: 'the state of the leader takes its place',
-  'only-copy': 'there is no other copy: what can be read is copied',
+  repaired: 'rewritten',
+  replacing: 'rebuilding from the leader',
+  'only-copy': 'no other replica exists; copying the readable data',
 }
 const OPERATOR_HINT =
-  'If all of it can be read the node heals by itself within moments. If not, it serves what it can read and takes no writes: copy that with a client, or restore a backup, into an empty data directory.'
-const HEALED_HINT =
-  'Nothing wrong was returned. Look at the disk: one that does this twice should be replaced.'
+  'If all data is readable, the node recovers automatically. Otherwise it becomes read-only: copy the readable data with a client, or restore a backup into an empty data directory.'
+const HEALED_HINT = 'No corrupt data was returned. Check the disk, and replace it if this recurs.'
 
 function describe({ findings, failures }: Outcome): StorageError | null {
   const [first, ...more] = findings
@@ -188,7 +186,7 @@ function describe({ findings, failures }: Outcome): StorageError | null {
   const others = more.length === 0 ? '' : `, and ${more.length} more`
   const healsByItself = worst.fate !== 'only-copy'
   return storageError('checksumMismatch', {
-    message: `damage in ${worst.part}: ${worst.what} (${FATES[worst.fate]})${others}`,
+    message: `corruption in ${worst.part}: ${worst.what} (${FATES[worst.fate]})${others}`,
     healsByItself,
     hint: healsByItself ? HEALED_HINT : OPERATOR_HINT,
   })

@@ -27,7 +27,7 @@ const AMPLE_BYTES = 4_096 * MIB
 const RESERVE_DELAY_MS = 60_000
 /** While it is being stored, a write is also in the node's WAL and in the engine's. */
 const PEAK_COST_FACTOR = STORED_COST_FACTOR + 2
-const HINT = 'Reads and deletes go on. Delete data or add disk space; writes then resume automatically.'
+const HINT = 'Reads and deletes continue. Delete data or add disk space; writes then resume automatically.'
 
 export type DiskBudgetWorld = {
   readonly clock: Clock

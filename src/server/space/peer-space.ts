@@ -195,6 +195,6 @@ function membershipOf({ raft }: AnyGroup): Membership {
 function quorumFull(group: GroupId, full: number, voters: number): StorageError {
   return storageError('diskFull', {
     message: `the disk is full on ${full} of the ${voters} voters of group ${group}, so no majority can store more data`,
-    hint: 'Reads and deletes go on. Delete data or add disk space on those nodes; writes then resume automatically.',
+    hint: 'Reads and deletes continue. Delete data or add disk space on those nodes; writes then resume automatically.',
   })
 }

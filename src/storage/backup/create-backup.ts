@@ -346,7 +346,7 @@ async function assertRoom(disk: Disk): Promise<void> {
   if (freeBytes >= totalBytes * FREE_SHARE_MIN) return
   throw storageError('diskFull', {
     message:
-      'less than a tenth of the disk is free: what this backup holds is not noted there, and the next one may write more than has changed',
+      'less than 10% of the disk is free: the backup index was not saved, so the next backup may be larger',
   })
 }
 

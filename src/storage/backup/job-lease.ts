@@ -142,7 +142,7 @@ function decode(bytes: Buffer): JobRecord | null {
 
 function inProgress(store: ObjectStore, holder: string, idleMs: number): StorageError {
   return storageError('backupInProgress', {
-    message: `${holder} is making or removing backups in ${store.location}`,
+    message: `${holder} is creating or deleting backups in ${store.location}`,
     context: { location: store.location, holder, idleMs },
   })
 }

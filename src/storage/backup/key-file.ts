@@ -160,7 +160,7 @@ export class KeyFileReader {
       const reading = this.#file.read(this.#offset + HEADER_BYTES, length)
       const payload = await orUnusable(this.#expected, reading)
       if (payload.length !== length || crc32(payload) !== header.readUInt32LE(4)) {
-        throw this.#unusable('a block does not have its checksum')
+        throw this.#unusable('block checksum mismatch')
       }
       this.#offset += HEADER_BYTES + length
       this.#block = new ByteReader(payload)

@@ -64,7 +64,7 @@ export function decodeManifest(bytes: Buffer, location: string, object: string):
     })
   }
   const wrong = findWrongField(fields, object)
-  if (wrong !== null) throw damaged(`its checksum fits, but field ${wrong} makes no sense`)
+  if (wrong !== null) throw damaged(`the checksum is valid, but field ${wrong} is not`)
   return fields
 }
 
@@ -75,7 +75,7 @@ export function checkKey(manifest: Manifest, bytes: Buffer, key: BackupKey | nul
   if (key.check !== manifest.keyCheck) throw backupError.keyWrong(manifest.name)
   if (!isSignedWith(bytes, key)) {
     throw storageError('backupDamaged', {
-      message: `the manifest of backup ${manifest.name} was not written by somebody who has its key`,
+      message: `the manifest of backup ${manifest.name} failed authentication`,
     })
   }
 }

@@ -53,6 +53,6 @@ export function checkState(
   throw backupError.damaged(
     store.location,
     manifestObject(name),
-    `group ${group.group} has ${found.records} records with the hash ${found.digest}; there were ${group.records} with ${group.digest}`,
+    `group ${group.group} has ${found.records} records with hash ${found.digest}; expected ${group.records} with ${group.digest}`,
   )
 }

@@ -59,7 +59,7 @@ export async function writeGroup({ source, run, before, keys, giveWay }: GroupPa
   const digest = hash.digest()
   if (digest === source.digest) return records
   throw storageError('backupSourceDamaged', {
-    message: `the state of group ${source.group} on this node is not what its hash says: ${digest}, not ${source.digest}`,
+    message: `state hash mismatch in group ${source.group} on this node: ${digest}, expected ${source.digest}`,
     context: { group: source.group, digest, expected: source.digest },
   })
 }

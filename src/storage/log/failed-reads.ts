@@ -24,7 +24,7 @@ export class FailedReads {
     const attempts = (this.#byPath.get(path) ?? 0) + 1
     this.#byPath.set(path, attempts)
     if (attempts < ATTEMPTS_MAX) return null
-    this.#logger.error('what can not be read of a log segment counts as lost', { path, attempts, error })
+    this.#logger.error('treating the unreadable part of a WAL segment as lost', { path, attempts, error })
     return path
   }
 

@@ -70,7 +70,7 @@ async function removeOldest(context: GarbageContext, oldest: SegmentInfo): Promi
   }
   assert(context.segments()[0] === oldest)
   context.segments().shift()
-  context.logger.debug('log segment removed', { number: oldest.number, isEvidence: oldest.isDamaged })
+  context.logger.debug('WAL segment removed', { number: oldest.number, isEvidence: oldest.isDamaged })
 }
 
 function pinnedBy(context: GarbageContext, segment: SegmentInfo): GroupIndex[] {
@@ -101,7 +101,7 @@ async function copyForward(context: GarbageContext, segment: SegmentInfo): Promi
       if (versions.get(index) !== index.version) continue
       const live = [...(entries.get(group)?.values() ?? [])].sort((left, right) => left.index - right.index)
       if (live.length !== index.last - base.index) {
-        context.logger.error('live log entries can not be read back', {
+        context.logger.error('live log entries cannot be read back', {
           group,
           found: live.length,
           base,

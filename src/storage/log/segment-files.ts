@@ -114,7 +114,7 @@ export class SegmentFiles {
     // It was right a moment ago: the disk reads it wrongly, or lost it. The next start looks again.
     const path = this.path(number)
     throw storageError('checksumMismatch', {
-      message: `the header of the prepared log segment ${path} is not as it was written`,
+      message: `the header of the preallocated WAL segment ${path} is corrupt`,
       context: { path, offset: 0 },
     })
   }

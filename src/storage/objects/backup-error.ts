@@ -4,7 +4,7 @@ import { type StorageError, storageError } from '../../base/errors.ts'
 export const backupError = {
   damaged(location: string, name: string, detail: string, cause?: unknown): StorageError {
     return storageError('backupDamaged', {
-      message: `${name} in ${location} is damaged: ${detail}`,
+      message: `${name} in ${location} is corrupt: ${detail}`,
       context: { location, object: name },
       ...(cause === undefined ? {} : { cause }),
     })
@@ -22,7 +22,7 @@ export const backupError = {
 
   keyWrong(name: string): StorageError {
     return storageError('backupKeyMismatch', {
-      message: `backup ${name} was encrypted with another key than the one given`,
+      message: `backup ${name} was encrypted with a different key`,
     })
   },
 } as const

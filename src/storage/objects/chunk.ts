@@ -71,7 +71,7 @@ export async function readChunk(
     return await unpack(codec, bytes, chunk.plainBytes)
   } catch (error) {
     const name = chunkObject(run, chunk.hash)
-    throw backupError.damaged(store.location, name, 'its bytes are whole, but can not be unpacked', error)
+    throw backupError.damaged(store.location, name, 'its checksum is valid, but it cannot be decoded', error)
   }
 }
 

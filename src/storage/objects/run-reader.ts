@@ -94,7 +94,7 @@ function readRecords(
     return joiner.read(new ByteReader(plain))
   } catch (error) {
     const name = chunkObject(run.id, chunk.hash)
-    throw backupError.damaged(store.location, name, 'its records make no sense', error)
+    throw backupError.damaged(store.location, name, 'its records are malformed', error)
   }
 }
 

@@ -148,7 +148,7 @@ function orExhausted<Result>(grow: () => Result): Result {
   try {
     return grow()
   } catch (cause) {
-    throw storageError('memoryExhausted', { message: 'the system has no more memory for vectors', cause })
+    throw storageError('memoryExhausted', { message: 'out of memory for vectors', cause })
   }
 }
 

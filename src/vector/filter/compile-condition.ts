@@ -89,7 +89,7 @@ function compileLogical(context: Context, operator: 'and' | 'or', parts: readonl
 
 function compileLike(operand: Operand, pattern: string, at: number): Condition {
   if (operand.kind !== 'text' && operand.kind !== 'json') {
-    throw new FilterError(`'like' needs a text, not ${operand.type}`, at, 'use a VarChar field')
+    throw new FilterError(`'like' needs a string, not ${operand.type}`, at, 'use a VarChar field')
   }
   const source: Source =
     operand.kind === 'json'

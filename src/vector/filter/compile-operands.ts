@@ -78,7 +78,7 @@ export function compileOperand(context: Context, syntax: Syntax): Operand {
       )
     default:
       throw new FilterError(
-        'a condition stands where a value should',
+        'expected a value, found a condition',
         syntax.at,
         'add parentheses: & and | bind looser than ==',
       )

@@ -21,7 +21,7 @@ export type LikePattern = {
 export function compilePattern(pattern: string, at: number): LikePattern {
   const bytes = Buffer.from(pattern, 'utf8')
   if (bytes.length > PATTERN_BYTES_MAX) {
-    const what = `a pattern has ${bytes.length} bytes, ${PATTERN_BYTES_MAX} are the limit`
+    const what = `a pattern has ${bytes.length} bytes; the limit is ${PATTERN_BYTES_MAX}`
     throw new FilterError(what, at, 'use a shorter one')
   }
   const parts: Uint8Array[] = []

@@ -159,7 +159,7 @@ describe('mistakes', () => {
     assertError('id in [1, 2', 11, /expected ',', found the end/)
     assertError('id in 1', 6, /'in' needs a list/)
     assertError('id not like 1', 7, /expected 'in' after 'not'/)
-    assertError('name == "a', 8, /a string has no end/)
+    assertError('name == "a', 8, /unterminated string/)
     assertError('name == "\\q"', 9, /not an escape/)
     assertError('name == "\\xff"', 9, /not an escape/)
     assertError('id == 12ab', 6, /12ab is not a number/)
@@ -190,10 +190,10 @@ describe('mistakes', () => {
     assertError('info["a"] in [1, "a"]', 13, /a list for the number 1 has the text "a"/)
     assertError('flag > true', 5, /cannot compare booleans/)
     assertError('name + 1 == 2', 0, /needs numbers, not VarChar/)
-    assertError('score & 1 == 2', 10, /a condition stands where a value should.*parentheses/)
+    assertError('score & 1 == 2', 10, /expected a value, found a condition.*parentheses/)
     assertError('id', 0, /Int64 is a value, not a condition/)
     assertError('tags == 1', 5, /cannot compare an array of VarChar/)
-    assertError('id like "a"', 3, /'like' needs a text, not Int64/)
+    assertError('id like "a"', 3, /'like' needs a string, not Int64/)
     assertError('vector == 1', 0, /cannot compare vector, a FloatVector/)
     assertError('place == "POINT(0 0)"', 0, /cannot compare place, a Geometry/)
     assertError('exists id', 7, /'exists' needs a key of a JSON field/)
@@ -244,13 +244,13 @@ describe('limits', () => {
       `id in [${Array.from({ length: 100_000 }, (_, index) => 2n ** 62n + BigInt(index)).join(', ')}]`,
       schema,
     )
-    assert.throws(() => compileFilter(' '.repeat(5_000_000), schema), /characters, 4194304 are the limit/)
+    assert.throws(() => compileFilter(' '.repeat(5_000_000), schema), /characters; the limit is 4194304/)
     assert.throws(() => compileFilter(`id in [${'1,'.repeat(1_000_001)}]`, schema), /more than 1000000 items/)
     const templates = new Map([['ids', Array(1_000_001).fill(1)]])
     assert.throws(() => compileFilter('id in {ids}', schema, templates), /more than 1000000 items/)
     assert.throws(
       () => compileFilter(`name like "${'a'.repeat(1025)}"`, schema),
-      /1025 bytes, 1024 are the limit/,
+      /1025 bytes; the limit is 1024/,
     )
   })
 })

@@ -53,7 +53,7 @@ const BOOLEANS: ReadonlyMap<string, boolean> = new Map([
 /** Null: the text is blank. */
 export function parseSyntax(text: string, templates: Templates): Syntax | null {
   if (text.length > FILTER_LENGTH_MAX) {
-    const what = `the filter has ${text.length} characters, ${FILTER_LENGTH_MAX} are the limit`
+    const what = `the filter has ${text.length} characters; the limit is ${FILTER_LENGTH_MAX}`
     throw new FilterError(what, FILTER_LENGTH_MAX, 'pass long lists as templates: id in {ids}')
   }
   return new Parser(text, templates).parse()
@@ -255,7 +255,7 @@ class Parser {
     if (token.isSymbol('[')) return this.#parseList()
     if (token.isSymbol('{')) return this.#parseTemplate()
     if (!token.isSymbol('(')) {
-      const hint = 'write a field, a number, or a text between quotes'
+      const hint = 'write a field, a number, or a string between quotes'
       throw this.#error(`expected a value, found ${token.describe()}`, hint)
     }
     token.advance()
@@ -292,7 +292,7 @@ class Parser {
       )
     }
     if (word.toLowerCase() !== 'iso') {
-      throw new FilterError(`expected an operator after ${word}, found a text`, this.#token.at, 'write ==')
+      throw new FilterError(`expected an operator after ${word}, found a string`, this.#token.at, 'write ==')
     }
     const microseconds = parseInstant(text)
     if (microseconds === null) {

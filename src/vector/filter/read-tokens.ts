@@ -153,7 +153,7 @@ export class TokenReader {
       const code = source.charCodeAt(end)
       if (Number.isNaN(code)) {
         const hint = `end it with ${String.fromCharCode(quote)}`
-        throw new FilterError('a string has no end', this.at, hint)
+        throw new FilterError('unterminated string', this.at, hint)
       }
       if (code === quote) break
       end++

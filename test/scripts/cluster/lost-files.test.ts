@@ -161,7 +161,7 @@ describe('a log that is gone', () => {
     test(`of one of ${nodes}: refused at every start`, async () => {
       const lost = await formed({ nodes, victim: nodes - 1, writes: 5 })
       lose(lost.victim, isLog)
-      await assertRefuses(lost, 'logDamaged', /log is gone/)
+      await assertRefuses(lost, 'logDamaged', /WAL is missing/)
       assert.deepEqual(logFiles(lost.victim), [], 'no new log is begun')
     })
   }
@@ -170,7 +170,7 @@ describe('a log that is gone', () => {
     const lost = await formed({ nodes: 3, victim: 2, writes: 5 })
     lose(lost.victim, isLog)
     lost.victim.loseEngines()
-    await assertRefuses(lost, 'logDamaged', /log is gone/)
+    await assertRefuses(lost, 'logDamaged', /WAL is missing/)
   })
 
   test('but for the segment that was prepared: refused at every start', async () => {
@@ -180,7 +180,7 @@ describe('a log that is gone', () => {
       assert(segments.length >= 2)
       lose(lost.victim, (path) => isLog(path) && path !== segments.at(-1))
       if (losesEngines) lost.victim.loseEngines()
-      await assertRefuses(lost, 'logDamaged', /lost everything|log is gone/)
+      await assertRefuses(lost, 'logDamaged', /lost all records|WAL is missing/)
     }
   })
 
@@ -188,7 +188,7 @@ describe('a log that is gone', () => {
     const lost = await formed({ nodes: 3, victim: 2, writes: 5 })
     lose(lost.victim, isLog)
     await beginEmptyLog(lost)
-    await assertRefuses(lost, 'logDamaged', /log is gone/)
+    await assertRefuses(lost, 'logDamaged', /WAL is missing/)
   })
 
   test('but for evidence of damage and a segment in preparation: refused', async () => {
@@ -204,7 +204,7 @@ describe('a log that is gone', () => {
       },
     })
     lose(lost.victim, (path) => /^log\/\d+\.segment$/.test(path))
-    await assertRefuses(lost, 'logDamaged', /log is gone/)
+    await assertRefuses(lost, 'logDamaged', /WAL is missing/)
   })
 })
 
@@ -265,7 +265,7 @@ describe('a log that is rotten', () => {
       const isHeader = operation === 'read' && offset === 0 && length === SECTOR_BYTES
       return isHeader ? { kind: 'misread', elsewhere: SECTOR_BYTES } : null
     })
-    await assertRefuses(lost, 'checksumMismatch', /prepared log segment/, isLog)
+    await assertRefuses(lost, 'checksumMismatch', /preallocated WAL segment/, isLog)
     disk.setFaults(null)
     await assertComesBack(lost)
   })

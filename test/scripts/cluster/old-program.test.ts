@@ -70,7 +70,7 @@ async function assertEndsAndComesBack({ cluster, old, written }: Upgrade, group:
   await cluster.runUntil('it ends', () => (old.startFailure ?? old.failure) !== null, PATIENCE_MS)
   const { name, message } = toStorageError(old.startFailure ?? old.failure)
   assert.equal(name, 'newerFormat')
-  assert.match(message, new RegExp(`group ${group} runs version 3 .* up to 2$`))
+  assert.match(message, new RegExp(`group ${group} uses state machine version 3 .* up to 2$`))
   restart(old, NEWEST_RELEASE)
   const missing = await driveUntilSettled(cluster.scheduler, () => missingAt(cluster, old.host, written))
   assert.deepEqual(missing, [])
@@ -130,6 +130,9 @@ test('an old program does not go on alone with what a newer one left, in an engi
       return startNode(world, options)
     })
     await cluster.runUntil('it refuses', () => old.startFailure !== null, PATIENCE_MS)
-    assert.match(String(old.startFailure), new RegExp(`^newerFormat: .*group ${group} runs a version`))
+    assert.match(
+      String(old.startFailure),
+      new RegExp(`^newerFormat: .*group ${group} uses an unsupported state machine version`),
+    )
   }
 })

@@ -47,7 +47,7 @@ test('the clock of the leader jumps by a year, and back', async () => {
     leader.clock?.jump(-byMs)
     await assertTimeIsRight(story)
     assert(leadsKeys(leader), 'it has led all the time')
-    const told = story.cluster.log.lines.filter(({ message }) => message.includes('clock of this node'))
+    const told = story.cluster.log.lines.filter(({ message }) => message.includes('clock skew'))
     assert.deepEqual(
       told.map(({ node, level }) => `${node} ${level}`),
       [`${leader.host} warning`, `${leader.host} info`],

@@ -301,10 +301,10 @@ export class SegmentIndexes {
         if (!isThere()) return
         this.#pauseLooks = backoff(PAUSE_LOOKS, PAUSE_LOOKS_MAX, this.#failures)
         this.#failures += 1
-        this.#logger.warning(
-          'an index could not be built; searches compare the vectors it lacks, and it is tried again',
-          { error, failures: this.#failures },
-        )
+        this.#logger.warning('index build failed; searches scan unindexed vectors until a retry succeeds', {
+          error,
+          failures: this.#failures,
+        })
         // The next one begins with nothing.
         if (base !== null && earlier !== null && isCorruption(error)) this.#remove(tracked, earlier)
       })
@@ -330,7 +330,7 @@ export class SegmentIndexes {
       const check = isGood ? null : new RecallCheck(index, segment, graph, file.rows, selfRecall !== null)
       tracked.ready.set(place, { file, name, index, segment, check })
     } catch (error) {
-      this.#logger.warning('an index could not be read; it is built again', { error })
+      this.#logger.warning('an index could not be read; rebuilding it', { error })
       this.#folder.remove(name)
       return
     }

@@ -10,7 +10,7 @@ export const delCommand: KvCommandSpec = {
     keys: { first: 1, last: -1, step: 1 },
     categories: ['@keyspace'],
     docs: {
-      summary: 'Deletes keys; answers how many there were. Any value is deleted at once, however large.',
+      summary: 'Deletes keys and returns the number deleted. The cost does not depend on their size.',
       since: '1.0.0',
       group: 'generic',
       complexity: 'O(N) in the number of keys',

@@ -23,7 +23,7 @@ export const dumpCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@keyspace'],
     docs: {
-      summary: 'Answers a value in a form that RESTORE reads, here and in Redis.',
+      summary: 'Returns a value in a form that RESTORE reads, here and in Redis.',
       since: '2.6.0',
       group: 'generic',
       complexity: 'O(N) in the size of the value',

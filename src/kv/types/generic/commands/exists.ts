@@ -10,7 +10,7 @@ export const existsCommand: KvCommandSpec = {
     keys: { first: 1, last: -1, step: 1 },
     categories: ['@keyspace'],
     docs: {
-      summary: 'Answers how many of the keys exist; one named twice counts twice.',
+      summary: 'Returns how many of the keys exist; one named twice counts twice.',
       since: '1.0.0',
       group: 'generic',
       complexity: 'O(N) in the number of keys',

@@ -14,7 +14,7 @@ export const expiretimeCommand: KvCommandSpec = {
     categories: ['@keyspace'],
     docs: {
       summary:
-        'Answers the Unix time in seconds at which a key expires; -1: never, -2: there is no such key.',
+        'Returns the Unix time in seconds at which a key expires; -1: never, -2: there is no such key.',
       since: '7.0.0',
       group: 'generic',
       complexity: 'O(1)',

@@ -12,7 +12,7 @@ export const keysCommand: KvCommandSpec = {
     keys: null,
     categories: ['@keyspace', '@dangerous'],
     docs: {
-      summary: 'Answers every key that matches a pattern. Reads all keys: SCAN is kinder.',
+      summary: 'Returns all keys that match a pattern. Prefer SCAN for large data sets.',
       since: '1.0.0',
       group: 'generic',
       complexity: 'O(N) in the number of keys',

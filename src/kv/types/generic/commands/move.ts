@@ -14,7 +14,7 @@ export const moveCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@keyspace'],
     docs: {
-      summary: 'Refused: there is only database 0.',
+      summary: 'Rejected: there is only database 0.',
       since: '1.0.0',
       group: 'generic',
       complexity: 'O(1)',

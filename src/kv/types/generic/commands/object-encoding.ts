@@ -11,7 +11,7 @@ export const objectEncodingCommand: KvCommandSpec = {
     keys: { first: 2, last: 2, step: 1 },
     categories: ['@keyspace'],
     docs: {
-      summary: 'Answers what Redis calls the encoding of such a value.',
+      summary: 'Returns the Redis encoding name of a value.',
       since: '2.2.3',
       group: 'generic',
       complexity: 'O(1); O(N) for a hash of up to 128 fields',

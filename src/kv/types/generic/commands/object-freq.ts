@@ -16,7 +16,7 @@ export const objectFreqCommand: KvCommandSpec = {
     keys: { first: 2, last: 2, step: 1 },
     categories: ['@keyspace'],
     docs: {
-      summary: 'Refused as by a Redis that evicts nothing: how often a key is used is not counted.',
+      summary: 'Rejected: access frequency is not tracked.',
       since: '4.0.0',
       group: 'generic',
       complexity: 'O(1)',

@@ -10,7 +10,7 @@ export const objectIdletimeCommand: KvCommandSpec = {
     keys: { first: 2, last: 2, step: 1 },
     categories: ['@keyspace'],
     docs: {
-      summary: 'Answers 0: reads leave no mark, so how long nobody used a key is not known.',
+      summary: 'Returns 0: access times are not tracked.',
       since: '2.2.3',
       group: 'generic',
       complexity: 'O(1)',

@@ -10,7 +10,7 @@ export const objectRefcountCommand: KvCommandSpec = {
     keys: { first: 2, last: 2, step: 1 },
     categories: ['@keyspace'],
     docs: {
-      summary: 'Answers 1: values are not shared.',
+      summary: 'Returns 1: values are not shared.',
       since: '2.2.3',
       group: 'generic',
       complexity: 'O(1)',

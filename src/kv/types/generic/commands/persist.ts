@@ -12,10 +12,10 @@ export const persistCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@keyspace'],
     docs: {
-      summary: 'Takes the expiry off a key.',
+      summary: 'Removes the expiry of a key.',
       since: '2.2.0',
       group: 'generic',
-      complexity: 'O(1); O(N) in the length of a string, which is written again',
+      complexity: 'O(1); O(N) in the length of a string, which is rewritten',
     },
   },
   execute(transaction, args) {

@@ -10,10 +10,10 @@ export const pexpireatCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@keyspace'],
     docs: {
-      summary: 'Lets a key expire at a Unix time in milliseconds.',
+      summary: 'Sets the expiry of a key as a Unix time in milliseconds.',
       since: '2.6.0',
       group: 'generic',
-      complexity: 'O(1); O(N) in the length of a string, which is written again',
+      complexity: 'O(1); O(N) in the length of a string, which is rewritten',
     },
   },
   execute(transaction, args) {

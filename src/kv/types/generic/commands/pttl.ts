@@ -13,7 +13,7 @@ export const pttlCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@keyspace'],
     docs: {
-      summary: 'Answers after how many milliseconds a key expires; -1: never, -2: there is no such key.',
+      summary: 'Returns the time to live in milliseconds; -1: no expiry, -2: no such key.',
       since: '2.6.0',
       group: 'generic',
       complexity: 'O(1)',

@@ -10,7 +10,7 @@ export const randomkeyCommand: KvCommandSpec = {
     keys: null,
     categories: ['@keyspace'],
     docs: {
-      summary: 'Answers some key. Not evenly: a key behind a gap is likelier.',
+      summary: 'Returns a random key; the distribution is not uniform.',
       since: '1.0.0',
       group: 'generic',
       complexity: 'O(1)',

@@ -12,7 +12,7 @@ export const renameCommand: KvCommandSpec = {
     keys: { first: 1, last: 2, step: 1 },
     categories: ['@keyspace'],
     docs: {
-      summary: 'Gives a key another name; what had that name is replaced.',
+      summary: 'Renames a key, replacing any key with the new name.',
       since: '1.0.0',
       group: 'generic',
       complexity: 'O(1); O(N) for a hash of N fields whose slot changes',

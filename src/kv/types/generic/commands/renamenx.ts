@@ -11,7 +11,7 @@ export const renamenxCommand: KvCommandSpec = {
     keys: { first: 1, last: 2, step: 1 },
     categories: ['@keyspace'],
     docs: {
-      summary: 'Gives a key another name, unless something has that name.',
+      summary: 'Renames a key unless the new name exists.',
       since: '1.0.0',
       group: 'generic',
       complexity: 'O(1); O(N) for a hash of N fields whose slot changes',

@@ -26,7 +26,7 @@ export const restoreCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@keyspace', '@dangerous'],
     docs: {
-      summary: 'Makes a key of what DUMP answered, here or in a Redis up to 7.0.',
+      summary: 'Creates a key from a DUMP payload of Holdfast or of Redis up to 7.0.',
       since: '2.6.0',
       group: 'generic',
       complexity: 'O(N) in the size of the value',

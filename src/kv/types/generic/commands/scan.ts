@@ -11,7 +11,7 @@ export const scanCommand: KvCommandSpec = {
     keys: null,
     categories: ['@keyspace'],
     docs: {
-      summary: 'Answers some keys and the cursor that continues, 0 when done.',
+      summary: 'Returns a batch of keys and the next cursor, 0 when done.',
       since: '2.8.0',
       group: 'generic',
       complexity: 'O(1) for a call, O(N) for all keys',

@@ -10,7 +10,7 @@ export const sortCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@dangerous', '@list', '@set', '@sortedset'],
     docs: {
-      summary: 'Refused for strings and hashes; a key that does not exist is an empty list.',
+      summary: 'Rejected for strings and hashes; a key that does not exist is an empty list.',
       since: '1.0.0',
       group: 'generic',
       complexity: 'O(1)',

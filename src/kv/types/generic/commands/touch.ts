@@ -10,7 +10,7 @@ export const touchCommand: KvCommandSpec = {
     keys: { first: 1, last: -1, step: 1 },
     categories: ['@keyspace'],
     docs: {
-      summary: 'Answers how many of the keys exist. The same as EXISTS: no key is ever evicted.',
+      summary: 'Returns how many of the keys exist. The same as EXISTS: no key is ever evicted.',
       since: '3.2.1',
       group: 'generic',
       complexity: 'O(N) in the number of keys',

@@ -13,7 +13,7 @@ export const ttlCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@keyspace'],
     docs: {
-      summary: 'Answers after how many seconds a key expires; -1: never, -2: there is no such key.',
+      summary: 'Returns the time to live in seconds; -1: no expiry, -2: no such key.',
       since: '1.0.0',
       group: 'generic',
       complexity: 'O(1)',

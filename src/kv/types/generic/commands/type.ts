@@ -13,7 +13,7 @@ export const typeCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@keyspace'],
     docs: {
-      summary: 'Answers what kind of value a key holds.',
+      summary: 'Returns the type of a key.',
       since: '1.0.0',
       group: 'generic',
       complexity: 'O(1)',

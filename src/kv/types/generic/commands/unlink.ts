@@ -10,7 +10,7 @@ export const unlinkCommand: KvCommandSpec = {
     keys: { first: 1, last: -1, step: 1 },
     categories: ['@keyspace'],
     docs: {
-      summary: 'Deletes keys; answers how many there were. The same as DEL here.',
+      summary: 'Deletes keys; the same as DEL.',
       since: '4.0.0',
       group: 'generic',
       complexity: 'O(N) in the number of keys',

@@ -10,7 +10,7 @@ export const hdelCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@hash'],
     docs: {
-      summary: 'Deletes fields; answers how many there were.',
+      summary: 'Deletes fields and returns the number deleted.',
       since: '2.0.0',
       group: 'hash',
       complexity: 'O(N) in the number of fields',

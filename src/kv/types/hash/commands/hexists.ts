@@ -12,7 +12,7 @@ export const hexistsCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@hash'],
     docs: {
-      summary: 'Answers 1 when the hash has the field, 0 when not.',
+      summary: 'Returns 1 when the hash has the field, 0 when not.',
       since: '2.0.0',
       group: 'hash',
       complexity: 'O(1)',

@@ -12,7 +12,7 @@ export const hgetCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@hash'],
     docs: {
-      summary: 'Answers the value of a field.',
+      summary: 'Returns the value of a field.',
       since: '2.0.0',
       group: 'hash',
       complexity: 'O(1)',

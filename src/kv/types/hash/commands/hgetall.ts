@@ -12,7 +12,7 @@ export const hgetallCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@hash'],
     docs: {
-      summary: 'Answers all fields and their values.',
+      summary: 'Returns all fields and their values.',
       since: '2.0.0',
       group: 'hash',
       complexity: 'O(N) in the size of the hash',

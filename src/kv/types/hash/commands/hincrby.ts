@@ -10,7 +10,7 @@ export const hincrbyCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@hash'],
     docs: {
-      summary: 'Adds a number to the integer in a field, which begins at 0.',
+      summary: 'Adds a number to the integer in a field; a missing value counts as 0.',
       since: '2.0.0',
       group: 'hash',
       complexity: 'O(1)',

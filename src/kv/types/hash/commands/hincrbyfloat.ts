@@ -10,7 +10,7 @@ export const hincrbyfloatCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@hash'],
     docs: {
-      summary: 'Adds a decimal number to the number in a field, which begins at 0.',
+      summary: 'Adds a decimal number to the number in a field; a missing value counts as 0.',
       since: '2.6.0',
       group: 'hash',
       complexity: 'O(1)',

@@ -12,7 +12,7 @@ export const hkeysCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@hash'],
     docs: {
-      summary: 'Answers all fields of a hash.',
+      summary: 'Returns all fields of a hash.',
       since: '2.0.0',
       group: 'hash',
       complexity: 'O(N) in the size of the hash',

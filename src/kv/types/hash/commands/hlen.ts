@@ -12,7 +12,7 @@ export const hlenCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@hash'],
     docs: {
-      summary: 'Answers the number of fields.',
+      summary: 'Returns the number of fields.',
       since: '2.0.0',
       group: 'hash',
       complexity: 'O(1)',

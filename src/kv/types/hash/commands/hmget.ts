@@ -12,7 +12,7 @@ export const hmgetCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@hash'],
     docs: {
-      summary: 'Answers the values of several fields.',
+      summary: 'Returns the values of several fields.',
       since: '2.0.0',
       group: 'hash',
       complexity: 'O(N) in the number of fields',

@@ -11,7 +11,7 @@ export const hmsetCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@hash'],
     docs: {
-      summary: 'Sets fields. HSET says more.',
+      summary: 'Sets fields, like HSET, and returns OK.',
       since: '2.0.0',
       group: 'hash',
       complexity: 'O(N) in the number of fields',

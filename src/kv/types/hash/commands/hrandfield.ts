@@ -10,7 +10,7 @@ export const hrandfieldCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@hash'],
     docs: {
-      summary: 'Answers random fields of a hash.',
+      summary: 'Returns random fields of a hash.',
       since: '6.2.0',
       group: 'hash',
       complexity: 'O(N) in the fields of the hash',

@@ -10,7 +10,7 @@ export const hscanCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@hash'],
     docs: {
-      summary: 'Answers some fields of a hash and the cursor that continues, 0 when done.',
+      summary: 'Returns a batch of hash fields and the next cursor, 0 when done.',
       since: '2.8.0',
       group: 'hash',
       complexity: 'O(1) for a call, O(N) for all fields',

@@ -10,7 +10,7 @@ export const hsetCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@hash'],
     docs: {
-      summary: 'Sets fields; answers how many are new.',
+      summary: 'Sets fields; returns how many are new.',
       since: '2.0.0',
       group: 'hash',
       complexity: 'O(N) in the number of fields',

@@ -12,7 +12,7 @@ export const hstrlenCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@hash'],
     docs: {
-      summary: 'Answers the length of the value of a field in bytes.',
+      summary: 'Returns the length of the value of a field in bytes.',
       since: '3.2.0',
       group: 'hash',
       complexity: 'O(1)',

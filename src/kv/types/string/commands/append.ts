@@ -13,7 +13,7 @@ export const appendCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@string'],
     docs: {
-      summary: 'Adds bytes to the end of a string value, which begins empty.',
+      summary: 'Appends to a string value, creating the key if needed.',
       since: '2.0.0',
       group: 'string',
       complexity: 'O(N) in the length of the value',

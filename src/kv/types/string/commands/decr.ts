@@ -12,7 +12,7 @@ export const decrCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@string'],
     docs: {
-      summary: 'Subtracts one from the integer in a string value, which begins at 0.',
+      summary: 'Subtracts one from the integer in a string value; a missing value counts as 0.',
       since: '1.0.0',
       group: 'string',
       complexity: 'O(1)',

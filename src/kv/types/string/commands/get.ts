@@ -12,7 +12,7 @@ export const getCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@string'],
     docs: {
-      summary: 'Answers the value of a string key.',
+      summary: 'Returns the value of a string key.',
       since: '1.0.0',
       group: 'string',
       complexity: 'O(1)',

@@ -12,7 +12,7 @@ export const getdelCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@string'],
     docs: {
-      summary: 'Answers the value of a string key and deletes the key.',
+      summary: 'Returns the value of a string key and deletes the key.',
       since: '6.2.0',
       group: 'string',
       complexity: 'O(1)',

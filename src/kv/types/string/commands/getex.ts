@@ -21,10 +21,10 @@ export const getexCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@string'],
     docs: {
-      summary: 'Answers the value of a string key and changes its expiry.',
+      summary: 'Returns the value of a string key and changes its expiry.',
       since: '6.2.0',
       group: 'string',
-      complexity: 'O(1); O(N) in the length of a string, which is written again',
+      complexity: 'O(1); O(N) in the length of a string, which is rewritten',
     },
   },
   execute(transaction, args) {

@@ -14,7 +14,7 @@ export const getrangeCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@string'],
     docs: {
-      summary: 'Answers a part of a string value; negative positions count from its end.',
+      summary: 'Returns a part of a string value; negative positions count from its end.',
       since: '2.4.0',
       group: 'string',
       complexity: 'O(N) in the length of the part',

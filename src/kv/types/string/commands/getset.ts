@@ -14,7 +14,7 @@ export const getsetCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@string'],
     docs: {
-      summary: 'Sets a string key and answers its old value.',
+      summary: 'Sets a string key and returns its old value.',
       since: '1.0.0',
       group: 'string',
       complexity: 'O(1)',

@@ -14,7 +14,7 @@ export const incrbyCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@string'],
     docs: {
-      summary: 'Adds a number to the integer in a string value, which begins at 0.',
+      summary: 'Adds a number to the integer in a string value; a missing value counts as 0.',
       since: '1.0.0',
       group: 'string',
       complexity: 'O(1)',

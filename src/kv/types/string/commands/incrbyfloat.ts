@@ -14,7 +14,7 @@ export const incrbyfloatCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@string'],
     docs: {
-      summary: 'Adds a decimal number to the number in a string value, which begins at 0.',
+      summary: 'Adds a decimal number to the number in a string value; a missing value counts as 0.',
       since: '2.6.0',
       group: 'string',
       complexity: 'O(1)',

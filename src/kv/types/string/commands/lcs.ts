@@ -10,7 +10,7 @@ export const lcsCommand: KvCommandSpec = {
     keys: { first: 1, last: 2, step: 1 },
     categories: ['@string'],
     docs: {
-      summary: 'Answers the longest common subsequence of two strings, its length, or where it is.',
+      summary: 'Returns the longest common subsequence of two strings, its length, or where it is.',
       since: '7.0.0',
       group: 'string',
       complexity: 'O(N*M) where N and M are the lengths of the strings',

@@ -16,7 +16,7 @@ export const mgetCommand: KvCommandSpec = {
     keys: { first: 1, last: -1, step: 1 },
     categories: ['@string'],
     docs: {
-      summary: 'Answers the values of several string keys at once.',
+      summary: 'Returns the values of several string keys at once.',
       since: '1.0.0',
       group: 'string',
       complexity: 'O(N) in the number of keys',

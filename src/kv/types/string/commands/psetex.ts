@@ -10,7 +10,7 @@ export const psetexCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@string'],
     docs: {
-      summary: 'Sets a key to a string that expires after so many milliseconds.',
+      summary: 'Sets a string value with a time to live in milliseconds.',
       since: '2.6.0',
       group: 'string',
       complexity: 'O(1)',

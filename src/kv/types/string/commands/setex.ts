@@ -10,7 +10,7 @@ export const setexCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@string'],
     docs: {
-      summary: 'Sets a key to a string that expires after so many seconds.',
+      summary: 'Sets a string value with a time to live in seconds.',
       since: '2.0.0',
       group: 'string',
       complexity: 'O(1)',

@@ -14,7 +14,7 @@ export const setrangeCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@string'],
     docs: {
-      summary: 'Writes over a part of a string value; zero bytes fill a gap before it.',
+      summary: 'Overwrites part of a string value, padding with zero bytes.',
       since: '2.2.0',
       group: 'string',
       complexity: 'O(N) in the length of the value',

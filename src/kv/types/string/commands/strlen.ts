@@ -13,7 +13,7 @@ export const strlenCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@string'],
     docs: {
-      summary: 'Answers the length of a string value in bytes.',
+      summary: 'Returns the length of a string value in bytes.',
       since: '2.2.0',
       group: 'string',
       complexity: 'O(1)',

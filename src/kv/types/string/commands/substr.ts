@@ -10,7 +10,7 @@ export const substrCommand: KvCommandSpec = {
     keys: { first: 1, last: 1, step: 1 },
     categories: ['@string'],
     docs: {
-      summary: 'Answers a part of a string value, as GETRANGE.',
+      summary: 'Returns a part of a string value, as GETRANGE.',
       since: '1.0.0',
       group: 'string',
       complexity: 'O(N) in the length of the part',
