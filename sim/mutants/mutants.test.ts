@@ -4,13 +4,19 @@ import { readFileSync } from 'node:fs'
 import { stripTypeScriptTypes } from 'node:module'
 import path from 'node:path'
 import { test } from 'node:test'
+import { DIRECTED_TESTS } from './directed-tests.ts'
 import { edit, edited, type Mutant } from './mutant.ts'
 import { MUTANTS } from './mutant-table.ts'
 import { FIRST_SEED, tryMutant } from './trial.ts'
 import { chainOf, verdictOf } from './verdict.ts'
+import { withMutant, withWorkspace } from './workspace.ts'
 
 const ROOT = path.join(import.meta.dirname, '..', '..')
 const KILLS = JSON.parse(readFileSync(path.join(import.meta.dirname, 'kills.json'), 'utf8')) as object
+
+function mutantNamed(name: string): Mutant {
+  return MUTANTS.find((mutant) => mutant.name === name) ?? assert.fail(`no mutant is called ${name}`)
+}
 
 function mutatedFiles(mutant: Mutant): ReadonlyMap<string, string> {
   const texts = new Map<string, string>()
@@ -61,10 +67,26 @@ test('a search that gave up has found nothing', () => {
   assert.doesNotMatch(JSON.stringify(KILLS), /undecided/)
 })
 
-test('a copy of the sources has all that a judge needs', async () => {
-  const mutant = MUTANTS.find(({ name }) => name === 'vote-before-durable')
-  assert(mutant !== undefined)
-  const attempt = { judge: 'raft', from: FIRST_SEED, budget: { seedsMax: 20, cpuSeconds: 20 } } as const
-  const { fate, reason } = await tryMutant(mutant, [attempt])
-  assert.equal(fate, 'killed', reason)
+test('every directed test exists and belongs to a mutant', () => {
+  for (const [name, { file, title }] of Object.entries(DIRECTED_TESTS)) {
+    mutantNamed(name)
+    assert(readFileSync(path.join(ROOT, file), 'utf8').includes(title), `${file} has no test "${title}"`)
+  }
 })
+
+test('a seed or a directed test kills only if it fails with the mutant and passes without it', () =>
+  withWorkspace(async (folder) => {
+    const unrelated = mutantNamed('vote-before-durable')
+    const search = { judge: 'raft', from: FIRST_SEED, budget: { seedsMax: 20, cpuSeconds: 20 } } as const
+    const { fate, reason } = await tryMutant(folder, unrelated, [search])
+    assert.equal(fate, 'killed', reason)
+
+    const mutant = mutantNamed('sequences-acknowledged-too-early')
+    const directed = { judge: 'directed', ...(DIRECTED_TESTS[mutant.name] ?? assert.fail()) } as const
+    assert.equal((await tryMutant(folder, mutant, [directed])).fate, 'killed')
+    const missing = await tryMutant(folder, mutant, [{ ...directed, title: 'no such title' }])
+    assert.equal(missing.fate, 'broken')
+    const failing = await withMutant(folder, mutant, () => tryMutant(folder, unrelated, [directed]))
+    assert.equal(failing.fate, 'broken')
+    assert.match(failing.reason, /fails without the mutant/)
+  }))

@@ -1,23 +1,17 @@
 /**
- * Tries one mutant: puts the bug into a copy of the sources, and lets the judges run there, cheapest
- * first, until one throws for a reason of its own.
+ * Tries one mutant: runs the attempts in order until a checker or an assertion fails, then repeats that
+ * run without the mutant, where it must pass.
  *
- * A judge that ends without an outcome (a copy that does not even load), that breaks, or that hangs,
- * proves nothing: the mutant counts as alive, and the trial says what was seen.
+ * A run that fails to load, crashes or times out proves nothing: the mutant counts as alive.
  */
-import { spawn } from 'node:child_process'
-import { cp, mkdtemp, rm, symlink } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import path from 'node:path'
-import { text } from 'node:stream/consumers'
 import type { JudgeOutcome } from '../judge-main.ts'
 import type { JudgeName } from '../judges.ts'
-import { EditDoesNotFit, type Mutant, plant } from './mutant.ts'
+import type { DirectedTest } from './directed-tests.ts'
+import { EditDoesNotFit, type Mutant } from './mutant.ts'
 import { verdictOf } from './verdict.ts'
+import { runNode, withMutant } from './workspace.ts'
 
-const ROOT = path.join(import.meta.dirname, '..', '..')
-const COPIED = ['src', 'sim', 'tools', 'package.json'] as const
-/** Wall clock over processor time: a judge that takes longer hangs. */
+/** Wall clock over CPU time: a judge that takes longer hangs. */
 const HANG_FACTOR = 10
 const HANG_MS_MIN = 300_000
 
@@ -25,13 +19,17 @@ const HANG_MS_MIN = 300_000
 export type Budget = { readonly seedsMax: number; readonly cpuSeconds: number }
 export const FIRST_SEED = 10_001
 
-export type Attempt = { readonly judge: JudgeName; readonly from: number; readonly budget: Budget }
+export type Search = { readonly judge: JudgeName; readonly from: number; readonly budget: Budget }
+export type Attempt = Search | ({ readonly judge: 'directed' } & DirectedTest)
+
+/** Runs without a mutant, by command line. Many mutants share one. */
+export type Controls = Map<string, Trial>
 
 export type Trial = {
   readonly mutant: Mutant
   readonly fate: 'killed' | 'survived' | 'broken' | 'edit does not fit'
-  readonly judge: JudgeName | null
-  /** The seed that showed it, in the judge that showed it. */
+  readonly judge: Attempt['judge'] | null
+  /** The killing seed; 0 for a directed test. */
   readonly seed: number
   readonly reason: string
   readonly cpuMs: number
@@ -48,64 +46,77 @@ export function judgesOf(mutant: Mutant): readonly JudgeName[] {
   return [...judges, 'cluster']
 }
 
-export async function tryMutant(mutant: Mutant, attempts: readonly Attempt[]): Promise<Trial> {
-  const folder = await mkdtemp(path.join(tmpdir(), 'holdfast-mutant-'))
-  const none = { mutant, judge: null, seed: 0, reason: '', cpuMs: 0 }
+/** `folder` is a workspace that no other trial is using. */
+export async function tryMutant(
+  folder: string,
+  mutant: Mutant,
+  attempts: readonly Attempt[],
+  controls: Controls = new Map(),
+): Promise<Trial> {
+  let trial: Trial = { mutant, fate: 'survived', judge: null, seed: 0, reason: '', cpuMs: 0 }
   try {
-    for (const name of COPIED) await cp(path.join(ROOT, name), path.join(folder, name), { recursive: true })
-    await symlink(path.join(ROOT, 'node_modules'), path.join(folder, 'node_modules'))
-    await plant(mutant, folder)
-    let trial: Trial = { ...none, fate: 'survived' }
     for (const attempt of attempts) {
-      const cpuMs = trial.cpuMs
-      trial = await tryJudge(mutant, folder, attempt)
-      trial = { ...trial, cpuMs: trial.cpuMs + cpuMs }
-      if (trial.fate === 'killed') return trial
+      const next = await withMutant(folder, mutant, () => runAttempt(folder, mutant, attempt))
+      trial = { ...next, cpuMs: trial.cpuMs + next.cpuMs }
+      if (trial.fate === 'killed') return await confirmKill(folder, trial, attempt, controls)
     }
     return trial
   } catch (error) {
-    if (error instanceof EditDoesNotFit) return { ...none, fate: 'edit does not fit', reason: error.message }
+    if (error instanceof EditDoesNotFit) return { ...trial, fate: 'edit does not fit', reason: error.message }
     throw error
-  } finally {
-    await rm(folder, { recursive: true, force: true })
   }
 }
 
-async function tryJudge(mutant: Mutant, folder: string, { judge, from, budget }: Attempt): Promise<Trial> {
-  const trial = { mutant, judge, seed: 0, cpuMs: 0 }
-  const seeds = `${from}..${from + budget.seedsMax - 1}`
-  const args = [
+async function confirmKill(
+  folder: string,
+  trial: Trial,
+  attempt: Attempt,
+  controls: Controls,
+): Promise<Trial> {
+  const replay =
+    attempt.judge === 'directed'
+      ? attempt
+      : { ...attempt, from: trial.seed, budget: { ...attempt.budget, seedsMax: 1 } }
+  const command = argumentsOf(trial.mutant, replay).join(' ')
+  const control = controls.get(command) ?? (await runAttempt(folder, trial.mutant, replay))
+  controls.set(command, control)
+  if (control.fate === 'survived') return trial
+  return { ...trial, fate: 'broken', reason: `fails without the mutant: ${command}: ${control.reason}` }
+}
+
+function argumentsOf({ extra }: Mutant, attempt: Attempt): readonly string[] {
+  if (attempt.judge === 'directed') {
+    const pattern = attempt.title.replace(/[^\w ]/g, '\\$&')
+    return [
+      `--test-reporter=${import.meta.resolve('./directed-reporter.ts')}`,
+      `--test-name-pattern=${pattern}`,
+      attempt.file,
+    ]
+  }
+  const { judge, from, budget } = attempt
+  return [
     'sim/judge-main.ts',
-    '--judge',
-    judge,
-    '--seeds',
-    seeds,
-    '--seconds',
-    String(budget.cpuSeconds),
-    ...(mutant.extra === undefined ? [] : ['--with', mutant.extra]),
+    `--judge=${judge}`,
+    `--seeds=${from}..${from + budget.seedsMax - 1}`,
+    ...(budget.seedsMax === 1 ? [] : [`--seconds=${budget.cpuSeconds}`]),
+    ...(extra === undefined ? [] : [`--with=${extra}`]),
   ]
-  const output = await run(folder, args, Math.max(HANG_MS_MIN, budget.cpuSeconds * 1_000 * HANG_FACTOR))
-  if (output === null) return { ...trial, fate: 'broken', reason: 'a judge hangs' }
+}
+
+async function runAttempt(folder: string, mutant: Mutant, attempt: Attempt): Promise<Trial> {
+  const trial = { mutant, judge: attempt.judge, seed: 0, cpuMs: 0 }
+  const budgetMs = attempt.judge === 'directed' ? 0 : attempt.budget.cpuSeconds * 1_000
+  const output = await runNode(
+    folder,
+    argumentsOf(mutant, attempt),
+    Math.max(HANG_MS_MIN, budgetMs * HANG_FACTOR),
+  )
+  if (output === null) return { ...trial, fate: 'broken', reason: 'the run timed out' }
   const last = output.trim().split('\n').at(-1) ?? ''
   if (!last.startsWith('{'))
-    return { ...trial, fate: 'broken', reason: `a judge ended without a word: ${last}` }
+    return { ...trial, fate: 'broken', reason: `the run reported no outcome: ${last}` }
   const { failed, cpuMs } = JSON.parse(last) as JudgeOutcome
   if (failed === null) return { ...trial, fate: 'survived', reason: '', cpuMs }
   const { kind, reason } = verdictOf(failed.chain)
   return { ...trial, fate: kind, seed: failed.seed, reason, cpuMs }
-}
-
-/** What it wrote; null: it had to be ended. */
-async function run(folder: string, args: readonly string[], limitMs: number): Promise<string | null> {
-  const child = spawn(process.execPath, args, {
-    cwd: folder,
-    stdio: ['ignore', 'pipe', 'pipe'],
-    timeout: limitMs,
-    killSignal: 'SIGKILL',
-  })
-  const closed = new Promise<string | null>((resolve) =>
-    child.once('close', (_code, signal) => resolve(signal)),
-  )
-  const [output, errors, signal] = await Promise.all([text(child.stdout), text(child.stderr), closed])
-  return signal === null ? `${errors}\n${output}` : null
 }

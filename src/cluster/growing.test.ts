@@ -11,7 +11,7 @@ import {
   SLOT_COUNT,
 } from '../base/ids.ts'
 import { type Catalog, decodeCatalog, encodeCatalog, groupOfSlot, type NodeFacts } from './catalog.ts'
-import { addGroup, endGroup, groupFounded, groupMade, isEmptied, removeGroup } from './groups.ts'
+import { addGroup, endGroup, groupFounded, groupMade, hasEnded, isEmptied, removeGroup } from './groups.ts'
 import { type Decision, found, join, leaveGroup, removeNode } from './members.ts'
 import { cancelMove, endMove, moveSlots, rebalance } from './placement.ts'
 import { stayingNodes } from './replicas.ts'
@@ -240,3 +240,14 @@ function apply(catalog: Catalog, kind: number, number: number, slot: number): Ca
   const decision = (decisions[kind] as () => Decision)()
   return 'catalog' in decision ? decision.catalog : catalog
 }
+
+test('a removed group gives up its slots when no other move is in progress', () => {
+  const two = makeGroupId(2)
+  assert.ok(isEmptied(finishMoves(done(removeGroup(clusterOf(3, 2), two))), two), 'the group still has slots')
+})
+
+test('a catalog that predates a group does not report it as removed', () => {
+  const two = makeGroupId(2)
+  assert.ok(!hasEnded(clusterOf(3, 1), two), 'a stale catalog would drop the replica')
+  assert.ok(hasEnded(endGroup(finishMoves(done(removeGroup(clusterOf(3, 2), two))), two), two))
+})

@@ -275,3 +275,15 @@ test('a large entry is sent once, after a probe without it was accepted', () => 
   leader.acknowledge(2, 2)
   assert.equal(copies(), 1)
 })
+
+test('a WAL rewrite includes the entries whose append is still in flight', () => {
+  const bench = new Bench().lead(2)
+  bench.raft.propose(Buffer.from('in flight'))
+  bench.take()
+  bench.raft.propose(Buffer.from('not yet in a Ready'))
+  assert.equal(bench.raft.status().persistedIndex, 1)
+  assert.deepEqual(
+    bench.raft.written()?.entries.map(({ index }) => index),
+    [1, 2],
+  )
+})

@@ -495,3 +495,15 @@ function runBetween(source: KvClient, target: KvClient, from: 0 | 1, number: num
 function formatWithout(slot: number): string {
   return `0-${slot - 1},${slot + 1}-${HALF - 1}`
 }
+
+test('the source keeps the records of frozen slots until it releases them', () => {
+  const groups = makeGroups()
+  groups.source.call('set', 'bar', 'value')
+  const slot = slotOf('bar')
+  const before = hashesOf(groups.source, slot, slot)
+  const move = new Move(groups, 1, slot, slot)
+  move.begin()
+  move.freeze()
+  clear(groups.source)
+  assert.equal(hashesOf(groups.source, slot, slot), before, 'records were deleted before the takeover')
+})

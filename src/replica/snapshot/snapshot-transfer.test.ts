@@ -382,3 +382,17 @@ test("an older leader's stream does not take the place of a newer leader's", () 
     assert.equal(await begin(3, 6), true)
   })
 })
+
+test('a snapshot carries the index of its engine view, even if the sender applies more entries', (context) => {
+  const wire = createWire(1)
+  return wire.run(async () => {
+    const from = await sending(wire, recordsOf(10, 'one'))
+    const to = await receiving(wire)
+    await connected(wire, [from.node, to.node])
+    const snapshot = await from.store.snapshot()
+    context.mock.method(from.store, 'snapshot', () => Promise.resolve(snapshot))
+    from.store.finishEntry({ term: makeTerm(2), index: makeLogIndex(INDEX + 1) }, 0, 1, Uint8Array.of(1))
+    assert.equal(await send(wire, from), INDEX)
+    assert.deepEqual(to.offered, [INDEX])
+  })
+})

@@ -1,0 +1,116 @@
+/**
+ * Deterministic tests for the mutants that random simulation finds rarely. Any product change can make a
+ * recorded seed stale; `--quick` then runs the mutant's test before it searches. Check an entry with
+ * `npm run sim:mutants -- --directed --only NAME`.
+ */
+
+/** Selects the tests of `file` whose title contains `title`. */
+export type DirectedTest = { readonly file: string; readonly title: string }
+
+export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
+  'abandoned-move-begins-again': {
+    file: 'src/kv/slots/moves.test.ts',
+    title: 'does not begin one that is over',
+  },
+  'applied-while-a-snapshot-is-installed': {
+    file: 'src/replica/ready-runner.test.ts',
+    title: 'the applier is paused',
+  },
+  'deletion-overlooks-new-rows': {
+    file: 'test/scripts/cluster/lagging-delete.test.ts',
+    title: 'a delete by filter through a lagging replica',
+  },
+  'expired-by-the-reader-clock': {
+    file: 'src/kv/machine.test.ts',
+    title: 'a query behind the clock of its reader asks for time',
+  },
+  'flush-amid-an-entry': {
+    file: 'src/replica/state/state-store.test.ts',
+    title: 'half an entry is never flushed',
+  },
+  'frame-between-nodes-not-checked': {
+    file: 'src/replica/transport/frame.test.ts',
+    title: 'every flipped bit is noticed',
+  },
+  'frozen-slots-still-served': {
+    file: 'src/kv/slots/moves.test.ts',
+    title: 'is served by one group at any time',
+  },
+  'last-changes-not-sent-and-not-missed': {
+    file: 'src/server/moves/moving-slots.test.ts',
+    title: 'a client that counts waits for a moment',
+  },
+  'log-failure-taken-for-a-refusal': {
+    file: 'src/replica/group-host.test.ts',
+    title: 'a sole replica whose log fails: unknown at once',
+  },
+  'log-written-again-behind-writes-that-are-under-way': {
+    file: 'src/raft/raft-paper-extensions.test.ts',
+    title: 'a WAL rewrite includes the entries',
+  },
+  'loss-during-opening-untold': {
+    file: 'src/replica/recovery/troubled-repair.test.ts',
+    title: 'a replica hears of a loss that the log found while it was being opened',
+  },
+  'lost-log-accepted': {
+    file: 'test/scripts/cluster/lost-files.test.ts',
+    title: 'with the engines: refused all the same',
+  },
+  'node-forgotten-while-it-votes': {
+    file: 'src/server/control/group-reconciler.test.ts',
+    title: 'a node leaves the catalog only after',
+  },
+  'place-of-a-stream-taken-twice': {
+    file: 'src/replica/forwarding/streams.test.ts',
+    title: 'every command is executed at most once',
+  },
+  'refusal-taken-for-proof': {
+    file: 'src/server/routing/proposal-sender.test.ts',
+    title: 'a leader that refuses decides nothing',
+  },
+  'refused-command-loses-its-mark': {
+    file: 'src/server/routing/operation.test.ts',
+    title: 'a reply returns the tagged command',
+  },
+  'replica-dropped-by-an-old-catalog': {
+    file: 'src/cluster/growing.test.ts',
+    title: 'a catalog that predates a group',
+  },
+  'sent-proposal-under-a-snapshot-called-lost': {
+    file: 'src/replica/forwarding/streams.test.ts',
+    title: 'a snapshot leaves open only what it may have',
+  },
+  'sequences-acknowledged-too-early': {
+    file: 'src/server/routing/gateway-session.test.ts',
+    title: 'sequences count up',
+  },
+  'sessions-stay-behind': { file: 'src/kv/slots/moves.test.ts', title: 'brings its sessions' },
+  'skipped-entry-taken-for-lost': {
+    file: 'src/replica/proposer.test.ts',
+    title: 'a snapshot that covers entries leaves their fate unknown',
+  },
+  'slots-stay-in-a-removed-group': {
+    file: 'src/cluster/growing.test.ts',
+    title: 'a removed group gives up its slots',
+  },
+  'snapshot-acknowledged-before-installed': {
+    file: 'src/replica/ready-runner.test.ts',
+    title: 'a snapshot is acknowledged only after',
+  },
+  'snapshot-claims-more-than-it-holds': {
+    file: 'src/replica/snapshot/snapshot-transfer.test.ts',
+    title: 'a snapshot carries the index of its engine view',
+  },
+  'source-removes-before-the-target-has-all': {
+    file: 'src/kv/slots/moves.test.ts',
+    title: 'the source keeps the records of frozen slots',
+  },
+  'unknown-outcome-called-refused': {
+    file: 'src/server/routing/group-router.test.ts',
+    title: 'it is called unknown at the deadline',
+  },
+  'wiped-first-node-bootstraps': {
+    file: 'test/scripts/cluster/bootstrap.test.ts',
+    title: 'each node in turn is wiped and rejoins',
+  },
+}
