@@ -1,7 +1,4 @@
-/**
- * Executes the library's Redis commands in order, as one connection would. There is no socket to apply
- * backpressure, so commands beyond a window wait here instead of overloading the node.
- */
+/** Executes the library's Redis commands in order, as one connection would. */
 import type { ByteString } from '../../base/bytes.ts'
 import { isError, type Reply } from '../../kv/reply.ts'
 import { ClientTransaction } from '../../redis/client-transaction.ts'
@@ -11,9 +8,7 @@ import { REDIS_COMMANDS } from '../../redis/redis-commands.ts'
 import type { RunningNode } from '../../server/node-options.ts'
 import type { KeySession } from '../../server/redis/redis-service.ts'
 import { invalidArgument } from '../arguments.ts'
-
-const WINDOW_COMMANDS = 1_024
-const WINDOW_BYTES = 8 * 1024 * 1024
+import { createRequestWindow } from './request-window.ts'
 
 export type KeyOperations = {
   command(args: ByteString[]): Promise<Reply>
@@ -55,24 +50,14 @@ function windowed(
   node: () => RunningNode,
 ): (request: DataRequest, args: readonly ByteString[]) => Promise<Reply> {
   let session: KeySession | undefined
-  let admitted = Promise.resolve()
-  let used = 0
-  let onReply = (): void => {}
-  return (request, args) =>
-    new Promise((resolve) => {
-      const cost = args.reduce((sum, { length }) => sum + length, WINDOW_BYTES / WINDOW_COMMANDS)
-      admitted = admitted.then(async () => {
-        while (used >= WINDOW_BYTES)
-          await new Promise<void>((wake) => {
-            onReply = wake
-          })
-        used += cost
-        session ??= node().openKeySession()
-        session(request, (reply) => {
-          used -= cost
-          onReply()
-          resolve(reply)
-        })
-      })
+  const admit = createRequestWindow()
+  return (request, args) => {
+    const bytes = args.reduce((sum, { length }) => sum + length, 0)
+    return admit(bytes, () => {
+      const { promise, resolve } = Promise.withResolvers<Reply>()
+      session ??= node().openKeySession()
+      session(request, resolve)
+      return promise
     })
+  }
 }

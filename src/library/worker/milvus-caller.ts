@@ -5,11 +5,16 @@
 import assert from 'node:assert/strict'
 import { fileURLToPath } from 'node:url'
 import type { ServiceDefinition } from '@grpc/proto-loader'
+import { StorageError } from '../../base/errors.ts'
 import type { CollectionSchemaMessage } from '../../milvus/messages.ts'
 import type { MilvusService } from '../../server/milvus/milvus-service.ts'
 import { invalidArgument } from '../arguments.ts'
+import { createRequestWindow } from './request-window.ts'
 
 const PROTOCOL = new URL('../../../protocols/milvus.proto', import.meta.url)
+const READS_ROWS: ReadonlySet<string> = new Set(['Query', 'Search', 'Delete'])
+/** The node waits 10 s per attempt for a collection to load, and then expects its client to retry. */
+const LOAD_ATTEMPTS_MAX = 30
 
 /** Rejects with the method's own error. */
 export type MilvusCaller = <Reply = unknown>(
@@ -20,13 +25,28 @@ export type MilvusCaller = <Reply = unknown>(
 
 export function createMilvusCaller(service: () => MilvusService): MilvusCaller {
   let loading: Promise<ServiceDefinition> | undefined
+  const admit = createRequestWindow()
   return async <Reply>(method: string, collection: string, request: object = {}) => {
     if (typeof collection !== 'string') throw invalidArgument('a collection name must be a string')
     loading ??= loadProtocol()
     const codec = (await loading)[method] ?? assert.fail(`the protocol has no method ${method}`)
     const bytes = codec.requestSerialize({ collection_name: collection, ...request })
-    return (await service().execute(method, codec.requestDeserialize(bytes))) as Reply
+    const execute = async (): Promise<Reply> =>
+      (await service().execute(method, codec.requestDeserialize(bytes))) as Reply
+    return admit(bytes.length, READS_ROWS.has(method) ? () => retryWhileLoading(execute) : execute)
   }
+}
+
+/** `groupUnavailable` means that nothing was written. */
+async function retryWhileLoading<Reply>(execute: () => Promise<Reply>): Promise<Reply> {
+  for (let attempt = 1; attempt < LOAD_ATTEMPTS_MAX; attempt++) {
+    try {
+      return await execute()
+    } catch (error) {
+      if (!(error instanceof StorageError && error.name === 'groupUnavailable')) throw error
+    }
+  }
+  return execute()
 }
 
 export async function describeSchema(call: MilvusCaller, name: string): Promise<CollectionSchemaMessage> {

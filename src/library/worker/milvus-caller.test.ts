@@ -1,0 +1,34 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { setImmediate as nextIteration } from 'node:timers/promises'
+import { storageError } from '../../base/errors.ts'
+import type { MilvusService } from '../../server/milvus/milvus-service.ts'
+import { createMilvusCaller } from './milvus-caller.ts'
+
+let execute: MilvusService['execute']
+const call = createMilvusCaller(() => ({ execute }) as MilvusService)
+
+test('a burst waits for the window, and failed requests release it', async () => {
+  let [running, peak] = [0, 0]
+  execute = async () => {
+    peak = Math.max(peak, ++running)
+    await nextIteration()
+    running -= 1
+    throw new Error('refused')
+  }
+  await Promise.all(Array.from({ length: 2_000 }, () => assert.rejects(call('Search', 'c'), /refused/)))
+  assert.ok(peak > 1 && peak <= 1_024, `${peak} concurrent requests`)
+})
+
+test('a read outlasts a slow load, but not an endless one; an unknown outcome is not retried', async () => {
+  const failAtFirst = (times: number, name: 'groupUnavailable' | 'outcomeUnknown'): void => {
+    let attempts = 0
+    execute = async () => (++attempts > times ? 'rows' : Promise.reject(storageError(name, {})))
+  }
+  failAtFirst(3, 'groupUnavailable')
+  assert.equal(await call('Search', 'c'), 'rows')
+  failAtFirst(Number.POSITIVE_INFINITY, 'groupUnavailable')
+  await assert.rejects(call('Query', 'c'), { name: 'groupUnavailable' })
+  failAtFirst(1, 'outcomeUnknown')
+  await assert.rejects(call('Delete', 'c'), { name: 'outcomeUnknown' })
+})
