@@ -37,9 +37,10 @@ export class DroppedCollections {
   start(): void {
     const { clock, logger } = this.#sources
     this.#timer = startPeriodicTask(clock, POLL_MS, () =>
-      this.#clear().catch((error: unknown) =>
-        logger.warning('removing the rows of a dropped collection failed; retrying', { error }),
-      ),
+      this.#clear().catch((error: unknown) => {
+        if (!this.#isStopped)
+          logger.warning('removing the rows of a dropped collection failed; retrying', { error })
+      }),
     )
   }
 

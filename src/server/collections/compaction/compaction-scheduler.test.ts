@@ -173,3 +173,25 @@ test('a collection that is released and loaded again amid a merge loses no row (
   await story.cluster.runUntil('it serves again', () => node.running !== null, 30_000)
   assert.equal((await client.read(node.running as RunningNode)).size, rows)
 })
+
+test('a failed poll logs a warning, unless shutdown interrupted it', async () => {
+  for (const isStopped of [false, true]) {
+    const scheduler = createScheduler()
+    const log = createSimLog(scheduler)
+    const compaction: CompactionScheduler = new CompactionScheduler({
+      clock: createSimClock(scheduler),
+      logger: log.logger('n1'),
+      disk: { isAnyDiskFull: false },
+      feeds: { all: [{ isLoaded: true, group: { isLeader: true } }] },
+      views: {
+        status: async () => {
+          if (isStopped) compaction.stop()
+          throw new Error('the thread exited')
+        },
+      },
+    } as unknown as CompactionSchedulerSources)
+    compaction.start()
+    await scheduler.run({ untilMs: 1_500 })
+    assert.equal(log.lines.length, isStopped ? 0 : 1)
+  }
+})

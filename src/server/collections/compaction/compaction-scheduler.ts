@@ -58,7 +58,9 @@ export class CompactionScheduler {
   start(): void {
     const { clock, logger } = this.#sources
     this.#task = startPeriodicTask(clock, POLL_MS, () =>
-      this.#poll().catch((error: unknown) => logger.warning('shard compaction failed; retrying', { error })),
+      this.#poll().catch((error: unknown) => {
+        if (!this.#isStopped) logger.warning('shard compaction failed; retrying', { error })
+      }),
     )
   }
 
