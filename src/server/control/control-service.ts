@@ -243,7 +243,10 @@ export class ControlService {
         },
         fail: (failure) => {
           this.#isAnnouncing = false
-          logger.warning('this node could not announce its addresses yet', { failure: failure.kind })
+          if (!this.#isStopped)
+            logger.warning('announcing the addresses of this node failed; retrying', {
+              failure: failure.kind,
+            })
         },
       },
     )
