@@ -20,6 +20,10 @@ export class CancellationFlags {
     Atomics.store(this.#flags, flag, 1)
   }
 
+  cancelAll(): void {
+    for (const flag of this.#flags.keys()) this.cancel(flag)
+  }
+
   /** The worker must have finished the work that used the flag. */
   release(flag: number): void {
     Atomics.store(this.#flags, flag, 0)

@@ -110,3 +110,15 @@ test('a question that fails leaves the rows where they are', async () => {
     await rm(directory, { recursive: true })
   }
 })
+
+test('end() lets the worker exit by itself, and pending reads fail with a temporary error', async (t) => {
+  const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-indexes-'))
+  t.after(() => rm(directory, { recursive: true }))
+  const exitCode = new Promise((resolve) => process.once('worker', (worker) => worker.once('exit', resolve)))
+  const views = new ThreadViews(directory, createSimLog(createScheduler()).logger('node'))
+  const choice = { expression: '', values: new Map(), partitions: null }
+  const read = views.ask(shardId({ collection: 5, number: 0 }), { kind: 'count', choice }, 0)
+  await Promise.all([assert.rejects(read, { name: 'groupUnavailable' }), views.end()])
+  // A terminated worker exits with 1, or aborts the process if it was inside a usearch call.
+  assert.equal(await exitCode, 0)
+})

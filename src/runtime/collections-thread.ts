@@ -42,7 +42,7 @@ export type ToCollectionsThread =
       readonly sinceSeconds: number
       readonly flag: number
     })
-  | { readonly call: 'status' | 'settled'; readonly number: number }
+  | { readonly call: 'status' | 'settled' | 'stop'; readonly number: number }
 /** `error`: there is no value. */
 export type FromCollectionsThread = {
   readonly number: number
@@ -152,7 +152,12 @@ export class ThreadViews implements CollectionViews {
 
   async end(): Promise<void> {
     this.#isClosing = true
-    await this.#worker?.terminate()
+    const worker = this.#worker
+    if (worker === null) return
+    this.#flags.cancelAll()
+    this.#post({ call: 'stop' })
+    worker.ref()
+    await new Promise((resolve) => worker.once('exit', resolve))
   }
 
   #ask<Value>(message: Unnumbered<ToCollectionsThread>): Promise<Value> {
@@ -180,6 +185,8 @@ export class ThreadViews implements CollectionViews {
   #start(): Worker {
     const worker = new Worker(workerUrl(import.meta.url, 'collections-worker'), { workerData: this.#data })
     worker.on('message', (answers: readonly FromCollectionsThread[]) => {
+      // Requests that shutdown cancels fail with a temporary error when the worker exits.
+      if (this.#isClosing) return
       for (const { number, value, error } of answers) {
         const open = this.#open.get(number)
         if (error === undefined) open?.resolve(value as never)

@@ -31,10 +31,11 @@ const { directory, cancellations, diskAvailable } = workerData as CollectionsThr
 mkdirSync(directory, { recursive: true })
 // Of indexes that were being built when the last thread or process ended.
 for (const name of readdirSync(directory)) if (name.endsWith('.tmp')) rmSync(join(directory, name))
+const builder = createIndexBuilder(() => Number(Atomics.load(diskAvailable, 0)))
 const indexes = new SegmentIndexes(
   {
     nearest: createUsearchIndexes(),
-    builder: createIndexBuilder(() => Number(Atomics.load(diskAvailable, 0))),
+    builder,
     pathOf: (name) => join(directory, name),
     names: () => readdirSync(directory),
     remove: (name) => rmSync(join(directory, name), { force: true }),
@@ -84,5 +85,14 @@ function perform(message: Exclude<ToCollectionsThread, Question>): unknown {
       return null
     case 'status':
       return host.status()
+    case 'stop':
+      return stop()
   }
+}
+
+/** The thread ends itself, because termination inside a usearch call aborts the process. */
+async function stop(): Promise<void> {
+  for (const { shard } of host.status()) indexes.close(shard)
+  await builder.close()
+  parentPort?.close()
 }

@@ -3,6 +3,8 @@
  *
  * The thread asks for a batch and sleeps until it is there, because the library takes vectors from a loop; so whoever has the
  * vectors never holds more than one batch twice.
+ *
+ * The thread is terminated only while it waits for a batch: termination inside a usearch call aborts the process.
  */
 
 import { Worker } from 'node:worker_threads'
@@ -33,22 +35,27 @@ export type ToBuilder = { readonly batch: VectorBatch | null }
 export function createIndexBuilder(
   availableDiskBytes: () => number = () => Number.POSITIVE_INFINITY,
 ): IndexBuilder {
-  let worker: Worker | null = null
+  let isClosed = false
+  let exited: Promise<unknown> = Promise.resolve()
+  const findRefusal = (shape: IndexShape): StorageError | null =>
+    isClosed
+      ? storageError('cancelled', { message: 'the index builder is closed' })
+      : checkSpace(shape, availableDiskBytes())
   let last: Promise<unknown> = Promise.resolve()
   const run = (order: BuildOrder, next: () => VectorBatch | null): Promise<BuildReport> =>
     new Promise((resolve, reject) => {
-      const refusal = checkSpace(order.shape, availableDiskBytes())
+      const refusal = findRefusal(order.shape)
       if (refusal !== null) return reject(refusal)
       const builder = new Worker(workerUrl(import.meta.url, 'index-builder-worker'), { workerData: order })
-      worker = builder
+      exited = new Promise((onExit) => builder.once('exit', onExit))
       const signal = new Int32Array(order.signal)
       builder.on('message', (message: FromBuilder) => {
         if (message.kind === 'built') resolve(message.report)
         else if (message.kind === 'failed') reject(toStorageError(message.error))
         else {
-          const shortage = checkSpace(order.shape, availableDiskBytes())
-          if (shortage !== null) {
-            reject(shortage)
+          const reason = findRefusal(order.shape)
+          if (reason !== null) {
+            reject(reason)
             void builder.terminate()
             return
           }
@@ -60,7 +67,6 @@ export function createIndexBuilder(
       })
       builder.on('error', reject)
       builder.on('exit', () => {
-        if (worker === builder) worker = null
         reject(new Error('the index builder thread exited'))
       })
     })
@@ -71,7 +77,8 @@ export function createIndexBuilder(
       return building
     },
     close: async () => {
-      await worker?.terminate()
+      isClosed = true
+      await exited
     },
   }
 }

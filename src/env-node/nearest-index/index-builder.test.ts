@@ -1,0 +1,35 @@
+import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after, test } from 'node:test'
+import { createIndexBuilder } from './index-builder.ts'
+
+const folder = mkdtempSync(join(tmpdir(), 'holdfast-index-builder-'))
+after(() => rmSync(folder, { recursive: true }))
+
+/** Builds an index of one batch, and closes the builder at its `closeAt`th request for a batch. */
+async function buildAndClose(closeAt: number) {
+  const builder = createIndexBuilder()
+  const rows = Uint32Array.from({ length: 200 }, (_, row) => row)
+  const shape = { metric: 'L2', dimension: 1, count: rows.length } as const
+  let closed: Promise<void> | undefined
+  let requests = 0
+  const next = () => {
+    if (++requests === closeAt) closed = builder.close()
+    return requests === 1 ? { rows, vectors: Float32Array.from(rows) } : null
+  }
+  try {
+    return await builder.build(join(folder, String(closeAt)), shape, next, null)
+  } finally {
+    await closed
+  }
+}
+
+test('close() cancels a build between batches', async () => {
+  await assert.rejects(buildAndClose(1), { name: 'cancelled' })
+})
+
+test('close() waits for the searches that follow the last batch', async () => {
+  assert.equal((await buildAndClose(2)).selfRecall, 1)
+})
