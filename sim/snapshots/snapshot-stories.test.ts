@@ -111,8 +111,21 @@ story('an export that fills the store removes its objects before it tries again'
   const snapshot = await user.snapshot()
   await user.until(async () => /diskFull/.exec((await api.describe(snapshot.ref)).problem))
   await user.until(async () => (bucket.names().length === 0 ? true : null))
+  assert.match((await failure(scene, await start(scene, snapshot))).reason, /^timed out.*diskFull/)
   bucket.setFaults(null)
+  await sleep(scene.clock, 60_000)
   await restoresExactly(scene, snapshot)
+})
+
+story('a restore waits beyond its timeout for a retried export that is advancing', async (scene) => {
+  const { bucket, user, api, clock } = scene
+  bucket.setFaults(() => ({ kind: 'error', error: 'connectionRefused' }))
+  const snapshot = await user.snapshot()
+  await user.until(async () => /connectionRefused/.exec((await api.describe(snapshot.ref)).problem))
+  bucket.setFaults(({ operation }) => (operation === 'put' ? { kind: 'delay', delayMs: 4_000 } : null))
+  const startedMs = clock.monotonicMs()
+  await restoresExactly(scene, snapshot)
+  assert(clock.monotonicMs() - startedMs > TIMEOUT_MS)
 })
 
 story('a disk that fills during a restore fails it', async (scene) => {

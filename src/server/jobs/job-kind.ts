@@ -15,6 +15,14 @@ export type JobPlan = {
   publish(): Promise<void>
 }
 
+/** Work that must finish before a job can start. */
+export type Prerequisite = {
+  /** Why its last attempt failed; otherwise empty. */
+  readonly problem: string
+  /** Percent completed by the current attempt. */
+  readonly progress: number
+}
+
 export interface JobKind<Kind extends Job> {
   /** For log lines. */
   readonly name: string
@@ -22,8 +30,8 @@ export interface JobKind<Kind extends Job> {
   jobs(): readonly Kind[]
   /** Replicates the update. Failing a job must also schedule the removal of its output. */
   update(id: number, update: JobUpdate): Promise<void>
-  /** Null if the job can start. `problem` is empty while whatever it waits for is advancing. */
-  waitsFor(job: Kind): { readonly problem: string } | null
+  /** Null if the job can start. */
+  waitsFor(job: Kind): Prerequisite | null
   /** Validates the input. Every call for a job must yield the same tasks. `signal` aborts when the worker ends. */
   plan(job: Kind, signal: AbortSignal): Promise<JobPlan>
 }

@@ -23,7 +23,12 @@ export type JobRunnerOptions = {
   readonly onTaskCompleted: (tookMs: number) => void
 }
 
-type Liveness = { readonly progressedMs: number; readonly problem: string }
+type Liveness = {
+  readonly progressedMs: number
+  readonly problem: string
+  /** The prerequisite's highest progress, so that attempts which keep failing at the same point do not extend the timeout. */
+  readonly awaitedProgress: number
+}
 
 export class JobRunner<Kind extends Job> {
   readonly #kind: JobKind<Kind>
@@ -67,9 +72,13 @@ export class JobRunner<Kind extends Job> {
     const timedOut = new Map<Kind, string>()
     this.#liveness = new Map()
     for (const job of active) {
-      const blocker = this.#kind.waitsFor(job)?.problem ?? ''
+      const { problem: blocker, progress } = this.#kind.waitsFor(job) ?? { problem: '', progress: 0 }
       if (blocker === '' && !running.includes(job)) continue
-      const liveness = before.get(job.id) ?? { progressedMs: nowMs, problem: '' }
+      const known = before.get(job.id)
+      const liveness =
+        known !== undefined && progress <= known.awaitedProgress
+          ? known
+          : { progressedMs: nowMs, problem: '', awaitedProgress: progress }
       this.#liveness.set(job.id, liveness)
       if (nowMs - liveness.progressedMs < timeoutMs) continue
       const cause = blocker || liveness.problem

@@ -3,10 +3,11 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
 import {
   type RestoreJob,
+  type Snapshot,
   type SnapshotState,
   visibleSnapshot,
 } from '../../../vector/snapshot/snapshot-state.ts'
-import type { JobKind } from '../../jobs/job-kind.ts'
+import type { JobKind, Prerequisite } from '../../jobs/job-kind.ts'
 import { copySegmentTask, verifyShard } from './copy-segment.ts'
 import { openInput } from './restore-input.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
@@ -40,18 +41,19 @@ export function restoreJobs(context: SnapshotContext): JobKind<RestoreJob> {
 }
 
 /** Null unless the job's snapshot is still being exported. Exports are queued, so a failing one delays those behind it. */
-export function awaitedExport(
-  state: SnapshotState,
-  { source }: RestoreJob,
-): { readonly problem: string } | null {
+export function awaitedExport(state: SnapshotState, { source }: RestoreJob): Prerequisite | null {
   if (source.kind !== 'snapshot' || visibleSnapshot(state, source.snapshot)?.phase !== 'PENDING') return null
-  return { problem: exportProblem(state, source.snapshot) }
+  return blockingExport(state, source.snapshot)
 }
 
 /** The last failure of a pending snapshot's export, or of an export that it may be queued behind. */
-export function exportProblem({ snapshots }: SnapshotState, id: number): string {
+export function exportProblem(state: SnapshotState, id: number): string {
+  return blockingExport(state, id)?.problem ?? ''
+}
+
+function blockingExport({ snapshots }: SnapshotState, id: number): Snapshot | null {
   const own = snapshots.find((one) => one.id === id)
-  if (own?.phase !== 'PENDING') return ''
-  if (own.epoch > 0) return own.problem
-  return snapshots.find(({ phase, problem }) => phase === 'PENDING' && problem !== '')?.problem ?? ''
+  if (own?.phase !== 'PENDING') return null
+  if (own.epoch > 0) return own
+  return snapshots.find(({ phase, problem }) => phase === 'PENDING' && problem !== '') ?? own
 }
