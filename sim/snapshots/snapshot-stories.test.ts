@@ -187,11 +187,11 @@ story('garbage collection fails closed, has a dry run, and leaves foreign object
   await committed(scene)
   const store = bucket.connect()
   const manifest = bucket.names()[0] as string
-  const orphan = manifest.replace('/1/', '/99/')
+  const orphan = manifest.replace(/1$/, '9')
   const foreign = ['backups/b', 'runs/a/b', 'snapshots/other/1/manifest-00000001', `${manifest}.copy`]
   for (const name of [orphan, ...foreign]) await store.put(name, Buffer.from('x'))
   const all = bucket.names()
-  assert.deepEqual((await api.collectGarbage(true)).garbage, ['99/manifest-00000001'])
+  assert.deepEqual((await api.collectGarbage(true)).garbage, ['1/manifest-00000009'])
   bucket.flipBit(manifest, 20, 0)
   await assert.rejects(api.collectGarbage(false), {
     name: 'snapshotCorrupt',
@@ -205,6 +205,19 @@ story('garbage collection fails closed, has a dry run, and leaves foreign object
     all.filter((name) => name !== orphan),
   )
   await store.delete(foreign)
+})
+
+story('garbage collection deletes nothing if the store is newer than the cluster', async (scene) => {
+  const { bucket, api } = scene
+  await committed(scene)
+  const store = bucket.connect()
+  const manifest = bucket.names()[0] as string
+  const newer = manifest.replace('/1/', '/2/')
+  await store.put(newer, await store.get(manifest))
+  const all = bucket.names()
+  await assert.rejects(api.collectGarbage(false), { message: /^nothing was deleted.*snapshot 2\b/ })
+  assert.deepEqual(bucket.names(), all)
+  await store.delete([newer])
 })
 
 story(

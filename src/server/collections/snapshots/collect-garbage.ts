@@ -4,7 +4,8 @@
  * It lists objects first and then reads the roots linearizably. An export claims its epoch before it writes, so the roots account
  * for every listed object, and an unreferenced object never becomes referenced. Any node may therefore collect at any time.
  *
- * Failure model: fails closed. If a manifest cannot be read, the reference index is incomplete and nothing is deleted.
+ * Failure model: fails closed. If a manifest cannot be read, or the store is newer than the roots, the reference index is
+ * incomplete and nothing is deleted.
  */
 import { storageError, toStorageError } from '../../../base/errors.ts'
 import { OBJECT_LIST_MAX, type ObjectInfo } from '../../../env/object-store.ts'
@@ -41,11 +42,13 @@ export function collectGarbage(
   signal: AbortSignal,
 ): Promise<GarbageReport> {
   return stores.using(stores.requireUrl(), signal, async (root) => {
-    const source = inDirectory(root, clusterDirectory(stores.clusterId))
+    const { clusterId } = stores
+    const source = inDirectory(root, clusterDirectory(clusterId))
     const before = catalog.known
     const listed = await listObjects(source)
     const roots = await catalog.read()
-    const index = await buildIndex(source, roots, stores.clusterId)
+    refuseNewerStore(source, listed, roots)
+    const index = await buildIndex(source, roots, clusterId)
     const garbage = listed.filter(
       ({ name, snapshot, epoch }) => !index.objects.has(name) && index.attempts.get(snapshot) !== epoch,
     )
@@ -82,6 +85,20 @@ async function listObjects({ store }: RunSource): Promise<readonly ListedObject[
     if (epoch !== null) listed.push({ ...object, snapshot: Number(snapshot), epoch })
   }
   return listed
+}
+
+/** A copied or rolled-back data directory keeps its cluster id, but has no record of the snapshots created since. */
+function refuseNewerStore(
+  { store }: RunSource,
+  listed: readonly ListedObject[],
+  { nextId }: SnapshotState,
+): void {
+  const unknown = listed.find(({ snapshot }) => snapshot >= nextId)
+  if (unknown === undefined) return
+  throw storageError('invalidConfiguration', {
+    message: `nothing was deleted, because ${store.location} holds snapshot ${unknown.snapshot}, which this cluster never created`,
+    hint: `The data directory was copied or rolled back. Before you create, pin or restore a snapshot, give a copy its own snapshot-store; after a rollback, move the directories numbered ${nextId} and above elsewhere.`,
+  })
 }
 
 /** Pins and running jobs are roots through their snapshot: the state machine keeps a referenced snapshot out of DELETING. */
