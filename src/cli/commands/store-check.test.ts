@@ -54,6 +54,6 @@ test('what can not be opened or reached is an error with a hint', async () => {
   assert.equal(missing.code, 1)
   assert.match(
     missing.err,
-    /3016 bucketMissing: the folder \/nonexistent\/backups does not exist\n {2}Create it/,
+    /3016 bucketMissing: the directory \/nonexistent\/backups does not exist\n {2}Create it/,
   )
 })

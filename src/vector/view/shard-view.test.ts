@@ -241,7 +241,7 @@ test('an answer that is too large is refused before it is put together', () => {
     ]),
   }
   view.apply({ sequence: 1, time: 1n, piece: { kind: 'rows', partition: 1, rows } })
-  const tooLarge = /about 257 MiB.*room for 256.*iterator/
+  const tooLarge = /about 257 MiB.*result size limit of 256.*iterator/
   const often = makeColumn(key, Array(2_050).fill(1n))
   assert.throws(() => view.rowsWithKeys(often, fields), tooLarge)
   assert.equal(view.rowsWithKeys(often, [key]).count, 2_050)

@@ -70,7 +70,7 @@ async function assertEndsAndComesBack({ cluster, old, written }: Upgrade, group:
   await cluster.runUntil('it ends', () => (old.startFailure ?? old.failure) !== null, PATIENCE_MS)
   const { name, message } = toStorageError(old.startFailure ?? old.failure)
   assert.equal(name, 'newerFormat')
-  assert.match(message, new RegExp(`group ${group} uses state machine version 3 .* up to 2$`))
+  assert.match(message, new RegExp(`group ${group} uses state machine version 3; .* up to 2$`))
   restart(old, NEWEST_RELEASE)
   const missing = await driveUntilSettled(cluster.scheduler, () => missingAt(cluster, old.host, written))
   assert.deepEqual(missing, [])
