@@ -48,7 +48,9 @@ export async function discoverCluster(
     // With data, a crash interrupted the bootstrap.
     if (hasNoPeers || (await hasData(world))) return null
   }
-  return members.length > 0 ? joinOrBootstrap(discovery, members) : rejoinIfDialled(discovery)
+  return members.length > 0
+    ? joinOrBootstrap(discovery, members)
+    : rejoinIfDialled(discovery, formerPeerWaitMs)
 }
 
 function joinListed(discovery: Discovery, addresses: readonly Address[]): Promise<Joined | null> {
@@ -79,9 +81,11 @@ async function joinOrBootstrap(discovery: Discovery, members: readonly Address[]
 }
 
 /** A cluster keeps dialling the addresses of its members, so a call to an empty node means that it lost its data. */
-async function rejoinIfDialled(discovery: Discovery): Promise<Joined | null> {
-  const { node, transport, clock, logger, dialledByMs } = discovery
-  while (transport.foreignPeers.length === 0 && clock.monotonicMs() < dialledByMs) await sleep(clock, POLL_MS)
+async function rejoinIfDialled(discovery: Discovery, waitMs: number): Promise<Joined | null> {
+  const { node, transport, clock, logger } = discovery
+  // Counts polls, not elapsed time: after a stall, timers fire before pending connections are accepted.
+  for (let waitedMs = 0; transport.foreignPeers.length === 0 && waitedMs < waitMs; waitedMs += POLL_MS)
+    await sleep(clock, POLL_MS)
   const [caller] = transport.foreignPeers
   if (caller === undefined) {
     if (node.identity.origin === 'created') return null

@@ -1,0 +1,20 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { discoverCluster } from './discover-cluster.ts'
+
+test('a stall of the event loop does not count as listening for former peers', async () => {
+  const STALL_MS = 5_000
+  let nowMs = 0
+  const clock = {
+    monotonicMs: () => nowMs,
+    setTimer: (delayMs: number, fire: () => void): void => {
+      nowMs += delayMs + (nowMs === 0 ? STALL_MS : 0)
+      queueMicrotask(fire)
+    },
+  }
+  const node = { transport: { foreignPeers: [] }, identity: { origin: 'created' } }
+  const world = { clock, engines: { list: async () => [] } }
+  const options = { join: [], formerPeerWaitMs: 600 }
+  assert.equal(await discoverCluster(node as never, world as never, options as never), null)
+  assert.equal(nowMs - STALL_MS, options.formerPeerWaitMs)
+})
