@@ -15,11 +15,12 @@ import {
 import { MemoryShard } from '../../../test/vector/memory-shard.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors.ts'
+import { MilvusError } from '../../milvus/status.ts'
 import type { Collection } from '../../vector/catalog/collections.ts'
 import type { Rows } from '../../vector/column.ts'
 import { decodeStoredPiece, type StoredPiece, takeOutPiece } from '../../vector/piece.ts'
 import { DataType, type Field } from '../../vector/schema.ts'
-import { parseHeadReply, ShardStep } from '../../vector/shard/execute-shard.ts'
+import { makesShardGrow, parseHeadReply, ShardStep } from '../../vector/shard/execute-shard.ts'
 import { shardId } from '../../vector/shard/shard-records.ts'
 import { CollectionWriter } from './collection-writer.ts'
 import type { ShardRouter } from './shard-router.ts'
@@ -145,6 +146,28 @@ test('the retry of a partly applied autoID insert writes only the missing shards
       .flat()
       .flatMap(({ piece }) => (piece.kind === 'rows' ? valuesOf(columnOf(piece.rows, KEY)) : []))
     assert.deepEqual(stored.map(String).toSorted(byText), keysFrom(firstKey))
+  }
+})
+
+test('an autoID insert that stored only its receipt reports the refusal, with a status that SDKs do not retry', async () => {
+  for (const refusal of [storageError('diskFull'), storageError('noLeader')]) {
+    const { ask } = createShards()
+    const writer = writerOn({
+      ask: async (shard, args) => (makesShardGrow(args) ? Promise.reject(refusal) : ask(shard, args)),
+    })
+    const withKeys = (): Rows => ({ count: 1, columns: new Map([[KEY.id, makeColumn(KEY, ['1'])]]) })
+    const errors: unknown[] = []
+    for (let deciding = 0; deciding < SHARDS; deciding++)
+      await writer
+        .insertOnce(collection([KEY]), { firstKey: 1, withKeys }, 11, {
+          id: `ff000${deciding}`,
+          delivery: null,
+        })
+        .catch((error: unknown) => errors.push(error))
+    const afterReceipt = errors.filter((error) => error instanceof MilvusError)
+    assert.deepEqual([errors.includes(refusal), afterReceipt.length], [true, SHARDS - 1])
+    for (const { message } of afterReceipt)
+      assert.match(message, new RegExp(`^${refusal.code} ${refusal.name}: no row was written`))
   }
 })
 

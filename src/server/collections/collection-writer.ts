@@ -1,8 +1,8 @@
 /**
  * Splits a row write by shard and sends each shard its record batches (`Piece`) as one atomic command.
  *
- * Failure model: rejects with a `StorageError`. Nothing was written unless it is `outcomeUnknown` or
- * `partlyWritten`.
+ * Failure model: rejects with a `StorageError` or a `MilvusError`. No row was written unless it is
+ * `outcomeUnknown` or `partlyWritten`.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
@@ -80,7 +80,12 @@ export class CollectionWriter {
     })
     if (decided.kind === 'dropped') return { time: null, firstKey }
     const writes = decided.result === firstKey ? proposed : split(decided.result)
-    return { time: await this.#writeAll(writes.toSpliced(deciding, 1), [decided]), firstKey: decided.result }
+    const others = writes.toSpliced(deciding, 1)
+    const isReceiptOnly = decided.kind === 'applied' && write.pieces.length === 0
+    const time = isReceiptOnly
+      ? await this.#writeAll(others).catch(rejectWithoutRetry)
+      : await this.#writeAll(others, [decided])
+    return { time, firstKey: decided.result }
   }
 
   /** Ignores keys that have no row. */
@@ -197,6 +202,15 @@ async function ofAllShards<Written>(writes: readonly Promise<Written>[]): Promis
   if (written.length === 0) throw cause
   const message = `${written.length} of ${writes.length} shards applied their part of the write; another failed: ${cause.message}`
   throw storageError('partlyWritten', { message, cause })
+}
+
+/** An automatic retry on the same connection would leave a second receipt with other keys (vector/shard/request-receipts.ts). */
+function rejectWithoutRetry(error: unknown): never {
+  if (!(error instanceof StorageError) || !isRefusal(error) || error.name === 'partlyWritten') throw error
+  throw new MilvusError(
+    'internal',
+    `${error.code} ${error.name}: no row was written: ${error.message} ${error.hint}`,
+  )
 }
 
 /** Whether the error guarantees that its shard wrote nothing. */
