@@ -52,11 +52,28 @@ test('a partial upsert and a delete of all rows finish while other clients keep 
   }
 })
 
-for (const shards of [1, 3])
+const retryPolicy = {
+  maxAttempts: 4,
+  initialBackoff: '0.1s',
+  maxBackoff: '1s',
+  backoffMultiplier: 2,
+  retryableStatusCodes: ['UNAVAILABLE'],
+}
+const GRPC_RETRIES = {
+  'grpc.service_config': JSON.stringify({
+    methodConfig: [{ name: [{ service: 'milvus.proto.milvus.MilvusService' }], retryPolicy }],
+  }),
+}
+
+for (const [shards, channelOptions] of [
+  [1, {}],
+  [2, GRPC_RETRIES],
+  [3, {}],
+] as const)
   test(`identical autoID inserts whose replies are lost are each stored once (${shards} shards)`, async (t) => {
     let backend = 0
     const balancer = await startTcpBalancer(() => addresses[backend] as string)
-    const [client, observer] = [await connectMilvus(t, balancer), await via(t, 2)]
+    const [client, observer] = [await connectMilvus(t, balancer, { channelOptions }), await via(t, 2)]
     t.after(balancer.close)
     const collection_name = `retried_${shards}`
     await createPairs(client, collection_name, { shards, autoID: true })

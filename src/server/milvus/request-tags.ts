@@ -49,7 +49,8 @@ export async function inferredTag(call: Call, content: RequestContent): Promise<
   if (stream === undefined || client === undefined || time === undefined || !writer.supportsGuards)
     return null
   if (metadata('user-agent')?.includes('grpc-node-js') !== true) return null
-  const isRetry = !(await stream.isHalfClosed())
+  // Retries under a gRPC retry policy half-close as originals do, but carry this header.
+  const isRetry = metadata('grpc-previous-rpc-attempts') !== undefined || !(await stream.isHalfClosed())
   // A stream that broke may have been of either kind.
   signal?.throwIfAborted()
   const connection = hashText(stream.connection).slice(0, CONNECTION_CHARS)
