@@ -209,7 +209,7 @@ test('names and sizes that can not be', async () => {
     'many shards': [INVALID, /1 to 16 shards, not 17/, create({ shards_num: 17 })],
     'many partitions': [INVALID, /1 to 1024 partitions, not 1025/, create({ num_partitions: 1_025 })],
     'renamed to nothing': [INVALID, /needs a name/, rename('')],
-    'renamed to two words': [INVALID, /'a b' is not a valid collection alias name/, rename('a b')],
+    'renamed to two words': [INVALID, /'a b' is not a valid collection name/, rename('a b')],
     alias: [
       INVALID,
       /'a b' is not a valid collection alias name/,
