@@ -53,6 +53,8 @@ const SCENARIOS = [
   'test/integration/library-lifecycle.test.ts',
   'test/integration/library-snapshots.test.ts',
   'test/integration/milvus-failover.test.ts',
+  'test/integration/milvus-snapshots.test.ts',
+  'test/integration/milvus-writes.test.ts',
   'test/integration/moving-slots.test.ts',
   'test/integration/power-cut.test.ts',
   'test/integration/storage-rots.test.ts',

@@ -76,7 +76,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'moved-shard-leaves-its-pieces',
-    source: 'raft-anchors, invariant 17: who gives slots away removes them last, and does remove them',
+    source: 'slot migration: who gives slots away removes them last, and does remove them',
     edits: [
       edit(
         'src/kv/slots/import-records.ts',

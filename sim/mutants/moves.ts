@@ -42,7 +42,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'source-removes-before-the-target-has-all',
-    source: 'raft-anchors, invariant 17: deletion only after the target is durable',
+    source: 'slot migration: deletion only after the target is durable',
     edits: [
       edit('src/kv/slots/move-slots.ts', "{ ...range, state: 'frozen' }", "{ ...range, state: 'leaving' }"),
     ],
@@ -87,7 +87,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'move-given-up-after-the-take-over',
-    source: 'raft-anchors, invariant 16: a move that is cancelled too late leaves two owners',
+    source: 'slot migration: a move that is cancelled too late leaves two owners',
     edits: [
       edit(
         'src/kv/slots/move-slots.ts',

@@ -6,7 +6,7 @@ import { createServer as createHttpServer } from 'node:http'
 import { type AddressInfo, createServer, type Server } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { after, beforeEach, test } from 'node:test'
+import { after, beforeEach, describe, test } from 'node:test'
 import { STATUS } from '../../../test/node-status.ts'
 import { makeNodeId } from '../../base/ids.ts'
 import { LOCK_HOLDER_FILE } from '../../env-node/directory-lock.ts'
@@ -16,7 +16,6 @@ import { findNode } from '../find-node.ts'
 import { findCandidates } from './candidates.ts'
 
 const root = mkdtempSync(join(tmpdir(), 'holdfast-target-'))
-beforeEach(() => process.chdir(mkdtempSync(join(root, 'cwd-'))))
 after(() => rmSync(root, { recursive: true }))
 
 async function addNode(directory: string, port: number, pid = process.pid): Promise<void> {
@@ -37,56 +36,63 @@ async function select(flags: NodeFlags, environment: Record<string, string> = {}
   return `${http?.host}:${http?.port}`
 }
 
-test('flags, then the environment, then the default directories, then the default port', async () => {
-  assert.equal(await select({}), '127.0.0.1:9091')
-  await addNode('holdfast-data', 1)
-  await addNode('two', 2)
-  await addNode('three', 3)
-  assert.equal(await select({}, { HOLDFAST_MAX_MEMORY: 'irrelevant' }), '127.0.0.1:1')
-  const environment = { HOLDFAST_DATA_DIR: 'two' }
-  assert.equal(await select({}, environment), '127.0.0.1:2')
-  assert.equal(await select({ dataDir: 'three' }, { ...environment, HOLDFAST_ADDRESS: '?' }), '127.0.0.1:3')
-  assert.equal(await select({ dataDir: 'three', http: 'n4' }, environment), 'n4:9091')
-})
+describe('selecting a node', () => {
+  // Unit test files share a process.
+  const original = process.cwd()
+  beforeEach(() => process.chdir(mkdtempSync(join(root, 'cwd-'))))
+  after(() => process.chdir(original))
 
-test('the file of another node does not select the node in the working directory', async () => {
-  await addNode('holdfast-data', 1)
-  writeFileSync('h.yaml', 'node-id: n2\nhost: 0.0.0.0\nadvertise-host: n2.example\n')
-  assert.equal(await select({ config: 'h.yaml' }), 'n2.example:9091')
-})
+  test('flags, then the environment, then the default directories, then the default port', async () => {
+    assert.equal(await select({}), '127.0.0.1:9091')
+    await addNode('holdfast-data', 1)
+    await addNode('two', 2)
+    await addNode('three', 3)
+    assert.equal(await select({}, { HOLDFAST_MAX_MEMORY: 'irrelevant' }), '127.0.0.1:1')
+    const environment = { HOLDFAST_DATA_DIR: 'two' }
+    assert.equal(await select({}, environment), '127.0.0.1:2')
+    assert.equal(await select({ dataDir: 'three' }, { ...environment, HOLDFAST_ADDRESS: '?' }), '127.0.0.1:3')
+    assert.equal(await select({ dataDir: 'three', http: 'n4' }, environment), 'n4:9091')
+  })
 
-test('a stopped or starting node is an error, not a reason to try ports', async () => {
-  mkdirSync('data')
-  writeFileSync('h.yaml', 'data-dir: data\n')
-  for (const flags of [{ config: 'h.yaml' }, { dataDir: 'data' }, { dataDir: 'misspelled' }])
-    await assert.rejects(select(flags), /no node is running in/)
-  writeFileSync(join('data', LOCK_HOLDER_FILE), `${process.pid}\n`)
-  await assert.rejects(select({ dataDir: 'data' }), /process \d+\) is not serving yet/)
-})
+  test('the file of another node does not select the node in the working directory', async () => {
+    await addNode('holdfast-data', 1)
+    writeFileSync('h.yaml', 'node-id: n2\nhost: 0.0.0.0\nadvertise-host: n2.example\n')
+    assert.equal(await select({ config: 'h.yaml' }), 'n2.example:9091')
+  })
 
-test('a killed demo node comes last', async () => {
-  await addNode('holdfast-demo/n1', 1, 2 ** 30)
-  await addNode('holdfast-demo/n2', 2)
-  const [first, second] = await findCandidates({}, { environment: {} })
-  assert.equal(first.http?.port, 2)
-  assert.match(second?.who ?? '', /^node n1 \(.*, pid 1073741824, not running\)$/)
-})
+  test('a stopped or starting node is an error, not a reason to try ports', async () => {
+    mkdirSync('data')
+    writeFileSync('h.yaml', 'data-dir: data\n')
+    for (const flags of [{ config: 'h.yaml' }, { dataDir: 'data' }, { dataDir: 'misspelled' }])
+      await assert.rejects(select(flags), /no node is running in/)
+    writeFileSync(join('data', LOCK_HOLDER_FILE), `${process.pid}\n`)
+    await assert.rejects(select({ dataDir: 'data' }), /process \d+\) is not serving yet/)
+  })
 
-test('a discovered port that belongs to another cluster is rejected', async (t) => {
-  const listen = async (server: Server): Promise<number> => {
-    await once(server.listen(0, '127.0.0.1'), 'listening')
-    t.after(() => server.close())
-    return (server.address() as AddressInfo).port
-  }
-  const port = await listen(
-    createServer((socket) => socket.once('data', () => socket.end('+cluster_id:other\r\n'))),
-  )
-  const nodes = STATUS.nodes.map((node) => ({ ...node, redis: { host: '127.0.0.1', port } }))
-  const http = await listen(
-    createHttpServer((_, response) => response.end(JSON.stringify({ ...STATUS, nodes }))),
-  )
-  await assert.rejects(
-    findNode({ address: `127.0.0.1:${http}` }, { environment: {} }),
-    /not part of the same cluster/,
-  )
+  test('a killed demo node comes last', async () => {
+    await addNode('holdfast-demo/n1', 1, 2 ** 30)
+    await addNode('holdfast-demo/n2', 2)
+    const [first, second] = await findCandidates({}, { environment: {} })
+    assert.equal(first.http?.port, 2)
+    assert.match(second?.who ?? '', /^node n1 \(.*, pid 1073741824, not running\)$/)
+  })
+
+  test('a discovered port that belongs to another cluster is rejected', async (t) => {
+    const listen = async (server: Server): Promise<number> => {
+      await once(server.listen(0, '127.0.0.1'), 'listening')
+      t.after(() => server.close())
+      return (server.address() as AddressInfo).port
+    }
+    const port = await listen(
+      createServer((socket) => socket.once('data', () => socket.end('+cluster_id:other\r\n'))),
+    )
+    const nodes = STATUS.nodes.map((node) => ({ ...node, redis: { host: '127.0.0.1', port } }))
+    const http = await listen(
+      createHttpServer((_, response) => response.end(JSON.stringify({ ...STATUS, nodes }))),
+    )
+    await assert.rejects(
+      findNode({ address: `127.0.0.1:${http}` }, { environment: {} }),
+      /not part of the same cluster/,
+    )
+  })
 })
