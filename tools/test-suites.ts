@@ -33,17 +33,21 @@ const SWEEPS = [
   'sim/seeds/full-disk-seed.test.ts',
   'sim/seeds/start-crashes.test.ts',
   'sim/snapshots/crash-sweep.test.ts',
+  'sim/snapshots/snapshot-stories.test.ts',
   'src/env-node/engine/rocksdb-damage.test.ts',
   'src/storage/log/log-damage.test.ts',
   'src/storage/log/log-misread.test.ts',
+  'test/scripts/cluster/bootstrap.test.ts',
 ]
 
 const SCENARIOS = [
   'test/integration/alerts.test.ts',
+  'test/integration/bad-input.test.ts',
   'test/integration/cli-backup.test.ts',
   'test/integration/cli-demo.test.ts',
   'test/integration/cli-export.test.ts',
   'test/integration/cli-snapshot.test.ts',
+  'test/integration/cli-start-refused.test.ts',
   'test/integration/cli-target.test.ts',
   'test/integration/client-reconnect.test.ts',
   'test/integration/doctor.test.ts',
@@ -57,6 +61,7 @@ const SCENARIOS = [
   'test/integration/milvus-writes.test.ts',
   'test/integration/moving-slots.test.ts',
   'test/integration/power-cut.test.ts',
+  'test/integration/storage-heals.test.ts',
   'test/integration/storage-rots.test.ts',
   'test/integration/wiped-node.test.ts',
 ]

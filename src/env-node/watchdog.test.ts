@@ -65,7 +65,7 @@ describe('watchdog', () => {
       watched.child.send('block')
       const wedged = await until(watched.port, (live) => live.status === 503)
       assert.equal(wedged.body.part, 'main loop')
-      assert.match(wedged.body.reason ?? '', /not turned for \d+ ms/)
+      assert.match(wedged.body.reason ?? '', /blocked for \d+ ms/)
       await until(watched.port, (live) => live.status === 200)
       watched.child.send('begin')
       const stuck = await until(watched.port, (live) => live.status === 503)

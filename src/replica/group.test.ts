@@ -77,8 +77,9 @@ function makeCore(isRepairing: boolean) {
       core.proposals += 1
       return { kind: 'accepted', position: { term: core.term, index: makeLogIndex(8) } }
     },
-    compactionPoint: () => {
-      core.cuts += 1
+    compactionPoint: (_upTo: number, keepBytes: number) => {
+      // A compaction that gains nothing asks a second time, without a tail to keep.
+      if (keepBytes > 0) core.cuts += 1
       return null
     },
   }

@@ -188,12 +188,11 @@ test('a group is made by a node that is alive, and nobody waits for one that has
 
 test('a node goes although a group that counted on it went first', async () => {
   const story = await tell(25, 4, 2)
-  const [first, second, third, fourth] = story.cluster.nodes as [SimNode, SimNode, SimNode, SimNode]
-  const client = await story.client(third)
-  const spare = [first, second, fourth].find((node) => groupsOf(node).length === 1) ?? third
-  assert.notEqual(spare, third, 'one that has no keys')
+  const { nodes } = story.cluster
+  const spare = nodes.find((node) => groupsOf(node).length === 1) ?? assert.fail('every node has keys')
+  const [gone, , gateway] = nodes.filter((node) => node !== spare) as [SimNode, SimNode, SimNode]
+  const client = await story.client(gateway)
   spare.crash('nothing', true)
-  const gone = spare === first ? second : first
   await story.ask(client, 'REMOVENODE', gone.host)
   await story.ask(client, 'REMOVEGROUP', 2)
   await story.cluster.run(30_000)
