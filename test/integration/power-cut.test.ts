@@ -175,7 +175,7 @@ test('a data directory that was made, and its engines, are there after a cut', {
   await runAndCut(
     place,
     `const make = async () => {
-       const { acquireDataDirectory } = await import('${source}cli/start/data-directory.ts')
+       const { acquireDataDirectory } = await import('${source}runtime/data-directory.ts')
        const { createRocksEngineStore } = await import('${source}env-node/engine/rocksdb-store.ts')
        const { directory } = await acquireDataDirectory(at('made/for/data'), process.pid)
        const engine = await createRocksEngineStore({ directory: path.join(directory, 'engines') }).open('group-1')

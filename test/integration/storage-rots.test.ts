@@ -48,7 +48,7 @@ async function quarantine(...words: string[]): Promise<string> {
   const write = (text: string): void => {
     output += text
   }
-  await runProgram(['quarantine', ...words], { write, writeError: write } as never)
+  await runProgram(['quarantine', ...words], { environment: {}, write, writeError: write } as never)
   return output
 }
 
