@@ -4,8 +4,10 @@
  *
  * A run that fails to load, crashes or times out proves nothing: the mutant counts as alive.
  */
+
 import type { JudgeOutcome } from '../judge-main.ts'
 import type { JudgeName } from '../judges.ts'
+import { V8_FLAGS } from '../seeds/v8-flags.ts'
 import type { DirectedTest } from './directed-tests.ts'
 import { EditDoesNotFit, type Mutant } from './mutant.ts'
 import { verdictOf } from './verdict.ts'
@@ -95,6 +97,7 @@ function argumentsOf({ extra }: Mutant, attempt: Attempt): readonly string[] {
   }
   const { judge, from, budget } = attempt
   return [
+    ...V8_FLAGS,
     'sim/judge-main.ts',
     `--judge=${judge}`,
     `--seeds=${from}..${from + budget.seedsMax - 1}`,

@@ -5,3 +5,6 @@ for (const [seed, shape] of FULL_DISK_SHAPES.entries()) {
   test(`filling ${shape.smallDisks} of ${shape.nodes} disks is a pause`, () =>
     runFullDiskSeed(seed, { shape }))
 }
+
+test('a follower whose shortage has ended refuses a snapshot that does not fit', () =>
+  runFullDiskSeed(700_020))

@@ -2,7 +2,8 @@
  * What the members of a group do when their disks fill at different times (docs/disk-space.md). A follower stores whatever its
  * leader accepts, so a local budget alone would not protect it.
  *
- * A node whose disk is full sends a report to its peers, and each replies with its own. Nothing is sent while no disk is full.
+ * A node whose disk is full sends a report to its peers, and each replies with its own. It keeps reporting until a
+ * snapshot of each of its groups would fit.
  *
  * Failure model: reports are advisory and expire. They only reject or delay writes, so a lost or stale one is safe.
  */
@@ -87,8 +88,15 @@ export class PeerSpace {
 
   /** A snapshot is staged beside the old state, and the compaction that removes the old state may copy it once more. */
   acceptsSnapshot(group: AnyGroup): boolean {
-    if (this.#level === Level.available || group.id === CONTROL_GROUP) return true
-    return 2 * this.#leaderBytes(group) <= this.#freeBytes
+    if (group.id === CONTROL_GROUP) return true
+    if (this.#level !== Level.available) return 2 * this.#leaderBytes(group) <= this.#freeBytes
+    // The shortage has ended, but the group may have outgrown this disk while its replica was paused.
+    const { latest } = this.#sources.budget
+    const peers = [...this.#reports.values()].flatMap(({ replicas }) => replicas.get(group.id) ?? [])
+    return (
+      latest === null ||
+      peers.every((peer) => peer.isPaused || peer.dataBytes + latest.slackBytes <= this.#freeBytes)
+    )
   }
 
   /** Call after every measurement. */
@@ -98,7 +106,8 @@ export class PeerSpace {
     for (const [peer, { expiresMs }] of this.#reports) if (expiresMs <= nowMs) this.#reports.delete(peer)
     this.#decide()
     const hasChanged = this.#level !== this.#sentLevel
-    if ((!hasChanged && this.#level === Level.available) || clusterVersion() < CLUSTER_VERSION_MIN) return
+    const hasSpace = this.#level === Level.available && groups().every((group) => this.acceptsSnapshot(group))
+    if ((!hasChanged && hasSpace) || clusterVersion() < CLUSTER_VERSION_MIN) return
     this.#sentLevel = this.#level
     const peers = groups().flatMap((group) =>
       allMembers(membershipOf(group)).filter((id) => id !== group.raft.id),
