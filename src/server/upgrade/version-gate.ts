@@ -12,12 +12,11 @@ export type VersionGate<Command> = {
 }
 
 export function versionGate<Command>(
-  machine: Pick<Machine<Command, unknown>, 'version' | 'minimumVersion'>,
+  machine: Pick<Machine<Command, unknown>, 'minimumVersion'>,
   clusterVersion: () => number,
 ): VersionGate<Command> {
   const refusal = (command: Command): StorageError | null => {
     const active = clusterVersion()
-    if (active >= machine.version) return null
     const required = machine.minimumVersion?.(command) ?? 1
     if (required <= active) return null
     return storageError('clusterVersionTooLow', {
