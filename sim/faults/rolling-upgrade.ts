@@ -40,8 +40,9 @@ export const ROLLING_UPGRADE: Performers = {
     const isHeld = node.release === FIRST_RELEASE && random.chance(HOLD_SHARE)
     const canRollBack = pending.some((other) => other !== node && isFirmMember(harm, other))
     node.release = wantsRollback && canRollBack ? FIRST_RELEASE : NEWEST_RELEASE
-    node.changes = { maxValueBytes: random.pick(VALUE_LIMITS), holdClusterVersion: isHeld ? 1 : null }
-    harm.note(node, 'restarts for a rolling upgrade', { release: node.release, ...node.changes })
+    const changes = { maxValueBytes: random.pick(VALUE_LIMITS), holdClusterVersion: isHeld ? 1 : null }
+    node.changes = { ...node.changes, ...changes }
+    harm.note(node, 'restarts for a rolling upgrade', { release: node.release, ...changes })
     harm.crash(node, false, harm.downMs())
     return true
   },
