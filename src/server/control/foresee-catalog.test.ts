@@ -21,3 +21,22 @@ test('entries behind a version that the machine does not know are not read', () 
   assert.throws(() => foreseeBehind(machine.version), /unknown payload kind/)
   assert.equal(foreseeBehind(machine.version + 1), null)
 })
+
+test('a command runs at its minimum version even if the version entry was compacted away', () => {
+  const machine = createControlMachine()
+  const versions: number[] = []
+  const execute: typeof machine.execute = (view, command, context) => {
+    versions.push(context.machineVersion)
+    return machine.execute(view, command, context)
+  }
+  const commands = [{ kind: 'changeSnapshots', change: { kind: 'claimExport', snapshot: 2 } }] as const
+  const payload = encodePayload(machine, { kind: 'commands', timeMs: 0, seed: 0, commands, marks: [] })
+  const entries = [{ index: makeLogIndex(124), term: makeTerm(1), kind: EntryKind.command, payload }]
+  foreseeCatalog(
+    { ...machine, execute, minimumVersion: () => 2 },
+    null,
+    emptyApplied(new Uint8Array(0)),
+    entries,
+  )
+  assert.deepEqual(versions, [2])
+})

@@ -40,6 +40,9 @@ export function foreseeCatalog(
     if (machineVersion > machine.version) break
     if (payload.kind !== 'commands') continue
     for (const command of payload.commands) {
+      // If the engine is behind the compacted log, the version entry that preceded this command is missing here.
+      machineVersion = Math.max(machineVersion, machine.minimumVersion?.(command) ?? 1)
+      if (machineVersion > machine.version) break
       const outcome = machine.execute(view, command, { timeMs, seed: payload.seed, machineVersion, scope })
       const written =
         outcome.kind === 'done' ? outcome.writes.find(({ key }) => key === CATALOG_KEY) : undefined
