@@ -69,6 +69,8 @@ export type Core = {
   hintedCampaignIn: number | null
   /** How often the present candidacy has asked for votes. */
   votesRequested: number
+  /** Candidacies since this replica last knew a leader. */
+  candidacies: number
   /** Election timeouts that were left to the others, since this replica has too much to apply. */
   campaignsDeferred: number
   /** The latest pre-vote that a live leader, or a vote being written, kept us from answering; answered once that is over. */
@@ -138,6 +140,7 @@ export function makeCore(options: RaftOptions, state: RaftState): Core {
     heartbeatElapsed: 0,
     hintedCampaignIn: null,
     votesRequested: 0,
+    candidacies: 0,
     campaignsDeferred: 0,
     heldPreVote: null,
     votes: new Map(),

@@ -38,11 +38,18 @@ const HINT_RANK_TICKS = 2
  */
 const VOTE_REQUESTS_MAX = 20
 
+/**
+ * A refused candidate normally campaigns again at its next timeout. On slow disks two rivals can repeat that in lockstep,
+ * each time before the deciding vote is durable. After this many candidacies, each further one waits one timeout longer.
+ */
+const EAGER_CANDIDACIES_MAX = 10
+
 /** Election timeouts in a row that a replica with much to apply leaves to the others; they may have no less. */
 const DEFERRED_CAMPAIGNS_MAX = 1
 
 /** Followers and candidates. */
 export function tickElection(core: Core): void {
+  if (core.leader !== null) core.candidacies = 0
   if (isVoteUnderWay(core)) {
     core.electionElapsed = 0
     return
@@ -110,6 +117,7 @@ export function campaign(core: Core): void {
 function beginCandidacy(core: Core, isTransfer: boolean): void {
   becomeCandidate(core)
   core.votesRequested = 0
+  core.candidacies++
   requestVotes(core, isTransfer)
 }
 
@@ -117,6 +125,7 @@ function beginCandidacy(core: Core, isTransfer: boolean): void {
 function isUndecided(core: Core): boolean {
   if (core.role !== 'candidate' || core.votesRequested >= VOTE_REQUESTS_MAX || !isPromotable(core))
     return false
+  if (core.votesRequested <= core.candidacies - EAGER_CANDIDACIES_MAX) return true
   return ![...core.votes.values()].includes(false)
 }
 
@@ -162,6 +171,7 @@ function becomeLeader(core: Core): void {
   assert(core.role === 'candidate' && core.vote === core.id)
   leaveRole(core, core.id)
   core.role = 'leader'
+  core.candidacies = 0
   startLeading(core)
   advanceCommit(core)
 }
