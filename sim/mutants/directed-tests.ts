@@ -36,6 +36,10 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'src/kv/slots/moves.test.ts',
     title: 'is served by one group at any time',
   },
+  'index-outlives-its-segment': {
+    file: 'src/server/collections/view/segment-indexes.test.ts',
+    title: 'an index goes with its segment',
+  },
   'last-changes-not-sent-and-not-missed': {
     file: 'src/server/moves/moving-slots.test.ts',
     title: 'a client that counts waits for a moment',
