@@ -13,7 +13,7 @@ export const ValueType = { string: 1, hash: 2 } as const
 export type ValueType = (typeof ValueType)[keyof typeof ValueType]
 const { string: STRING, hash: HASH } = ValueType
 
-/** No value: the key doesn't exist, but somebody watches whether it does (docs/internals/design/0006-watch.md). */
+/** No value: the key doesn't exist, but a client watches it (docs/internals/design/0006-watch.md). */
 const TRACE = 0
 const TYPE_MASK = 0x0f
 const HAS_EXPIRY = 0x10

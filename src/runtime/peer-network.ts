@@ -4,7 +4,7 @@ import type { Network } from '../env/network.ts'
 import { createNodeNetwork } from '../env-node/node-network.ts'
 import { PeerCertificates } from '../env-node/peer-certificates.ts'
 
-/** Whoever is refused tries again, many times a second. */
+/** A refused peer reconnects many times a second. */
 const TELL_EVERY_MS = 60_000
 
 /** Throws where the certificates can't be used. */

@@ -8,7 +8,7 @@
  * begin with what was witnessed; when it is verified every table must have the bytes it had.
  *
  * A witness that fails its own checksum testifies to nothing: it is ignored with a warning and written
- * anew (one fault is survived without it). What a witness can't know is said in `docs/internals/design/0001`.
+ * again (one fault is survived without it). What a witness can't know is said in `docs/internals/design/0001`.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'

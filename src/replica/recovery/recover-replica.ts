@@ -1,5 +1,5 @@
 /**
- * One attempt to let a replica begin anew in its process (docs/internals/design/0009-storage-trouble.md).
+ * One attempt to recover a replica without a process restart (docs/internals/design/0009-storage-trouble.md).
  *
  * An engine that refused writes is closed and opened again, once the disk is known to take them. One that is damaged, or
  * holds another state than the majority's, is replaced by one with the leader's state, and kept as evidence; that of a sole

@@ -1,5 +1,5 @@
 /**
- * What a replica begins anew with, while its process lives on (docs/internals/design/0009-storage-trouble.md).
+ * The state from which a replica recovers without a process restart (docs/internals/design/0009-storage-trouble.md).
  *
  * Its peers count on all that it has acknowledged, and nothing tells them that it may have forgotten: that takes a new
  * process. So its log must have all that it wrote (`lossIn`), and the engine must hold at least what was cut from the log.

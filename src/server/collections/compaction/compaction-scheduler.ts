@@ -109,7 +109,7 @@ export class CompactionScheduler {
   async #compactIfDue(feed: ShardFeed, { rowCount, wasteCount }: ShardStatus): Promise<void> {
     const { merges, loose, pinnedBelow } = feed
     const before = this.#swept.get(feed) ?? 0
-    // The rows were loaded anew: what was merged away does not count any more.
+    // After a reload, the rows that compaction removed no longer count.
     const waste = wasteCount < before ? wasteCount : wasteCount - before
     if (waste === 0 && this.#released.isHeld(feed.shard)) return this.#released.finish(feed.shard)
     const isUrgent = this.#sources.disk.isAnyDiskFull || this.#released.isHeld(feed.shard)
