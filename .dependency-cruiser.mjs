@@ -14,16 +14,17 @@ const may = {
   kv: 'base',
   vector: 'base',
   cluster: 'base',
+  auth: 'base',
   storage: 'base|env',
   replica: 'base|env|raft|storage',
-  redis: 'base|kv',
-  milvus: 'base|vector',
-  server: 'base|dashboard|env|raft|storage|kv|vector|cluster|replica|redis|milvus',
+  redis: 'base|kv|auth',
+  milvus: 'base|vector|auth',
+  server: 'base|dashboard|env|raft|storage|kv|vector|cluster|auth|replica|redis|milvus',
   'env-node': 'base|env',
-  runtime: 'base|env|raft|storage|kv|vector|cluster|replica|redis|milvus|server|env-node',
-  library: 'base|env|kv|vector|redis|milvus|server|env-node|runtime',
+  runtime: 'base|env|raft|storage|kv|vector|cluster|auth|replica|redis|milvus|server|env-node',
+  library: 'base|env|kv|vector|auth|redis|milvus|server|env-node|runtime',
   client: 'base|env',
-  cli: 'client|base|env|raft|storage|kv|vector|cluster|replica|redis|milvus|server|env-node|runtime',
+  cli: 'client|base|env|raft|storage|kv|vector|cluster|auth|replica|redis|milvus|server|env-node|runtime',
 }
 
 /** Node's modules that compute and do nothing else. */
