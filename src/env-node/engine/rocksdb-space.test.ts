@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { SmallNode } from '../../../test/full-disk/small-node.ts'
 import { FlushDeferred } from '../../env/engine.ts'
+import { compactionHeadroom } from './rocksdb-space.ts'
 import { createRocksEngineStore } from './rocksdb-store.ts'
 
 const MB = 1_000_000
@@ -65,4 +66,15 @@ test('after a compaction met ENOSPC, flushes never block, deletes work, and reop
   assert.equal(await store.compact('one', 5 * MB), 'compacted')
   assert(((await store.usage()).get('one')?.dataBytes ?? MB) < MB)
   assert.deepEqual(await engine.getMany(['k0', 'small']), [null, 'v'])
+})
+
+test('the compaction headroom covers the preallocation of every output file', () => {
+  const MIB = 1024 * 1024
+  const TABLE_MIB = 64
+  const peakMib = (dataMib: number) =>
+    Math.floor(dataMib / TABLE_MIB) * TABLE_MIB + 1.1 * Math.min(dataMib, TABLE_MIB)
+  for (let dataMib = 1; dataMib <= 1_600; dataMib++)
+    assert(compactionHeadroom(dataMib * MIB) >= peakMib(dataMib) * MIB, `${dataMib} MiB`)
+  // Writes between two measurements can take the data past the size of one file.
+  assert(compactionHeadroom(60 * MIB) >= (peakMib(TABLE_MIB) - 4) * MIB)
 })

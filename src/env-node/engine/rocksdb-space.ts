@@ -71,11 +71,19 @@ export async function measureUsage(
   return {
     dataBytes,
     flushBytes: memtableBytes + Math.ceil(writeBufferBytes * WAL_PREALLOCATION_FACTOR) - walBytes,
-    compactionBytes:
-      Math.min(dataBytes, COMPACTION_BYTES_MAX) +
-      Math.min(Math.ceil(dataBytes / 3), TABLE_PREALLOCATION_BYTES),
+    compactionBytes: compactionHeadroom(dataBytes),
     temporaryBytes,
   }
+}
+
+/**
+ * The output of the largest compaction and its preallocation. A preallocation that does not fit takes all free space until it
+ * fails, and a concurrent flush then meets ENOSPC. The second output file begins at 64 MiB, so the allowance grows to a whole
+ * preallocation before the data reaches that size.
+ */
+export function compactionHeadroom(dataBytes: number): number {
+  const preallocationBytes = Math.min(Math.ceil((dataBytes * 5) / 4), TABLE_PREALLOCATION_BYTES)
+  return Math.min(dataBytes, COMPACTION_BYTES_MAX) + preallocationBytes
 }
 
 /**
