@@ -8,6 +8,7 @@ import type { GroupId, ReplicaId } from '../../src/base/ids.ts'
 import { makeNodeId } from '../../src/base/ids.ts'
 import { makeLogIndex } from '../../src/base/log-entry.ts'
 import type { Clock } from '../../src/env/clock.ts'
+import { sleep } from '../../src/env/clock.ts'
 import type { DiskOperation } from '../../src/env/disk.ts'
 import { EngineFault } from '../../src/env/engine.ts'
 import type { Address } from '../../src/env/network.ts'
@@ -23,6 +24,7 @@ import {
   type EngineCall,
   type MemoryEngineStore,
 } from '../../src/storage/memory-engine.ts'
+import { createSimHasher } from '../access/sim-hasher.ts'
 import { STILL_COMPRESSION } from '../backup/still-compression.ts'
 import { isBug, watchLogger } from '../checkers/broken-assertions.ts'
 import { digestingStore } from '../checkers/engine-digests.ts'
@@ -81,6 +83,7 @@ export type SimNodeWorld = {
 /** What a process runs; usually the node. */
 export type SimProgram = typeof startNode
 
+const SCRYPT_MS = 80
 const ENGINE_WRITES: ReadonlySet<EngineCall> = new Set(['write', 'persist'])
 
 type Watched = { readonly group: GroupId; readonly id: ReplicaId; readonly raft: Raft }
@@ -223,6 +226,7 @@ export class SimNode {
       logger,
       views: this.views,
       lua: new SimLua(clock),
+      passwordHasher: createSimHasher(random, () => sleep(clock, SCRYPT_MS)),
       ...(engineSpace === null ? {} : { engineSpace }),
       makeRaft: this.#makeRaft,
       ...backupWorld(this.#world.bucket, watch),

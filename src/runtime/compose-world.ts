@@ -11,6 +11,7 @@ import { createNodeClock } from '../env-node/node-clock.ts'
 import { createNodeCompression } from '../env-node/node-compression.ts'
 import { createNodeDisk } from '../env-node/node-disk.ts'
 import { createNodeNetwork, type NodeNetworkOptions } from '../env-node/node-network.ts'
+import { createNodePasswordHasher } from '../env-node/node-password-hasher.ts'
 import { createNodeRandom } from '../env-node/node-random.ts'
 import type { GuardEvent } from '../env-node/object-store/endpoint-guard.ts'
 import { createObjectStores } from '../env-node/object-store/open-object-store.ts'
@@ -88,6 +89,7 @@ export function composeWorld(parts: WorldParts): ComposedWorld {
     engineSpace: engines,
     onDiskAvailable: (bytes) => views.setDiskAvailable(bytes),
     logger,
+    passwordHasher: createNodePasswordHasher(),
     http: createHttpClient(),
     measurements,
     backups: { stores, compression: createNodeCompression() },

@@ -6,6 +6,7 @@
  * `server/node.ts` resolves when the node serves, and rejects with a `StorageError` that says why it can not.
  */
 
+import type { Access } from '../auth/access.ts'
 import type { NodeId } from '../base/ids.ts'
 import type { DashboardState } from '../dashboard/state.ts'
 import type { Clock } from '../env/clock.ts'
@@ -17,6 +18,7 @@ import type { Keepalive } from '../env/keepalive.ts'
 import type { Logger } from '../env/logger.ts'
 import type { LuaRuntime } from '../env/lua.ts'
 import type { Address, Network } from '../env/network.ts'
+import type { PasswordHasher } from '../env/password-hasher.ts'
 import type { Random } from '../env/random.ts'
 import type { DiagnosticsRequest } from '../redis/diagnostics-request.ts'
 import type { MakeRaft } from '../replica/group-factory.ts'
@@ -53,6 +55,7 @@ export type World = {
   /** Told after each measurement how much of the space budget is left for index files. */
   readonly onDiskAvailable?: (bytes: number) => void
   readonly logger: Logger
+  readonly passwordHasher: PasswordHasher
   /** For the alert webhook; absent: the node sends no requests. */
   readonly http?: HttpClient
   /** Whoever made this world has counted and timed in it already; its logger counts errors. */
@@ -127,7 +130,7 @@ export type NodeOptions = {
   readonly snapshotThresholdBytes?: number | null
   /** Among which the slots of a new cluster are shared; of no meaning later. */
   readonly dataGroups: number
-  /** What clients must say with AUTH; null: nothing. */
+  /** The password of the built-in users; null: clients need not authenticate. */
   readonly password: string | null
   readonly heartbeatMs: number
   /** A follower campaigns after this long, or up to twice as long, without its leader. */
@@ -176,6 +179,7 @@ export type NodeEndpoints = {
 export interface RunningNode extends NodeStatusSource {
   readonly nodeId: NodeId
   readonly endpoints: NodeEndpoints
+  readonly access: Access
   readonly eraft: EraftServices
   readonly milvus: MilvusService
   readonly snapshots: SnapshotApi

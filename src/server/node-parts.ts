@@ -4,6 +4,7 @@
  */
 
 import assert from 'node:assert/strict'
+import type { Access } from '../auth/access.ts'
 import { type StorageError, storageError } from '../base/errors.ts'
 import type { GroupId, NodeId, ReplicaId } from '../base/ids.ts'
 import { CONTROL_GROUP } from '../base/ids.ts'
@@ -64,6 +65,7 @@ export class NodeParts implements RunningNode {
   readonly transport: Transport
   readonly failed: Promise<Error>
   readonly upgrade: UpgradeService
+  readonly access: Access
   readonly #node: NodeContext
   readonly #space: SpaceService
   readonly #balance: BalanceService
@@ -93,6 +95,7 @@ export class NodeParts implements RunningNode {
     this.transport = node.transport
     this.failed = node.failed
     this.upgrade = node.upgrade
+    this.access = node.access
     this.#space = new SpaceService(node)
     this.#balance = new BalanceService(node, this.#space)
     const scrubOptions = { intervalMs: options.scrubIntervalMs, bytesPerSecond: options.scrubBytesPerSecond }
@@ -120,6 +123,7 @@ export class NodeParts implements RunningNode {
       status: () => this.status(),
       resumeStorage: () => this.#resumeStorage(),
     })
+    node.configuration = this.#redis.facts.configuration
     const parts = Object.assign({ snapshots: this.snapshots }, this.#collections)
     this.dashboard = new DashboardService(node, parts, () => this.status())
     this.milvus = createMilvusService(
@@ -323,6 +327,7 @@ export class NodeParts implements RunningNode {
     const controlStopped = this.#node.control?.stop()
     this.#node.routers?.stop()
     await this.#redis.service.close()
+    this.#node.access.stop()
     await controlStopped
     await spaceStopped
     await this.#scrubber.stop()

@@ -1,8 +1,14 @@
 /**
- * The control group's machine: who belongs to the cluster (`cluster`), and what collections there are (`vector`). Each has its
- * records and knows nothing of the other's. Its scope is the version of the collections, which every write of rows asks for: their
+ * The control group's state machine: membership (`cluster`), collections and snapshots (`vector`), and users (`auth`), each
+ * with its own records. The scope holds the version of the collections, because every write of rows checks it and their
  * record may be larger than the cache.
  */
+import {
+  type AccessCommand,
+  type AccessReply,
+  executeAccessCommand,
+  isAccessCommand,
+} from '../../auth/access-machine.ts'
 import { type Done, type Machine, type MachineView, META_PARTITION, type Need } from '../../base/machine.ts'
 import {
   type ClusterCommand,
@@ -38,8 +44,8 @@ type CollectionsReply =
   | { readonly kind: 'knownCollections' }
   | ({ readonly kind: 'refusedChange' } & Refusal)
 
-export type ControlCommand = ClusterCommand | CollectionsCommand | SnapshotCommand
-export type ControlReply = ClusterReply | CollectionsReply | SnapshotReply
+export type ControlCommand = ClusterCommand | CollectionsCommand | SnapshotCommand | AccessCommand
+export type ControlReply = ClusterReply | CollectionsReply | SnapshotReply | AccessReply
 
 const NEED_COLLECTIONS: Need = { kind: 'need', keys: [COLLECTIONS_KEY], ranges: [] }
 const KNOWN: Done<ControlReply> = {
@@ -56,6 +62,7 @@ export function createControlMachine(): Machine<ControlCommand, ControlReply> {
     // Both are JSON, and what it reads it does not look at.
     encode: (command, writer) => cluster.encode(command as ClusterCommand, writer),
     execute: (view, command, context) => {
+      if (isAccessCommand(command)) return executeAccessCommand(view, command)
       if (isSnapshotCommand(command)) return executeSnapshotCommand(view, command, context.timeMs)
       if (!isOfCollections(command)) return cluster.execute(view, command, context)
       const before = stateIn(view)
@@ -65,6 +72,7 @@ export function createControlMachine(): Machine<ControlCommand, ControlReply> {
         : change(view, before, command, context.timeMs)
     },
     query: (view, command, context) => {
+      if (isAccessCommand(command)) return executeAccessCommand(view, command)
       if (isSnapshotCommand(command)) return executeSnapshotCommand(view, command, context.timeMs)
       if (!isOfCollections(command)) return cluster.query(view, command, context)
       if (command.kind === 'readCollections' && String(command.known) === context.scope) return KNOWN

@@ -6,6 +6,7 @@
  * in their own table (kv/command-spec.ts).
  */
 
+import { ACCESS_VERSION } from '../../auth/model.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { ClientCommand, KvCommand, TransactionCommand } from '../../kv/command.ts'
 import { namesDatabases } from '../../kv/command-codec.ts'
@@ -114,6 +115,8 @@ const CONTROL_COMMANDS: Table<ControlCommand> = {
     change.kind === 'publish' && hasAnalyzer(change.descriptor.collection.schema.fields)
       ? FULL_TEXT_VERSION
       : 2,
+  changeAccess: ACCESS_VERSION,
+  readAccess: ACCESS_VERSION,
   readSnapshots: 2,
   readSnapshotDescriptor: 2,
   changeCollections: ({ change }) => lookUp(CATALOG_CHANGES, change),

@@ -1,5 +1,6 @@
 /** The state that the subsystems of a node share. Fields that start as null are set during startup. */
 
+import { type ByteString, utf8ToBytes } from '../../base/bytes.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import type { Address } from '../../env/network.ts'
@@ -15,6 +16,7 @@ import type { TransportIdentity } from '../../replica/transport/transport.ts'
 import { Transport } from '../../replica/transport/transport.ts'
 import type { Identity } from '../../storage/identity.ts'
 import type { SharedLog } from '../../storage/log/shared-log.ts'
+import type { AccessService } from '../access/access-service.ts'
 import type { SnapshotService } from '../collections/snapshots/snapshot-service.ts'
 import type { ControlService } from '../control/control-service.ts'
 import { KnownCluster } from '../control/known-cluster.ts'
@@ -25,6 +27,7 @@ import type { NodeOptions, World } from '../node-options.ts'
 import type { Routers } from '../routing/routers.ts'
 import { ScriptService } from '../scripts/script-service.ts'
 import { UpgradeService } from '../upgrade/upgrade-service.ts'
+import { wireAccess } from './wire-access.ts'
 
 export type NodeWorld = World & TransportWorld & { readonly measurements: Measurements }
 
@@ -36,6 +39,9 @@ export class NodeContext {
   readonly machines: Machines
   readonly transport: Transport
   readonly upgrade: UpgradeService
+  readonly access: AccessService
+  /** Replaced by the Redis configuration, whose password CONFIG SET can change. */
+  configuration: { readonly password: ByteString }
   readonly scripts: ScriptService | null
   readonly startedMs: number
   readonly cluster = new KnownCluster()
@@ -74,6 +80,8 @@ export class NodeContext {
       onReceiving: (peer) => this.host?.onReceiving(peer),
       onPeerAddress: (peer, _nodeId, address) => this.cluster.learnAddress(peer, address),
     })
+    this.configuration = { password: utf8ToBytes(options.password ?? '') }
+    this.access = wireAccess(this)
     const { lua, clock, logger } = world
     const scripting = {
       clock,

@@ -1,4 +1,5 @@
 /** Connects a node's Raft groups and request routers to its WAL and peer transport. */
+import { ACCESS_VERSION } from '../../auth/model.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { hasEnded } from '../../cluster/groups.ts'
@@ -10,6 +11,7 @@ import { DEFAULT_RETRY_POLICY } from '../routing/retry-policy.ts'
 import { Routers } from '../routing/routers.ts'
 import type { SpaceService } from '../space/space-service.ts'
 import type { NodeContext } from './node-context.ts'
+import { watchAccess } from './wire-access.ts'
 
 export function wireGroupHost(
   node: NodeContext,
@@ -17,6 +19,7 @@ export function wireGroupHost(
   space: SpaceService,
   collections: CollectionService,
 ): GroupHost {
+  const users = watchAccess(node.access, node.world.logger)
   return new GroupHost(
     self,
     {
@@ -39,7 +42,11 @@ export function wireGroupHost(
         space.monitor.onApplied()
         node.upgrade.observe(node.groupHere(group)?.store.applied.machineVersion ?? 1)
         node.control?.onApplied(group)
-        if (group === CONTROL_GROUP) node.snapshots?.refresh()
+        if (group === CONTROL_GROUP) {
+          node.snapshots?.refresh()
+          const store = node.groupHere(group)?.store
+          if (store !== undefined && store.applied.machineVersion >= ACCESS_VERSION) users.refresh(store)
+        }
         collections.onApplied(group, node.groupHere(group))
       },
       onOutdated: (error) => node.fail(error),

@@ -1,0 +1,59 @@
+/** Connects the access service to the control group: its router for reads and changes, its local replica for updates. */
+import { ACCESS_KEY, type AccessCommand, type AccessReply, decodeAccess } from '../../auth/access-machine.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { CONTROL_GROUP } from '../../base/ids.ts'
+import type { Logger } from '../../env/logger.ts'
+import { AccessService } from '../access/access-service.ts'
+import { RecordWatcher } from '../control/record-watcher.ts'
+import type { NodeOptions, World } from '../node-options.ts'
+import { failureError } from '../routing/failure-error.ts'
+import type { Routers } from '../routing/routers.ts'
+
+type AccessNode = {
+  readonly world: World
+  readonly options: NodeOptions
+  readonly configuration: { readonly password: ByteString }
+  readonly upgrade: { readonly clusterVersion: number }
+  readonly routers: Routers | null
+  readonly isServing: boolean
+}
+
+/** How long a node that is cut off from the control group keeps serving stored users. It must outlast an election. */
+export function accessLeaseMs(electionTimeoutMs: number): number {
+  return Math.max(10_000, 5 * electionTimeoutMs)
+}
+
+export function wireAccess(node: AccessNode): AccessService {
+  const { clock, logger, random, passwordHasher } = node.world
+  return new AccessService({
+    clock,
+    logger,
+    random,
+    hasher: passwordHasher,
+    password: () => node.configuration.password,
+    leaseMs: accessLeaseMs(node.options.electionTimeoutMs),
+    // Until the node serves, its cluster version may still be the initial one.
+    clusterVersion: () => (node.isServing ? node.upgrade.clusterVersion : Number.POSITIVE_INFINITY),
+    submit: (command) => submit(node, command),
+  })
+}
+
+/** After a failed read, the next lease renewal brings the change instead. */
+export function watchAccess(access: AccessService, logger: Logger): RecordWatcher {
+  return new RecordWatcher(
+    ACCESS_KEY,
+    (record) => access.learn(decodeAccess(record)),
+    (error) => logger.error('reading the users from the local replica failed', { error }),
+  )
+}
+
+function submit({ routers }: AccessNode, command: AccessCommand): Promise<AccessReply> {
+  if (routers === null) return Promise.reject(failureError({ kind: 'noLeader' }))
+  const isWrite = command.kind === 'changeAccess'
+  return new Promise((resolve, reject) => {
+    routers.cluster.submit(
+      { group: CONTROL_GROUP, isWrite, command, bytes: JSON.stringify(command).length, lane: null },
+      { reply: (reply) => resolve(reply as AccessReply), fail: (failure) => reject(failureError(failure)) },
+    )
+  })
+}
