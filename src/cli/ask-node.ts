@@ -14,7 +14,20 @@ export const TARGET_HINT = 'Start the node, or name a running one with --address
 
 /** Without `tls`, the connection is plaintext. */
 type NodePort = { readonly address: Address; readonly tls?: TlsSettings | undefined }
-export type NodeTarget = NodePort & { readonly password: string | null }
+/** Without `user`, the password is that of the node. */
+export type Login = { readonly user?: string | undefined; readonly password: string | null }
+export type NodeTarget = NodePort & Login
+
+/** Null without a password. */
+export function authCommandOf({ user, password }: Login): readonly string[] | null {
+  if (password === null) return null
+  return user === undefined ? ['AUTH', password] : ['AUTH', user, password]
+}
+
+/** The credentials for the Milvus port. Null without a password. */
+export function milvusTokenOf({ user = 'root', password }: Login): string | null {
+  return password === null ? null : `${user}:${password}`
+}
 
 /** The text of the answer, whatever its type. An error of the node is thrown as it says it. */
 export async function askNode(
@@ -22,13 +35,14 @@ export async function askNode(
   words: readonly string[],
   timeoutMs?: number,
 ): Promise<string> {
-  const requests = target.password === null ? [words] : [['AUTH', target.password], words]
+  const auth = authCommandOf(target)
+  const requests = auth === null ? [words] : [auth, words]
   const answers = await exchange(target, requests, timeoutMs)
   // A password from the environment may be meant for another cluster; a node without one serves the command anyway.
   const failed = answers.find(
     ({ isError, text }) => isError && !text.includes('without any password configured'),
   )
-  if (failed !== undefined) throw refusal(target.address, failed.text)
+  if (failed !== undefined) throw refusal(target, failed.text)
   return answers.at(-1)?.text ?? ''
 }
 
@@ -62,7 +76,7 @@ function exchange(
     socket.on('error', fail)
     socket.on('close', () => fail(new Error('the connection was closed')))
     socket.on(tls === undefined ? 'connect' : 'secureConnect', () =>
-      socket.write(requests.map(encode).join('')),
+      socket.write(requests.map(encodeCommand).join('')),
     )
     socket.on('data', (chunk) => {
       received = Buffer.concat([received, chunk as Buffer])
@@ -79,7 +93,7 @@ function exchange(
   })
 }
 
-function encode(words: readonly string[]): string {
+export function encodeCommand(words: readonly string[]): string {
   const parts = words.map((word) => `$${Buffer.byteLength(word)}\r\n${word}\r\n`)
   return `*${words.length}\r\n${parts.join('')}`
 }
@@ -120,10 +134,15 @@ function noAnswer({ address, tls }: NodePort, cause: Error): Error {
   })
 }
 
-function refusal(address: Address, text: string): Error {
+function refusal({ address, user }: NodeTarget, text: string): Error {
+  if (text.startsWith('NOPERM'))
+    return storageError('requestRefused', {
+      message: text.slice('NOPERM '.length),
+      hint: 'Admin commands need a user with the admin role; name one with --user or HOLDFAST_USER.',
+    })
   if (/^(NOAUTH|WRONGPASS)/.test(text)) {
     return storageError('authenticationFailed', {
-      message: `the node at ${showAddress(address)} ${text.startsWith('NOAUTH') ? 'requires a password' : 'rejected the password'}`,
+      message: `the node at ${showAddress(address)} ${text.startsWith('NOAUTH') ? 'requires a password' : `rejected the password${user === undefined ? '' : ` of user ${user}`}`}`,
       hint: 'Supply it with --config, --password-file, HOLDFAST_PASSWORD_FILE or HOLDFAST_PASSWORD.',
     })
   }

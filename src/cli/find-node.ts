@@ -1,14 +1,14 @@
-/** Gives an admin command the address and password it needs, discovering a node's other ports from any known one. */
+/** Gives an admin command the address and credentials it needs, discovering a node's other ports from any known one. */
 import { type StorageError, storageError } from '../base/errors.ts'
 import type { Address } from '../env/network.ts'
 import type { TlsSettings } from '../env-node/tls-client.ts'
 import { showAddress } from '../runtime/options/value-kinds.ts'
 import type { NodeStatus } from '../server/monitoring/node-status.ts'
-import { askNode, type NodeTarget, TARGET_HINT } from './ask-node.ts'
+import { askNode, type Login, type NodeTarget, TARGET_HINT } from './ask-node.ts'
 import type { NodeFlags } from './commands/node-flags.ts'
 import { askStatus } from './status/fetch-status.ts'
 import { type Candidate, findCandidates } from './target/candidates.ts'
-import { type EnvironmentContext, findPassword } from './target/settings.ts'
+import { type EnvironmentContext, findLogin } from './target/settings.ts'
 
 type Info = ReadonlyMap<string, string>
 
@@ -17,16 +17,16 @@ export async function findNode(
   context: EnvironmentContext,
   protocol: 'redis' | 'milvus' = 'redis',
 ): Promise<NodeTarget> {
-  const password = await findPassword(flags, context)
+  const login = await findLogin(flags, context)
   const [candidate] = await findCandidates(flags, context)
   const known = candidate[protocol]
   const { tls } = candidate
-  if (known) return { address: known, password, tls }
-  const { status, host } = await statusOf(candidate, async () => password)
+  if (known) return { address: known, ...login, tls }
+  const { status, host } = await statusOf(candidate, async () => login)
   const self = status.nodes.find(({ id }) => id === status.nodeId)
   const port = self?.[protocol]?.port
   if (port === undefined) throw undiscoverable(protocol, 'the node does not report it')
-  const target = { address: { host, port }, password, tls }
+  const target = { address: { host, port }, ...login, tls }
   if (protocol === 'redis') checkSameCluster(status, await askInfo(target), protocol, target.address)
   else if (self?.http?.port !== (candidate.http ?? self?.http)?.port)
     throw undiscoverable(protocol, 'the ports are forwarded')
@@ -44,7 +44,7 @@ export async function findStatus(
   let failure: unknown
   for (const candidate of await findCandidates(flags, context)) {
     try {
-      const { status } = await statusOf(candidate, () => findPassword(flags, context))
+      const { status } = await statusOf(candidate, () => findLogin(flags, context))
       return { status, tls: candidate.tls }
     } catch (thrown) {
       failure ??= thrown
@@ -56,7 +56,7 @@ export async function findStatus(
 /** All listeners of a node bind one host, so discovery keeps the host that is known to be reachable. */
 async function statusOf(
   { who, http, redis, expectedId, tls }: Candidate,
-  password: () => Promise<string | null>,
+  login: () => Promise<Login>,
 ): Promise<{ readonly status: NodeStatus; readonly host: string }> {
   if (http) {
     const { status } = await askStatus({ address: http, who, tls })
@@ -65,7 +65,7 @@ async function statusOf(
     throw storageError('invalidConfiguration', { message, hint: TARGET_HINT })
   }
   if (!redis) throw undiscoverable('http', 'only a Milvus address was given')
-  const info = await askInfo({ address: redis, password: await password(), tls })
+  const info = await askInfo({ address: redis, ...(await login()), tls })
   const address = { host: redis.host, port: Number(info.get('http_port') ?? 0) }
   if (address.port === 0)
     throw undiscoverable('http', `the server at ${showAddress(redis)} does not report it`)

@@ -132,14 +132,14 @@ function methodNames(sdk: Record<string, unknown>): Set<string> {
 
 function sdkConfig(
   address: string,
-  { milvus, password }: MilvusClientOptions,
+  { milvus, username = 'root', password }: MilvusClientOptions,
   timeout: number,
 ): Sdk.ClientConfig {
   return {
     timeout,
     // The pool limits concurrent calls. Its channels share one connection.
     pool: { min: 1, max: 256 },
-    ...(password === undefined ? {} : { username: 'root', password }),
+    ...(password === undefined ? {} : { username, password }),
     ...milvus,
     address,
     maxRetries: 0,

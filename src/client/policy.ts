@@ -26,6 +26,8 @@ export type FailoverPolicy = {
 export type FailoverOptions = Partial<FailoverPolicy> & {
   /** `host` or `host:port` of each node or load balancer. All must belong to one cluster. */
   readonly hosts: readonly string[]
+  /** Default: the user that has the node's password. */
+  readonly username?: string | undefined
   readonly password?: string | undefined
   /** `true` verifies the hosts against the default CAs of Node.js. */
   readonly tls?: boolean | TlsOptions | undefined
@@ -67,9 +69,12 @@ const DEFAULT_RANGE = [1, 86_400_000] as const
 
 /** `otherNames`: the remaining options of the caller. Any other name is reported as a misspelling. */
 export function resolvePolicy(options: FailoverOptions, otherNames: readonly string[]): FailoverPolicy {
+  if (options.username !== undefined && options.password === undefined)
+    throw new TypeError('username requires password')
   const policy = { ...DEFAULT_POLICY }
   for (const [name, value] of Object.entries<unknown>(options)) {
-    if (value === undefined || ['hosts', 'password', 'tls', ...otherNames].includes(name)) continue
+    if (value === undefined || ['hosts', 'username', 'password', 'tls', ...otherNames].includes(name))
+      continue
     if (!Object.hasOwn(policy, name)) throw new TypeError(`unknown option ${name}`)
     const [least, most] = RANGES[name as keyof FailoverPolicy] ?? DEFAULT_RANGE
     if (typeof value !== 'number' || !(value >= least && value <= most))

@@ -43,6 +43,7 @@ export async function connectRedis(options: RedisClientOptions): Promise<Failove
     connectTimeout: policy.attemptTimeoutMs * SILENT_ATTEMPTS_MAX,
     socketTimeout: policy.attemptTimeoutMs * SILENT_ATTEMPTS_MAX,
     ...options.redis,
+    ...(options.username === undefined ? {} : { username: options.username }),
     ...(options.password === undefined ? {} : { password: options.password }),
   }
   const client = new ioredis.Redis({

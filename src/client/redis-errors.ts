@@ -21,7 +21,11 @@ export function classifyErrorReply(text: string): Verdict {
   if (/^[A-Z]+ (8004|8014) /.test(text)) return 'unknown'
   if (UNAVAILABLE.test(text)) return 'unavailable'
   // A gateway sends these without consulting the session, so an earlier attempt may have succeeded.
-  if (/^([A-Z]+ \d{4} |NOAUTH|WRONGPASS|NOSCRIPT|CROSSSLOT|SESSION|EXECABORT|ERR unknown command)/.test(text))
+  if (
+    /^([A-Z]+ \d{4} |NOAUTH|NOPERM|WRONGPASS|NOSCRIPT|CROSSSLOT|SESSION|EXECABORT|ERR unknown command)/.test(
+      text,
+    )
+  )
     return 'rejected'
   return 'answered'
 }

@@ -2,11 +2,14 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { test } from 'node:test'
-import { CA_FILE, certificatePath, WRONG_CA_FILE } from '../certificates/client-tls.ts'
+import { CA_FILE, certificatePath, pairOf, WRONG_CA_FILE } from '../certificates/client-tls.ts'
 import { PASSWORD, startTlsNode } from '../integration/tls-node.ts'
 
 test('redis-cli connects with TLS, and is told why it cannot', async (t) => {
-  const { redis } = await startTlsNode(t, ['--client-ca-file', CA_FILE])
+  const [{ redis }, expired] = await Promise.all([
+    startTlsNode(t, ['--client-ca-file', CA_FILE]),
+    startTlsNode(t, [], pairOf('expired')),
+  ])
   const cli = (...words: readonly string[]): string => {
     const env = { ...process.env, REDISCLI_AUTH: PASSWORD }
     const result = spawnSync('redis-cli', ['-p', String(redis), ...words], {
@@ -21,5 +24,10 @@ test('redis-cli connects with TLS, and is told why it cannot', async (t) => {
   assert.match(cli('INCR', 'n'), /this port requires TLS/)
   assert.match(cli('--tls', '--cacert', WRONG_CA_FILE, ...identity, 'INCR', 'n'), /certificate verify failed/)
   assert.match(cli('--tls', '--cacert', CA_FILE, 'INCR', 'n'), /error/i)
+  assert.match(
+    cli('-p', String(expired.redis), '--tls', '--cacert', CA_FILE, 'INCR', 'n'),
+    /certificate verify failed/,
+  )
+  await expired.process.waitForOutput(/CERTIFICATE_EXPIRED.*failed the TLS handshake/, 'err')
   assert.equal(cli('--tls', '--cacert', CA_FILE, ...identity, 'INCR', 'n'), '1\n')
 })

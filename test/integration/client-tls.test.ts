@@ -179,6 +179,15 @@ test('every client port speaks TLS', async (t) => {
   })
 })
 
+test('clients report an expired server certificate', async (t) => {
+  const node = await startTlsNode(t, [], pairOf('expired'))
+  const message = /certificate has expired/
+  await assert.rejects(openRedis(t, node.redis, { ca: CA }), message)
+  await assert.rejects(openMilvus(t, node.milvus, { rootCertPath: CA_FILE }), message)
+  await assert.rejects(https(node.milvus, LIST, {}, {}), message)
+  await node.process.waitForOutput(/client-tls-dir has expired/, 'err')
+})
+
 test('with a client CA, only clients with a certificate are served', async (t) => {
   const node = await startTlsNode(t, ['--client-ca-file', CA_FILE])
   const client = pairOf('client')

@@ -4,14 +4,18 @@ import { execFile } from 'node:child_process'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
-import { CA_FILE, certificatePath, WRONG_CA_FILE } from '../certificates/client-tls.ts'
+import { CA_FILE, certificatePath, pairOf, WRONG_CA_FILE } from '../certificates/client-tls.ts'
 import { PASSWORD, startTlsNode } from '../integration/tls-node.ts'
 
 const pathOf = (name: string): string => fileURLToPath(new URL(name, import.meta.url))
 
-test('pymilvus connects with TLS and mutual TLS, but not with a wrong CA or without a certificate', async (t) => {
-  const nodes = await Promise.all([startTlsNode(t), startTlsNode(t, ['--client-ca-file', CA_FILE])])
-  const [oneWay, mutual] = nodes.map(({ milvus }) => ({
+test('pymilvus connects with TLS and mutual TLS, but not with a wrong CA, an expired certificate or no certificate', async (t) => {
+  const nodes = await Promise.all([
+    startTlsNode(t),
+    startTlsNode(t, ['--client-ca-file', CA_FILE]),
+    startTlsNode(t, [], pairOf('expired')),
+  ])
+  const [oneWay, mutual, expired] = nodes.map(({ milvus }) => ({
     uri: `https://127.0.0.1:${milvus}`,
     token: `root:${PASSWORD}`,
     timeout: 60,
@@ -26,12 +30,14 @@ test('pymilvus connects with TLS and mutual TLS, but not with a wrong CA or with
     { ...oneWay, server_pem_path: CA_FILE },
     { ...mutual, server_pem_path: CA_FILE, timeout: 1 },
     { ...mutual, ca_pem_path: CA_FILE, ...identity },
+    { ...expired, server_pem_path: CA_FILE, timeout: 3 },
   ]
   const { stdout, stderr } = await promisify(execFile)(
     pathOf('../../.programs/python-clients/bin/python'),
     [pathOf('pymilvus_tls.py'), JSON.stringify(attempts)],
     { env: { ...process.env, GRPC_VERBOSITY: 'INFO' } },
   )
-  assert.match(stdout, /^(refused: .*\nfound 7\n){2}$/)
-  assert.match(stderr, /CERTIFICATE_VERIFY_FAILED/)
+  assert.match(stdout, /^(refused: .*\nfound 7\n){2}refused: .*\n$/)
+  assert.match(stderr, /CERTIFICATE_VERIFY_FAILED: unable to get local issuer certificate/)
+  assert.match(stderr, /CERTIFICATE_VERIFY_FAILED: certificate has expired/)
 })

@@ -6,7 +6,7 @@ import { scopeOf } from '../../kv/slots/scope.ts'
 import { appliedOf, refuseNewerBackup } from '../../server/backup/saved-state.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
 import { type RunSource, readState } from '../../storage/objects/run-reader.ts'
-import { isPasswordRequired, type NodeTarget } from '../ask-node.ts'
+import { authCommandOf, isPasswordRequired, type NodeTarget } from '../ask-node.ts'
 import { CommandStream } from './command-stream.ts'
 
 /** How many keys were written. */
@@ -20,8 +20,9 @@ export async function replayBackup(
   const stream = new CommandStream(target)
   let keys = 0
   try {
-    if (target.password !== null && (await isPasswordRequired(target)))
-      await stream.send([['AUTH', utf8ToBytes(target.password)]])
+    const auth = authCommandOf(target)
+    if (auth !== null && (target.user !== undefined || (await isPasswordRequired(target))))
+      await stream.send([auth.map(utf8ToBytes)])
     for (const backup of manifest.groups) {
       if (backup.group === CONTROL_GROUP) continue
       const { scope } = appliedOf(backup)

@@ -5,6 +5,7 @@
  * Error replies are counted and the first is shown: a rate of errors is not a rate.
  */
 import type { TlsSettings } from '../../env-node/tls-client.ts'
+import type { Login } from '../ask-node.ts'
 import { type Cell, renderColumns } from '../columns.ts'
 import type { CommandContext } from '../command-context.ts'
 import type { BenchPlan } from './bench-plan.ts'
@@ -18,7 +19,7 @@ const FILL_PIPELINE = 64
 const OWN_LOAD_HIGH = 0.9
 const HEADINGS = ['TEST', 'REQUESTS/S', 'P50 MS', 'P99 MS', 'P99.9 MS', 'MAX MS', 'ERRORS', 'LOOP']
 
-type BenchRun = BenchPlan & { readonly password: string | null; readonly tls?: TlsSettings | undefined }
+type BenchRun = BenchPlan & Login & { readonly tls?: TlsSettings | undefined }
 type Output = Pick<CommandContext, 'write' | 'writeError'>
 
 /** False when a server answered with errors. */
@@ -51,6 +52,7 @@ export async function runBench(plan: BenchRun, output: Output): Promise<boolean>
 function fill({
   host,
   port,
+  user,
   password,
   tls,
   clients,
@@ -69,6 +71,7 @@ function fill({
   return startLoad({
     host,
     port,
+    user,
     password,
     tls,
     clients,
@@ -79,7 +82,7 @@ function fill({
 }
 
 function startTest(plan: BenchRun, test: LoadTest): ReturnType<typeof startLoad> {
-  const { host, port, password, tls, clients, pipeline, requests, keys, valueBytes } = plan
+  const { host, port, user, password, tls, clients, pipeline, requests, keys, valueBytes } = plan
   const makeRequests = (client: number): ReturnType<typeof createRespRequests> =>
     createRespRequests({
       words: LOAD_TESTS[test],
@@ -88,7 +91,7 @@ function startTest(plan: BenchRun, test: LoadTest): ReturnType<typeof startLoad>
       keys: randomKeys(keys, client + 1),
       seed: client,
     })
-  return startLoad({ host, port, password, tls, clients, pipeline, makeRequests, extent: { requests } })
+  return startLoad({ host, port, user, password, tls, clients, pipeline, makeRequests, extent: { requests } })
 }
 
 async function withProgress(

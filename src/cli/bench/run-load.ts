@@ -12,6 +12,7 @@ import { once } from 'node:events'
 import type { Socket } from 'node:net'
 import { createHistogram, type Histogram } from 'node:perf_hooks'
 import { openSocket, type TlsSettings } from '../../env-node/tls-client.ts'
+import { authCommandOf, encodeCommand } from '../ask-node.ts'
 import type { Requests } from './requests.ts'
 
 const STALL_MS = 30_000
@@ -22,6 +23,7 @@ const MICROSECONDS_PER_MS = 1_000
 export type LoadPlan = {
   readonly host: string
   readonly port: number
+  readonly user?: string | undefined
   readonly password?: string | null
   readonly tls?: TlsSettings | undefined
   readonly clients: number
@@ -231,7 +233,7 @@ class Connection {
     return this.#socket ?? assert.fail('the connection is not open')
   }
 
-  async open({ host, port, password = null, tls }: LoadPlan): Promise<void> {
+  async open({ host, port, user, password = null, tls }: LoadPlan): Promise<void> {
     let receive = this.#receive
     // One buffer for all reads of the connection: nothing is made for a reply.
     const socket = openSocket(
@@ -251,11 +253,12 @@ class Connection {
     )
     this.#socket = socket
     await once(socket, tls === undefined ? 'connect' : 'secureConnect')
-    if (password !== null) {
+    const auth = authCommandOf({ user, password })
+    if (auth !== null) {
       // Skip the reply to AUTH: if it failed, every request fails and is counted as an error.
       receive = (chunk, length) =>
         void (chunk.subarray(0, length).includes('\n') && socket.emit('authenticated'))
-      socket.write(`*2\r\n$4\r\nAUTH\r\n$${Buffer.byteLength(password)}\r\n${password}\r\n`)
+      socket.write(encodeCommand(auth))
       await once(socket, 'authenticated', { signal: AbortSignal.timeout(STALL_MS) })
       receive = this.#receive
     }

@@ -48,14 +48,14 @@ async function findServer(
 ): Promise<NodeTarget> {
   const { askNode } = await import('../ask-node.ts')
   const { findNode } = await import('../find-node.ts')
-  const { findPassword } = await import('../target/settings.ts')
+  const { findLogin } = await import('../target/settings.ts')
   const { findTls } = await import('../target/node-tls.ts')
   const isNamed = (flags.address ?? flags.redis ?? flags.http ?? flags.config ?? flags.dataDir) !== undefined
   const target = isNamed
     ? await findNode(flags, context)
     : {
         address: { host, port },
-        password: await findPassword(flags, context),
+        ...(await findLogin(flags, context)),
         tls: await findTls(flags, context),
       }
   if (target.password !== null || target.tls !== undefined) await askNode(target, ['PING'])
@@ -73,9 +73,9 @@ export async function bench(flags: BenchFlags, context: CommandContext): Promise
   const { runBench } = await import('../bench/run-bench.ts')
   let server: Address = plan
   try {
-    const { address, password, tls } = await findServer(flags, plan, context)
+    const { address, ...login } = await findServer(flags, plan, context)
     server = address
-    return (await runBench({ ...plan, ...address, password, tls }, context)) ? EXIT_OK : EXIT_FAILED
+    return (await runBench({ ...plan, ...address, ...login }, context)) ? EXIT_OK : EXIT_FAILED
   } catch (thrown) {
     reportError(context, `cannot benchmark ${server.host}:${server.port}`, thrown)
     return EXIT_FAILED

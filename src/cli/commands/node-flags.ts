@@ -8,6 +8,7 @@ export type NodeFlags = DirectoryFlags & {
   readonly http?: string
   readonly redis?: string
   readonly milvus?: string
+  readonly user?: string
   readonly passwordFile?: string
   readonly tls?: true
   readonly tlsCaFile?: string
@@ -31,6 +32,7 @@ export function withNodeFlags(command: Command): Command {
     .option('--address <HOST[:PORT]>', 'HTTP or Redis address of any node (env: HOLDFAST_ADDRESS)')
     .option('--http <HOST[:PORT]>', 'HTTP address, for forwarded ports')
     .option('--redis <HOST[:PORT]>', 'Redis address, for forwarded ports')
+    .option('--user <NAME>', "user to log in as; default: the node's own password (env: HOLDFAST_USER)")
     .option(
       '--password-file <PATH>',
       'file whose first line is the password (env: HOLDFAST_PASSWORD_FILE, HOLDFAST_PASSWORD)',

@@ -9,20 +9,20 @@ import { redactText } from '../../base/redaction.ts'
 import { HOLDFAST_VERSION } from '../../base/version.ts'
 import type { TlsSettings } from '../../env-node/tls-client.ts'
 import { type Examined, examine } from '../../server/diagnosis/examine.ts'
-import { askNode } from '../ask-node.ts'
+import { askNode, type Login } from '../ask-node.ts'
 import type { CommandContext } from '../command-context.ts'
 import type { NodeFlags } from '../commands/node-flags.ts'
 import { askAllNodes } from '../doctor/ask-all-nodes.ts'
 import { findStatus } from '../find-node.ts'
 import { httpGet } from '../status/http-get.ts'
-import { findPassword } from '../target/settings.ts'
+import { findLogin } from '../target/settings.ts'
 import { datedName, writeOutput } from './output-file.ts'
 
 const TIMEOUT_MS = 5_000
 
 type Cluster = {
   readonly clusterId: string | null
-  readonly password: string | null
+  readonly login: Login
   readonly tls: TlsSettings | undefined
 }
 type NodeParts = {
@@ -39,7 +39,7 @@ export async function saveSupportBundle(
   await writeOutput(path, async () => {
     const { status, tls } = await findStatus(flags, context)
     const { clusterId, nodes: members } = status
-    const cluster = { clusterId, tls, password: await findPassword(flags, context) }
+    const cluster = { clusterId, tls, login: await findLogin(flags, context) }
     const examined = await askAllNodes(members, tls)
     const nodes = await Promise.all(examined.map((node) => collectNode(node, cluster)))
     for (const { id, missing } of nodes)
@@ -58,7 +58,7 @@ export async function saveSupportBundle(
 
 async function collectNode(
   { node, answer, silence }: Examined,
-  { clusterId, password, tls }: Cluster,
+  { clusterId, login, tls }: Cluster,
 ): Promise<NodeParts> {
   const { id, http, redis } = node
   if (answer === null || http === null) return { id, missing: [`everything: ${silence}`] }
@@ -69,7 +69,7 @@ async function collectNode(
   const attempt = (part: string, fetched: Promise<unknown>): Promise<unknown> =>
     fetched.catch((error: unknown) => void missing.push(`${part}: ${toStorageError(error).message}`))
   const ask = async (...words: readonly string[]): Promise<unknown> =>
-    redis === null ? null : JSON.parse(await askNode({ address: redis, password, tls }, words, TIMEOUT_MS))
+    redis === null ? null : JSON.parse(await askNode({ address: redis, ...login, tls }, words, TIMEOUT_MS))
   // `/healthz` has a body also when its status is 503.
   const get = async (path: string): Promise<string> =>
     (await httpGet({ address: http, tls }, path, TIMEOUT_MS)).body

@@ -15,6 +15,7 @@ import { expandHome } from '../../runtime/options/expand-home.ts'
 import type { Rows } from '../../vector/column.ts'
 import { rowsBytes } from '../../vector/rows-codec.ts'
 import type { Schema } from '../../vector/schema.ts'
+import { milvusTokenOf } from '../ask-node.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import type { NodeFlags } from '../commands/node-flags.ts'
 import { findNode } from '../find-node.ts'
@@ -61,13 +62,11 @@ export async function exportCollection(
   const to = expandHome(flags.to, context.environment)
   let remote: RemoteCollection | null = null
   try {
-    const { address, password, tls } = await findNode(flags, context, 'milvus')
-    remote = new RemoteCollection({ address, password, tls, database, collection })
+    const { address, tls, ...login } = await findNode(flags, context, 'milvus')
+    const token = milvusTokenOf(login)
+    remote = new RemoteCollection({ address, token, tls, database, collection })
     const schema = await remote.schema()
-    const definition = await describe(
-      { address, tls, token: password === null ? null : `root:${password}`, database },
-      collection,
-    )
+    const definition = await describe({ address, tls, token, database }, collection)
     await makeEmptyFolder(to)
     const files = await writeFiles(to, schema, remote.pages(schema))
     const rowCount = files.reduce((sum, file) => sum + file.rowCount, 0)

@@ -30,7 +30,8 @@ const PAGE_BYTES = 8 * 1024 * 1024
 
 export type RemoteOptions = {
   readonly address: Address
-  readonly password: string | null
+  /** `user:password` */
+  readonly token: string | null
   readonly tls: TlsSettings | undefined
   readonly database: string
   readonly collection: string
@@ -44,14 +45,13 @@ export class RemoteCollection {
   readonly #client: GrpcClient
   readonly #names: { readonly db_name: string; readonly collection_name: string }
 
-  constructor({ address, password, tls, database, collection }: RemoteOptions) {
-    const authorization = Buffer.from(`root:${password}`).toString('base64')
+  constructor({ address, token, tls, database, collection }: RemoteOptions) {
     this.#client = connectGrpc({
       address,
       tls,
       file: fileURLToPath(PROTOCOL),
       name: 'milvus.proto.milvus.MilvusService',
-      metadata: password === null ? {} : { authorization },
+      metadata: token === null ? {} : { authorization: Buffer.from(token).toString('base64') },
     })
     this.#names = { db_name: database, collection_name: collection }
   }

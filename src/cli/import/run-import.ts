@@ -10,6 +10,7 @@ import { writableFields } from '../../milvus/json/column-builder.ts'
 import type { CollectionSchemaMessage, KeyValue } from '../../milvus/messages.ts'
 import { MilvusError } from '../../milvus/status.ts'
 import { primaryKeyOf } from '../../vector/schema.ts'
+import { milvusTokenOf } from '../ask-node.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import type { NodeFlags } from '../commands/node-flags.ts'
 import { findNode } from '../find-node.ts'
@@ -69,8 +70,8 @@ export async function runImport(
   try {
     checkName('collection', flags.collection, 'parameterInvalid')
     const source = await openSource(reporter)
-    const { address, password, tls } = await findNode(flags, context, 'milvus')
-    const token = password === null ? null : `root:${password}`
+    const { address, tls, ...login } = await findNode(flags, context, 'milvus')
+    const token = milvusTokenOf(login)
     connection = new MilvusConnection({ address, tls, token, database: flags.database })
     const run = { connection, source, flags, context, reporter }
     const { value } = await connection.call<{ value: boolean }>('HasCollection', {

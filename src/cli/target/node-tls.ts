@@ -64,7 +64,7 @@ export async function tlsFor(
 
 /**
  * A command that is given an address needs no configuration file unless it sends the password, so an unusable file is
- * left for `findPassword` to report.
+ * left for `findLogin` to report.
  */
 async function findConfigured(
   { config }: NodeFlags,

@@ -6,6 +6,7 @@ import { configurationError } from '../../runtime/options/option-problem.ts'
 import type { OptionName } from '../../runtime/options/option-table.ts'
 import { mergeOptions } from '../../runtime/options/resolve-options.ts'
 import type { ResolvedOptions } from '../../runtime/options/resolved-options.ts'
+import type { Login } from '../ask-node.ts'
 import type { CommandContext } from '../command-context.ts'
 import type { DirectoryFlags, NodeFlags } from '../commands/node-flags.ts'
 
@@ -27,12 +28,19 @@ export function isSet({ sources }: ResolvedOptions, name: OptionName): boolean {
   return sources.get(name)?.kind !== 'default'
 }
 
-export async function findPassword(
-  { config, passwordFile }: NodeFlags,
+export async function findLogin(
+  { config, passwordFile, user: given }: NodeFlags,
   context: EnvironmentContext,
-): Promise<string | null> {
+): Promise<Login> {
   const settings = await loadSettings({ config, password: undefined, 'password-file': passwordFile }, context)
-  return settings.values.password ?? loadPassword(settings)
+  const password = settings.values.password ?? (await loadPassword(settings))
+  const user = given || context.environment['HOLDFAST_USER'] || undefined
+  if (user === undefined) return { password }
+  if (password !== null) return { user, password }
+  throw storageError('invalidConfiguration', {
+    message: `user ${user} needs a password`,
+    hint: 'Supply it with --password-file, HOLDFAST_PASSWORD_FILE or HOLDFAST_PASSWORD.',
+  })
 }
 
 /** The data directory for an offline command. It must exist. */

@@ -5,7 +5,7 @@ import { suggest } from './suggest.ts'
 import { REPLACEMENT_CHARACTER } from './text-file.ts'
 
 /** Admin commands read these, often in the same environment as a node. */
-const ADMIN_TLS_VARIABLE = /^HOLDFAST_TLS(_(CA_FILE|CERT_FILE|KEY_FILE|SERVER_NAME))?$/
+const ADMIN_VARIABLE = /^HOLDFAST_(USER|TLS(_(CA_FILE|CERT_FILE|KEY_FILE|SERVER_NAME))?)$/
 
 /** For a Service named holdfast-peer, Kubernetes sets HOLDFAST_PEER_PORT=tcp://… and related variables in every pod. */
 export function isServiceLink(variable: string, value: string): boolean {
@@ -54,7 +54,7 @@ export function findMisspelledVariables(
   return Object.entries(environment).flatMap(([variable, value = '']) => {
     if (!variable.startsWith('HOLDFAST_') || known.includes(variable) || isServiceLink(variable, value))
       return []
-    if (ADMIN_TLS_VARIABLE.test(variable)) return []
+    if (ADMIN_VARIABLE.test(variable)) return []
     const nearest = suggest(variable, known)
     return nearest === null
       ? []

@@ -3,6 +3,7 @@ import { isUtf8 } from 'node:buffer'
 import { type ByteString, utf8ToBytes } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors.ts'
 import { DATABASE_COUNT } from '../../../kv/databases.ts'
+import { authCommandOf } from '../../ask-node.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../command-context.ts'
 import type { NodeFlags } from '../../commands/node-flags.ts'
 import { findNode } from '../../find-node.ts'
@@ -46,10 +47,10 @@ export async function importRedis(flags: RedisImportFlags, context: CommandConte
       'the source',
       `Put it in the URL or in ${SOURCE_PASSWORD_VARIABLE}.`,
     )
-    const password = node.password === null ? [] : [utf8ToBytes(node.password)]
+    const credentials = (authCommandOf(node) ?? []).slice(1).map(utf8ToBytes)
     const targetInfo = await logIn(
       target,
-      password,
+      credentials,
       'Holdfast',
       'Supply it with --password-file or HOLDFAST_PASSWORD.',
     )
