@@ -18,7 +18,7 @@ import { loadSync } from '@grpc/proto-loader'
 import { StorageError } from '../base/errors.ts'
 import type { Logger } from '../env/logger.ts'
 import { type Address, NetworkFault } from '../env/network.ts'
-import { type Doorkeeper, stateOfCall, unaryCalls } from './grpc-unary-call.ts'
+import { type Doorkeeper, type Refusal, stateOfCall, unaryCalls } from './grpc-unary-call.ts'
 import type { Endpoint } from './shared-port.ts'
 
 export type GrpcService = {
@@ -38,13 +38,17 @@ export type GrpcService = {
    * The reply to a call that is not answered, whatever it asks: its request is not even unpacked. Null: it is answered. What it throws
    * is told as what `call` throws.
    */
-  readonly refuse?: (metadata: GrpcMetadata) => object | null
+  readonly refuse?: (metadata: GrpcMetadata, address: string) => object | null | Promise<object | null>
+  /** Whether an error of `call` is reported as PERMISSION_DENIED, with its message. */
+  readonly isDenial?: (error: unknown) => error is Error
 }
 
 /** What the client sent beside its request, by name. */
 export type GrpcMetadata = (name: string) => string | undefined
 
 export type GrpcContext = {
+  /** The client's IP address. */
+  readonly address: string
   /** Aborts when the deadline passes, the client cancels, or the connection closes. */
   readonly signal: AbortSignal
   readonly stream: { readonly connection: string; readonly isHalfClosed: () => Promise<boolean> }
@@ -104,15 +108,22 @@ function makeServer(services: readonly GrpcService[], running: RunningCalls, log
 }
 
 function doorkeeperOf(services: readonly GrpcService[], logger: Logger): Doorkeeper {
-  return (path, metadata) => {
+  const refusalOf = (reply: object | null): Refusal | null => (reply === null ? null : { reply })
+  return (path, metadata, peer) => {
     const service = services.find(({ name }) => path.startsWith(`/${name}/`))
+    const fail = (error: unknown): Refusal => ({ failure: failureOf(error, path, logger) })
     try {
-      const reply = service?.refuse?.(readerOf(metadata)) ?? null
-      return reply === null ? null : { reply }
+      const reply = service?.refuse?.(readerOf(metadata), hostOf(peer)) ?? null
+      return reply instanceof Promise ? reply.then(refusalOf, fail) : refusalOf(reply)
     } catch (error) {
-      return { failure: failureOf(error, path, logger) }
+      return fail(error)
     }
   }
+}
+
+/** grpc-js appends the port to an IPv6 address without brackets. */
+function hostOf(peer: string): string {
+  return peer.replace(/:\d+$/, '')
 }
 
 function readerOf(metadata: Metadata): GrpcMetadata {
@@ -153,13 +164,14 @@ function answering(
         if (value !== null) finish(null, value)
       }
       running.add(interrupt)
-      const stream = {
-        connection: `${serverId} ${unary.getPeer()}`,
-        isHalfClosed: () => state.isHalfClosed(),
-      }
-      service.call(method, unary.request, readerOf(unary.metadata), { signal, stream }).then(
+      const peer = unary.getPeer()
+      const stream = { connection: `${serverId} ${peer}`, isHalfClosed: () => state.isHalfClosed() }
+      const context = { address: hostOf(peer), signal, stream }
+      service.call(method, unary.request, readerOf(unary.metadata), context).then(
         (value) => finish(null, value),
         (error: unknown) => {
+          if (service.isDenial?.(error))
+            return finish({ code: status.PERMISSION_DENIED, details: error.message })
           const isCancelled = signal.aborted && error === signal.reason
           finish(
             isCancelled ? { code: status.CANCELLED } : failureOf(error, `${service.name}/${method}`, logger),

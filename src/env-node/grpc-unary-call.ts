@@ -16,15 +16,18 @@ export type Refusal =
   | { readonly reply: object }
   | { readonly failure: { readonly code: status; readonly details: string } }
 
-/** `path`: of the method, with its service. Null: the call is answered. */
-export type Doorkeeper = (path: string, metadata: Metadata) => Refusal | null
+/** Null admits the call. The promise never rejects. */
+type Admission = Refusal | null | Promise<Refusal | null>
+
+/** `path` names the service and the method; `peer` is the client's `host:port`. */
+export type Doorkeeper = (path: string, metadata: Metadata, peer: string) => Admission
 
 class UnaryCall extends ServerInterceptingCall {
-  readonly #refuse: (metadata: Metadata) => Refusal | null
+  readonly #refuse: (metadata: Metadata) => Admission
 
   constructor(
     call: ConstructorParameters<typeof ServerInterceptingCall>[0],
-    refuse: (metadata: Metadata) => Refusal | null,
+    refuse: (metadata: Metadata) => Admission,
   ) {
     super(call)
     this.#refuse = refuse
@@ -41,9 +44,15 @@ class UnaryCall extends ServerInterceptingCall {
     super.start({
       onReceiveMetadata: (metadata) => {
         states.set(metadata, state)
-        const refusal = this.#refuse(metadata)
-        if (refusal === null) listener.onReceiveMetadata(metadata)
-        else this.#end(refusal)
+        // grpc-js delivers no message until the listener has received the metadata.
+        const proceed = (refusal: Refusal | null): void => {
+          if (state.signal.aborted) return
+          if (refusal === null) listener.onReceiveMetadata(metadata)
+          else this.#end(refusal)
+        }
+        const admission = this.#refuse(metadata)
+        if (admission instanceof Promise) void admission.then(proceed)
+        else proceed(admission)
       },
       onReceiveMessage: (message) => {
         // The answer to the first is on its way.
@@ -75,5 +84,5 @@ export function stateOfCall(metadata: Metadata): CallState {
 }
 
 export function unaryCalls(doorkeeper: Doorkeeper): ServerInterceptor {
-  return ({ path }, call) => new UnaryCall(call, (metadata) => doorkeeper(path, metadata))
+  return ({ path }, call) => new UnaryCall(call, (metadata) => doorkeeper(path, metadata, call.getPeer()))
 }

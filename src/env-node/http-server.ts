@@ -196,7 +196,8 @@ async function readRequest(
   }
   const method = incoming.method ?? 'GET'
   assert(method === method.toUpperCase())
-  return { method, path: target.path, query: target.query, headers, body: Buffer.concat(chunks, length) }
+  const address = incoming.socket.remoteAddress ?? ''
+  return { method, ...target, headers, body: Buffer.concat(chunks, length), address }
 }
 
 function tooLarge(bodyBytesMax: number): HttpResponse {

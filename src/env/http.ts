@@ -14,6 +14,8 @@ export type HttpRequest = {
   /** Names in lower case. */
   readonly headers: ReadonlyMap<string, string>
   readonly body: Uint8Array
+  /** The client's IP address. */
+  readonly address: string
 }
 
 export type HttpResponse = {
