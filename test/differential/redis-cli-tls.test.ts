@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { test } from 'node:test'
-import { CA_FILE, certificatePath, pairOf, WRONG_CA_FILE } from '../certificates/client-tls.ts'
-import { PASSWORD, startTlsNode } from '../integration/tls-node.ts'
+import { CA_FILE, certificatePath, WRONG_CA_FILE } from '../certificates/client-tls.ts'
+import { PASSWORD, startExpiredNode, startTlsNode } from '../integration/tls-node.ts'
 
 test('redis-cli connects with TLS, and is told why it cannot', async (t) => {
   const [{ redis }, expired] = await Promise.all([
     startTlsNode(t, ['--client-ca-file', CA_FILE]),
-    startTlsNode(t, [], pairOf('expired')),
+    startExpiredNode(t),
   ])
   const cli = (...words: readonly string[]): string => {
     const env = { ...process.env, REDISCLI_AUTH: PASSWORD }
@@ -28,6 +28,6 @@ test('redis-cli connects with TLS, and is told why it cannot', async (t) => {
     cli('-p', String(expired.redis), '--tls', '--cacert', CA_FILE, 'INCR', 'n'),
     /certificate verify failed/,
   )
-  await expired.process.waitForOutput(/CERTIFICATE_EXPIRED.*failed the TLS handshake/, 'err')
+  await expired.process.waitForOutput(/certificate expired.*failed the TLS handshake/, 'err')
   assert.equal(cli('--tls', '--cacert', CA_FILE, ...identity, 'INCR', 'n'), '1\n')
 })

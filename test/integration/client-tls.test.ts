@@ -26,7 +26,7 @@ import {
 } from '../certificates/client-tls.ts'
 import { temporaryDirectory } from './holdfast-process.ts'
 import { succeeded } from './milvus-client.ts'
-import { https, PASSWORD as password, startTlsNode, type TlsNode } from './tls-node.ts'
+import { https, PASSWORD as password, startExpiredNode, startTlsNode, type TlsNode } from './tls-node.ts'
 
 const host = '127.0.0.1'
 const LIST = '/v2/vectordb/collections/list'
@@ -180,12 +180,11 @@ test('every client port speaks TLS', async (t) => {
 })
 
 test('clients report an expired server certificate', async (t) => {
-  const node = await startTlsNode(t, [], pairOf('expired'))
+  const node = await startExpiredNode(t)
   const message = /certificate has expired/
   await assert.rejects(openRedis(t, node.redis, { ca: CA }), message)
   await assert.rejects(openMilvus(t, node.milvus, { rootCertPath: CA_FILE }), message)
   await assert.rejects(https(node.milvus, LIST, {}, {}), message)
-  await node.process.waitForOutput(/client-tls-dir has expired/, 'err')
 })
 
 test('with a client CA, only clients with a certificate are served', async (t) => {

@@ -10,6 +10,7 @@ import { CA, createSecret, type Pair, pairOf } from '../certificates/client-tls.
 import {
   type HoldfastProcess,
   readEndpointsJson,
+  type SpawnOptions,
   startNodeProcess,
   temporaryDirectory,
 } from './holdfast-process.ts'
@@ -26,14 +27,26 @@ export async function startTlsNode(
   t: TestContext,
   words: readonly string[] = [],
   pair: Pair = pairOf('server'),
+  options: SpawnOptions = {},
 ): Promise<TlsNode> {
   const directory = await temporaryDirectory(t)
   const [data, tls] = [join(directory, 'data'), await createSecret(join(directory, 'tls'), pair)]
-  const process = await startNodeProcess(t, data, ['--client-tls-dir', tls, '--password', PASSWORD, ...words])
+  const process = await startNodeProcess(
+    t,
+    data,
+    ['--client-tls-dir', tls, '--password', PASSWORD, ...words],
+    options,
+  )
   const { redis, milvus, http, peer, eraft } = await readEndpointsJson(data)
   assert(milvus !== null)
   const ports = { redis: redis.port, milvus: milvus.port, http: http.port, peer: peer.port }
   return { ...ports, eraft: eraft?.port ?? 0, process, directory }
+}
+
+/** A node that presents an expired certificate. */
+export function startExpiredNode(t: TestContext): Promise<TlsNode> {
+  const environment = { NODE_OPTIONS: `--import=${import.meta.resolve('./ignore-expiry.ts')}` }
+  return startTlsNode(t, [], pairOf('expired'), { environment })
 }
 
 /** One request on a new connection; a POST if it has a body. */

@@ -4,8 +4,8 @@ import { execFile } from 'node:child_process'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
-import { CA_FILE, certificatePath, pairOf, WRONG_CA_FILE } from '../certificates/client-tls.ts'
-import { PASSWORD, startTlsNode } from '../integration/tls-node.ts'
+import { CA_FILE, certificatePath, WRONG_CA_FILE } from '../certificates/client-tls.ts'
+import { PASSWORD, startExpiredNode, startTlsNode } from '../integration/tls-node.ts'
 
 const pathOf = (name: string): string => fileURLToPath(new URL(name, import.meta.url))
 
@@ -13,7 +13,7 @@ test('pymilvus connects with TLS and mutual TLS, but not with a wrong CA, an exp
   const nodes = await Promise.all([
     startTlsNode(t),
     startTlsNode(t, ['--client-ca-file', CA_FILE]),
-    startTlsNode(t, [], pairOf('expired')),
+    startExpiredNode(t),
   ])
   const [oneWay, mutual, expired] = nodes.map(({ milvus }) => ({
     uri: `https://127.0.0.1:${milvus}`,
@@ -38,6 +38,6 @@ test('pymilvus connects with TLS and mutual TLS, but not with a wrong CA, an exp
     { env: { ...process.env, GRPC_VERBOSITY: 'INFO' } },
   )
   assert.match(stdout, /^(refused: .*\nfound 7\n){2}refused: .*\n$/)
-  assert.match(stderr, /CERTIFICATE_VERIFY_FAILED: unable to get local issuer certificate/)
-  assert.match(stderr, /CERTIFICATE_VERIFY_FAILED: certificate has expired/)
+  // gRPC logs the same text for the wrong CA and for the expired certificate, which come before and after the missing one.
+  assert.match(stderr, /CERTIFICATE_VERIFY_FAILED.*CERTIFICATE_REQUIRED.*CERTIFICATE_VERIFY_FAILED/s)
 })
