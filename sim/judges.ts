@@ -15,7 +15,7 @@ export const JUDGE_NAMES = ['raft', 'log', 'rot', 'scrub', 'moves', 'snapshots',
 export type JudgeName = (typeof JUDGE_NAMES)[number]
 
 /** What only some seeds draw: see `PlanLimits`. */
-export const EXTRAS = ['balancing', 'collections', 'upgrades', 'leaps', 'losses', 'wipes'] as const
+export const EXTRAS = ['balancing', 'collections', 'upgrades', 'leaps', 'losses', 'wipes', 'users'] as const
 export type Extra = (typeof EXTRAS)[number]
 
 const RAFT_STEPS = 4_000

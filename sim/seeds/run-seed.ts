@@ -26,6 +26,7 @@ import { REDIS_PORT, type SimNode } from '../cluster/sim-node.ts'
 import type { FaultKind } from '../faults/fault-plan.ts'
 import { Nemesis, type NemesisCounts } from '../faults/nemesis.ts'
 import { createSimObjectStore, type SimObjectStore } from '../object-store/object-store.ts'
+import { AccessClients } from '../workloads/access-clients.ts'
 import { CollectionUsers } from '../workloads/collection-users.ts'
 import {
   KEYS_PER_GROUP,
@@ -189,6 +190,7 @@ class SeedRun {
   readonly #serials: SerialClient[] = []
   readonly #limitClients: ValueLimitClient[] = []
   #scripts: ScriptClients | null = null
+  #access: AccessClients | null = null
   readonly #queues: QueueUsers[] = []
   #operator: SlotOperator | null = null
   #types: TypeClients | null = null
@@ -281,6 +283,7 @@ class SeedRun {
     reads.push(...this.#queues.map((queue) => queue.verify(servers[0] as Address)))
     await this.#until('every serial number and job is read', this.#serveMs, Promise.all(reads))
     await this.#until('the script ledger is read', this.#serveMs, this.#scripts?.checkLedger() ?? null)
+    await this.#until('every node checks logins', this.#serveMs, this.#access?.verify() ?? null)
     await this.#until('every node tells all rows', this.#serveMs, this.#collections?.readAll(nodes) ?? null)
     await this.#until('the keys of every type are read', this.#serveMs, this.#types?.verify() ?? null)
     await this.#until(
@@ -376,6 +379,7 @@ class SeedRun {
       this.#scripts = new ScriptClients(this.#cluster)
       this.#movedKeys.push(SCRIPT_COUNTER)
     }
+    if (this.#plan.hasUsers) this.#access = new AccessClients(this.#cluster)
     if (this.#plan.hasQueue) {
       this.#queues.push(new QueueUsers(world, random.fork('queue')))
       this.#movedKeys.push(QUEUE_KEY)
@@ -430,6 +434,7 @@ class SeedRun {
     const scripts = this.#scripts === null ? [] : [this.#scripts]
     const clients = [
       ...scripts,
+      ...(this.#access === null ? [] : [this.#access]),
       ...this.#clients,
       ...this.#serials,
       ...this.#queues,

@@ -29,6 +29,8 @@ export type SeedPlan = {
   readonly serials: SerialWorkload
   /** Lists and blocking pops: workloads/queue-users.ts. */
   readonly hasQueue: boolean
+  /** Changes of users, logins and open sessions: workloads/access-clients.ts. */
+  readonly hasUsers: boolean
   /** Clients of collections: workloads/collection-users.ts; null: there are none. */
   readonly collections: CollectionUsersWorkload | null
   readonly faults: FaultPlan
@@ -55,6 +57,8 @@ export type PlanLimits = {
   readonly losses?: boolean
   /** The same: whether a cluster of more than three nodes balances itself. */
   readonly balancing?: boolean
+  /** The same: whether clients change users and log in. */
+  readonly users?: boolean
   /** Wiped disks replace the faults that the seed draws. */
   readonly wipes?: boolean
 }
@@ -69,6 +73,7 @@ const SLOW_SYNC_BYTES_MIN = 64 * KIB
 /** Of seeds. */
 const COLLECTIONS_SHARE = 0.25
 const QUEUE_SHARE = 0.3
+const USERS_SHARE = 0.3
 const RARE_FAULT_SHARE = 0.1
 /** A seed with its healing takes no longer: what clocks drift apart by until then. */
 const RUN_SECONDS_MAX = 150
@@ -99,6 +104,7 @@ export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPl
     serialClients: random.between(1, 2),
     serials: drawSerials(random.fork('serials'), workload, faults),
     hasQueue: random.fork('queue').chance(QUEUE_SHARE),
+    hasUsers: limits.users ?? random.fork('users').chance(USERS_SHARE),
     collections: drawCollections(random.fork('collections'), limits.collections),
     faults,
     groupOptions: isSmall || mustCut ? smallGroupOptions(random.fork('limits'), mustCut) : {},
