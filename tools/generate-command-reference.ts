@@ -6,8 +6,9 @@ import { writeFile } from 'node:fs/promises'
 import { fileURLToPath } from 'node:url'
 import { REDIS_VERSION } from '../src/base/version.ts'
 import type { CommandInfo } from '../src/kv/command-info.ts'
+import { categoriesOf } from '../src/redis/acl/categories.ts'
+import { PRIVILEGES } from '../src/redis/acl/command-privileges.ts'
 import type { CatalogEntry } from '../src/redis/command-catalog.ts'
-import { categoriesOf } from '../src/redis/commands/command-replies.ts'
 import { REDIS_COMMANDS } from '../src/redis/redis-commands.ts'
 
 export const COMMAND_REFERENCE_PATH = fileURLToPath(new URL('../docs/reference/commands.md', import.meta.url))
@@ -45,7 +46,8 @@ byte for byte with a real redis-server in \`test/differential/\`. Commands that 
 \`ERR unknown command\`. Where a reply differs on purpose, \`test/differential/known-differences.test.ts\` says how and why.
 
 *Arguments* counts the command's name; "≥" means that more may follow. *Keys* are the positions of the keys
-(first, last, step); -1 is the last argument.
+(first, last, step); -1 is the last argument. *Categories* are those of [ACL rules](../redis-acl.md); **admin role** marks
+the commands that no rule can allow.
 ${sections.join('')}`
 }
 
@@ -62,7 +64,8 @@ function row(info: CommandInfo): string {
     keys === null ? '–' : `${keys.first}, ${keys.last}, ${keys.step}`,
     docs.complexity,
     docs.summary,
-    categoriesOf(info).join(' '),
+    categoriesOf(info).join(' ') +
+      (PRIVILEGES.get(info.name)?.kind === 'adminRole' ? ', **admin role**' : ''),
   ]
   return `| ${cells.map((cell) => cell.replaceAll('|', '\\|')).join(' | ')} |\n`
 }

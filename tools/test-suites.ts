@@ -44,6 +44,7 @@ const SWEEPS = [
   'src/kv/types/collection/tree.test.ts',
   'src/server/balance/balance-stories.test.ts',
   'src/server/monitoring/node-metrics.test.ts',
+  'src/server/redis/acl-stories.test.ts',
   'src/server/scripts/script-stories.test.ts',
   'src/storage/log/log-damage.test.ts',
   'src/storage/log/log-misread.test.ts',

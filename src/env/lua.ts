@@ -41,6 +41,9 @@ export type LuaJob =
   | ({ readonly kind: 'eval' } & Invocation)
   | ({ readonly kind: 'fcall'; readonly name: string } & Invocation)
 
+/** `redis.acl_check_cmd` calls the host with this name before its arguments. The reply is 1, 0 or an error. */
+export const ACL_CHECK_CALL = 'holdfast.acl.check'
+
 /** `call` executes `redis.call`. `log` levels are those of `redis.log`: 0 (debug) to 3 (warning). */
 export type LuaHost<Result> = {
   readonly call: (args: ByteString[]) => Result

@@ -59,6 +59,10 @@ test('the log form never changes', () => {
       { kind: 'client', args: ['get'], session: tag },
       '021030313233343536373839616263646566ac0202010103676574',
     ],
+    [
+      { kind: 'client', args: ['e'], session: null, caller: { user: 'u', address: 'a', rules: ['~k'] } },
+      '150301750161027e6b01010165',
+    ],
     [{ kind: 'advanceTime' }, '03'],
     [{ kind: 'expireDue', limit: 1000 }, '04e807'],
     [{ kind: 'collectGarbage', limit: 1 }, '0501'],
@@ -71,7 +75,19 @@ test('the log form never changes', () => {
 })
 
 test('unknown codes and absurd counts are malformed', () => {
-  for (const hex of ['00', '07', 'ff', '0100', '01ffffffff7f', '0201', '0400', '0500', '0600']) {
+  for (const hex of [
+    '00',
+    '07',
+    'ff',
+    '0100',
+    '01ffffffff7f',
+    '0201',
+    '0400',
+    '0500',
+    '0600',
+    '1501017503',
+    '15020175016103',
+  ]) {
     assert.throws(() => decodeCommand(new ByteReader(Buffer.from(hex, 'hex'))), MalformedBytes)
   }
 })

@@ -18,6 +18,7 @@
  *   14 requireVersion   version:varint (version 2)
  *   15 script result    slot:varint reply (reply-codec.ts), then a transaction of kind 7, 8, 13 or 20 (version 3)
  *   20 with databases   a command of kind 1, 2, 7, 8 or 13, then database:u8 for each watched key and command (version 3)
+ *   21 with caller      args (user, address, ACL rules), then a command of kind 1, 2, 7, 8, 13 or 20 (version 3)
  *   transaction := watches:varint (length:varint key revision:varint)* commands:varint args*
  *   args     := count:varint (length:varint bytes)*
  *
@@ -68,6 +69,7 @@ const CommandCode = {
   requireVersion: 14,
   scriptResult: 15,
   databases: 20,
+  caller: 21,
 } as const
 
 /** Whether the command uses a database other than 0. */
@@ -81,6 +83,10 @@ export function encodeCommand(command: KvCommand, writer: ByteWriter): void {
     writer.u8(CommandCode.scriptResult)
     writer.varint(command.script.slot)
     encodeReply(command.script.reply, writer)
+  }
+  if ((command.kind === 'client' || command.kind === 'transaction') && command.caller !== undefined) {
+    writer.u8(CommandCode.caller)
+    encodeArguments([command.caller.user, command.caller.address, ...command.caller.rules], writer)
   }
   if ((command.kind !== 'client' && command.kind !== 'transaction') || !namesDatabases(command)) {
     encodeWithLimit(command, writer)
@@ -155,12 +161,22 @@ function encodeWithLimit(command: KvCommand, writer: ByteWriter): void {
 
 export function decodeCommand(reader: ByteReader): KvCommand {
   const code = reader.u8()
+  if (code === CommandCode.caller) return decodeWithCaller(reader)
   if (code !== CommandCode.scriptResult) return decodeWithDatabases(code, reader)
   const script = { slot: reader.varint(), reply: decodeReply(reader) }
   if (script.slot > SLOT_COUNT) throw new MalformedBytes(`script result in slot ${script.slot}`)
   const command = decodeWithDatabases(reader.u8(), reader)
   if (command.kind !== 'transaction') throw new MalformedBytes(`script result on a ${command.kind} command`)
   return { ...command, script }
+}
+
+function decodeWithCaller(reader: ByteReader): KvCommand {
+  const [user = '', address, ...rules] = decodeArguments(reader)
+  if (address === undefined) throw new MalformedBytes('caller without an address')
+  const command = decodeWithDatabases(reader.u8(), reader)
+  if (command.kind !== 'client' && command.kind !== 'transaction')
+    throw new MalformedBytes(`caller on a ${command.kind} command`)
+  return { ...command, caller: { user, address, rules } }
 }
 
 function decodeWithDatabases(code: number, reader: ByteReader): KvCommand {

@@ -23,6 +23,18 @@ export type ClientCommand = {
   readonly session: SessionTag | null
   /** The gateway's value size limit (value-limit.ts). */
   readonly maxValueBytes?: number
+  readonly caller?: ScriptCaller
+}
+
+/**
+ * The user whose ACL rules restrict the scripts in a command. The gateway sends it to the leader, which logs only the
+ * effects of the scripts. Absent: no restriction.
+ */
+export type ScriptCaller = {
+  readonly user: string
+  /** `host:port` of the client. */
+  readonly address: string
+  readonly rules: readonly ByteString[]
 }
 
 /** MULTI … EXEC: all of `commands`, or none when a watched key was changed. Replies as EXEC does. */
@@ -38,6 +50,7 @@ export type TransactionCommand = {
   readonly maxValueBytes?: number
   /** Present if `commands` are the effects of a script, or of a transaction that contains one. */
   readonly script?: ScriptResult
+  readonly caller?: ScriptCaller
 }
 
 /** `reply` replaces the commands' replies. `slot` holds the session, and follows from the declared keys. */

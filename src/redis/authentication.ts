@@ -1,33 +1,54 @@
-/**
- * Passwords. There is one user, `default`, whose password is the configuration's `requirepass`;
- * with none set, everybody is `default`.
- */
-import type { Buffer } from 'node:buffer'
-import { createHash, timingSafeEqual } from 'node:crypto'
+/** Who a connection acts as, and the login behind AUTH and HELLO. */
+import type { Login, Origin, Principal } from '../auth/access.ts'
 import type { ByteString } from '../base/bytes.ts'
-import { DEFAULT_USER, type RedisSession } from './redis-session.ts'
+import { redisErrorLine } from '../base/error-edges.ts'
+import { error, type Reply } from '../kv/reply.ts'
+import { clientLine } from './commands/client-line.ts'
+import type { LateReply } from './redis-command-spec.ts'
+import { WRONG_PASSWORD } from './redis-errors.ts'
+import type { RedisSession } from './redis-session.ts'
 import type { ServerFacts } from './server-facts.ts'
 
-export function needsAuthentication(session: RedisSession, server: ServerFacts): boolean {
-  return !session.isAuthenticated && server.configuration.password !== ''
+/** Null until the connection authenticates, unless the node has no password. */
+export function principalOf(session: RedisSession, server: ServerFacts): Principal | null {
+  return session.principal ?? server.access.anonymous
 }
 
-/** Checks the pair and, when it is right, authenticates the session. */
-export function authenticate(
+export function needsAuthentication(session: RedisSession, server: ServerFacts): boolean {
+  return principalOf(session, server) === null
+}
+
+export function originOf({ remoteAddress }: { readonly remoteAddress: string }): Origin {
+  return { protocol: 'redis', address: remoteAddress.slice(0, remoteAddress.lastIndexOf(':')) }
+}
+
+/** Replies with `onSuccess()`. After a failure the connection keeps its previous user. */
+export function logIn(
   session: RedisSession,
   server: ServerFacts,
-  user: ByteString,
-  password: ByteString,
-): boolean {
-  const expected = server.configuration.password
-  if (user !== DEFAULT_USER) return false
-  if (expected !== '' && !timingSafeEqual(digest(password), digest(expected))) return false
-  session.user = user
-  session.isAuthenticated = true
-  return true
-}
-
-// Digests have one length, and comparing them in constant time gives away nothing of the password.
-function digest(password: ByteString): Buffer {
-  return createHash('sha256').update(password, 'latin1').digest()
+  [user, password]: readonly [user: ByteString, password: ByteString],
+  onSuccess: () => Reply,
+): Reply | LateReply {
+  const finish = (login: Login): Reply => {
+    if (login.kind === 'unavailable') return error(redisErrorLine(login.error))
+    if (login.kind === 'accepted') {
+      session.principal = login.principal
+      return onSuccess()
+    }
+    const client = clientLine(session, server.monotonicMs()).trimEnd()
+    // A name that matches no user may be a password in the wrong place.
+    const name = server.access.permissionsOf(user) === null ? '(unknown user)' : user
+    server.aclLog.add({
+      reason: 'auth',
+      context: 'toplevel',
+      object: session.lastCommand,
+      user: name,
+      client,
+    })
+    return WRONG_PASSWORD
+  }
+  const login = server.access.authenticate(user, password, originOf(session))
+  return login instanceof Promise
+    ? { kind: 'late', isBarrier: true, reply: login.then(finish) }
+    : finish(login)
 }

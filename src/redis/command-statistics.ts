@@ -42,8 +42,17 @@ const SLOW_ARGUMENTS_MAX = 32
 const SLOW_ARGUMENT_BYTES_MAX = 128
 const ERROR_PREFIXES_MAX = 128
 const SECOND_MS = 1_000
-/** They may carry passwords. */
-const SECRET_COMMANDS: ReadonlySet<string> = new Set(['auth', 'config|set', 'hello'])
+/** Their arguments may hold passwords, or URLs with credentials. */
+const SECRET_COMMANDS: ReadonlySet<string> = new Set([
+  'acl|dryrun',
+  'acl|setuser',
+  'auth',
+  'config|set',
+  'hello',
+  'holdfast.backup|create',
+  'holdfast.snapshot|restorebackup',
+  'holdfast.snapshot|restoreurl',
+])
 
 export type ExecutedCommand = { readonly info: CommandInfo; readonly args: readonly ByteString[] }
 

@@ -9,6 +9,7 @@ import { arityFits } from '../kv/command-keys.ts'
 import { wrongArity } from '../kv/errors.ts'
 import type { ErrorReply } from '../kv/reply.ts'
 import { needsLua } from '../kv/script/script-names.ts'
+import { isAudited } from './acl/command-privileges.ts'
 import type { CatalogEntry, CommandCatalog } from './command-catalog.ts'
 import { type KnownNames, makeKnownNames } from './known-names.ts'
 import { lowerCase } from './lower-case.ts'
@@ -23,6 +24,7 @@ export type TableEntry = CatalogEntry & {
   readonly isRead: boolean
   readonly mayBlock: boolean
   readonly allowedBeforeAuth: boolean
+  readonly isAudited: boolean
   /** Null when the command is no container. */
   readonly subcommandsByName: ReadonlyMap<string, TableEntry> | null
 }
@@ -30,7 +32,6 @@ export type TableEntry = CatalogEntry & {
 export interface CommandTable extends CommandCatalog {
   /** For the parser. */
   readonly knownNames: KnownNames
-  /** The command that `args` (at least one) call, or the error that says why there is none. */
   resolve(args: readonly ByteString[]): TableEntry | ErrorReply
 }
 
@@ -99,6 +100,7 @@ function makeEntry(
     isRead: run === null && info.flags.includes('readonly') && !needsLua(info.name),
     mayBlock: run === null && info.flags.includes('blocking'),
     allowedBeforeAuth: info.flags.includes('no_auth'),
+    isAudited: isAudited(info.name),
     subcommandsByName: byName.size === 0 ? null : byName,
   }
 }

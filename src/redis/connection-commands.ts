@@ -1,3 +1,4 @@
+import { ACL } from './commands/acl.ts'
 import { ASKING } from './commands/asking.ts'
 import { AUTH } from './commands/auth.ts'
 import { CLIENT } from './commands/client.ts'
@@ -41,6 +42,7 @@ import type { RedisCommandSpec } from './redis-command-spec.ts'
 
 /** The commands that a connection answers by itself. */
 export const CONNECTION_COMMANDS: readonly RedisCommandSpec[] = [
+  ACL,
   ASKING,
   AUTH,
   CLIENT,

@@ -1,7 +1,7 @@
 /** What a connection asks of the key machine. */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
-import type { ClientCommand, SessionTag, WatchedKey } from '../kv/command.ts'
+import type { ClientCommand, ScriptCaller, SessionTag, WatchedKey } from '../kv/command.ts'
 import type { CommandInfo } from '../kv/command-info.ts'
 import { kvCommands } from '../kv/command-table.ts'
 
@@ -16,6 +16,7 @@ export type ParsedCommand = {
   readonly mayBeStale: boolean
   /** The client's request id (HOLDFAST.ONCE). */
   readonly tag?: SessionTag
+  readonly caller?: ScriptCaller
 }
 
 /** What EXEC asks for: the reply is an array of as many replies, a nil array, or an error for all of it. */
@@ -25,12 +26,14 @@ export type ParsedTransaction = {
   readonly commands: readonly ParsedCommand[]
   /** The client's request id (HOLDFAST.ONCE). */
   readonly tag?: SessionTag
+  readonly caller?: ScriptCaller
 }
 
 export type DataRequest = ParsedCommand | ParsedTransaction
 
-export function clientCommandOf({ args, database = 0, tag }: ParsedCommand): ClientCommand {
+export function clientCommandOf({ args, database = 0, tag, caller }: ParsedCommand): ClientCommand {
   const session = tag ?? null
+  if (caller !== undefined) return { kind: 'client', args, database, session, caller }
   return database === 0 ? { kind: 'client', args, session } : { kind: 'client', args, database, session }
 }
 

@@ -6,7 +6,7 @@ import type { Reply } from '../kv/reply.ts'
 import type { QueuedCommand } from './client-transaction.ts'
 import type { TableEntry } from './command-table.ts'
 import { isPublish, type ParsedCommand } from './data-request.ts'
-import { isDeferred } from './redis-command-spec.ts'
+import { isDeferred, type LateReply, settle } from './redis-command-spec.ts'
 import type { RedisSession } from './redis-session.ts'
 import type { ServerFacts } from './server-facts.ts'
 
@@ -33,25 +33,43 @@ export function dataCommandsOf(queue: Queue, selected: number): readonly ParsedC
   })
 }
 
-/** Runs the connection's own commands and puts their replies among those of the state machine. */
+/**
+ * Runs the connection's own commands and puts their replies among those of the state machine. The result is late if
+ * one of the commands is, such as AUTH or ACL SETUSER.
+ */
 export function joinReplies(
   queue: Queue,
   replies: readonly Reply[],
   session: RedisSession,
   server: ServerFacts,
-): readonly Reply[] {
+): readonly Reply[] | LateReply {
+  const joined: Reply[] = []
   let next = 0
-  const joined = queue.map(({ entry, args }): Reply => {
-    if (typeof entry.run === 'function') {
+  const proceed = (): readonly Reply[] | Promise<readonly Reply[]> => {
+    while (joined.length < queue.length) {
+      const { entry, args } = queue[joined.length] as Queue[number]
+      if (typeof entry.run !== 'function') {
+        assert(entry.run === null && next < replies.length, 'EXEC has a reply for every command')
+        const reply = replies[next++] as Reply
+        const isSharded = entry.info.name === 'spublish'
+        joined.push(
+          isPublish(entry.info) ? server.subscriptions.receivers(args[1] as ByteString, isSharded) : reply,
+        )
+        continue
+      }
       const reply = entry.run(session, args, server)
-      assert(!isDeferred(reply), `${entry.info.name} can't be queued`)
-      return reply
+      if (isDeferred(reply)) {
+        assert(reply.kind === 'late' && reply.isBarrier === true, `${entry.info.name} can't be queued`)
+        return settle(reply).then((found) => {
+          joined.push(found)
+          return proceed()
+        })
+      }
+      joined.push(reply)
     }
-    assert(entry.run === null && next < replies.length, 'EXEC has a reply for every command')
-    const reply = replies[next++] as Reply
-    if (!isPublish(entry.info)) return reply
-    return server.subscriptions.receivers(args[1] as ByteString, entry.info.name === 'spublish')
-  })
-  assert(next === replies.length, 'EXEC has a command for every reply')
-  return joined
+    assert(next === replies.length, 'EXEC has a command for every reply')
+    return joined
+  }
+  const result = proceed()
+  return result instanceof Promise ? { kind: 'late', isBarrier: true, reply: result } : result
 }

@@ -1,7 +1,9 @@
 /** A command that is answered by the connection itself, without the key machine. */
 import type { ByteString } from '../base/bytes.ts'
+import { redisErrorLine } from '../base/error-edges.ts'
+import { toStorageError } from '../base/errors.ts'
 import type { CommandDocs, CommandFlag, CommandInfo } from '../kv/command-info.ts'
-import type { Reply } from '../kv/reply.ts'
+import { error, type Reply } from '../kv/reply.ts'
 import type { RedisSession } from './redis-session.ts'
 import type { ServerFacts } from './server-facts.ts'
 
@@ -12,8 +14,18 @@ export type RedisCommandHandler = (
   server: ServerFacts,
 ) => Reply | LateReply | Pushes
 
-/** Comes in its place among the replies; what is behind it is carried out meanwhile. Only of commands with `no_multi`. */
-export type LateReply = { readonly kind: 'late'; readonly reply: Promise<Reply> }
+/** Keeps its place among the replies. */
+export type LateReply = {
+  readonly kind: 'late'
+  readonly reply: Promise<Reply>
+  /** The connection's next command waits for it. Without this, the command must have the `no_multi` flag. */
+  readonly isBarrier?: true
+}
+
+/** Turns a rejection into an error reply. */
+export function settle({ reply }: LateReply): Promise<Reply> {
+  return reply.catch((thrown: unknown) => error(redisErrorLine(toStorageError(thrown))))
+}
 
 /** Out-of-band messages in place of a reply, sent once `ready` resolves. Only from commands with `no_multi`. */
 export type Pushes = {

@@ -338,12 +338,13 @@ describe('Redis connection: the end', () => {
 describe('Redis connection: authentication', () => {
   const NOAUTH = '-NOAUTH Authentication required.\r\n'
 
-  test('only the four doors are open without a password', () => {
+  test('only the four doors are open without a password', async () => {
     const server = createLooseServer(REDIS_COMMANDS, 'secret')
     const client = connectLoosely(server, echoKey)
     client.receive(request('GET', 'a') + request('PING') + request('CLIENT', 'ID') + request('INFO'))
     assert.equal(client.take(), NOAUTH.repeat(4))
     client.receive(request('AUTH', 'wrong') + request('AUTH', 'someone', 'secret'))
+    await client.settle()
     assert.equal(
       client.take(),
       '-WRONGPASS invalid username-password pair or user is disabled.\r\n'.repeat(2),

@@ -14,12 +14,10 @@
 import assert from 'node:assert/strict'
 import type { Buffer } from 'node:buffer'
 import type { ByteString } from '../base/bytes.ts'
-import { redisErrorLine } from '../base/error-edges.ts'
-import { toStorageError } from '../base/errors.ts'
 import type { SessionTag } from '../kv/command.ts'
 import type { CommandInfo } from '../kv/command-info.ts'
 import { type ErrorReply, error, isError, NIL_ARRAY, OK, type Reply } from '../kv/reply.ts'
-import { needsLua } from '../kv/script/script-names.ts'
+import { authorize, authorizeQueue, reauthorize, withCaller } from './acl/authorization.ts'
 import { needsAuthentication } from './authentication.ts'
 import {
   type BlockedCommand,
@@ -35,9 +33,9 @@ import type { DataRequest } from './data-request.ts'
 import { commandOf, dataCommandsOf, joinReplies } from './exec-queue.ts'
 import { ImmediateAnswers, type ImmediateReads } from './immediate-answers.ts'
 import { lowerCase } from './lower-case.ts'
-import { isDeferred, type LateReply, type Pushes } from './redis-command-spec.ts'
+import { isDelayedByPause } from './paused-request.ts'
+import { isDeferred, type LateReply, type Pushes, settle } from './redis-command-spec.ts'
 import {
-  AUTHENTICATION_REQUIRED,
   EXEC_ABORTED,
   EXEC_WITHOUT_MULTI,
   execAborted,
@@ -103,6 +101,8 @@ export interface RedisConnection {
   inputEnded(): void
   /** From now on a blocking command that finds no data closes the connection, so that the client retries elsewhere. */
   stopBlocking(): void
+  /** Call when the users have changed. Closes the connection, after the replies it is owed, if it lost its access. */
+  reauthorize(): void
   /** The socket is gone: answers that still come are dropped. */
   closed(): void
   /** True while the owner must not read from the client. */
@@ -211,6 +211,14 @@ class Connection implements RedisConnection {
     this.session.blocked?.interrupt(NIL_ARRAY)
   }
 
+  reauthorize(): void {
+    if (this.#state !== 'open' || reauthorize(this.session, this.#options.server)) return
+    this.#state = 'ending'
+    this.#options.server.subscriptions.removeAll(this.session)
+    this.stopBlocking()
+    this.#scheduleProceed()
+  }
+
   closed(): void {
     this.#state = 'closed'
     this.#replies.close()
@@ -266,14 +274,7 @@ class Connection implements RedisConnection {
   /** Whether CLIENT PAUSE lets it wait; it is then carried out when the pause is over. */
   #isPostponed(args: ByteString[]): boolean {
     const { server, table } = this.#options
-    // Nearly always: no clock is read for it.
-    if (server.clientPause.untilMs === 0) return false
-    const nowMs = server.monotonicMs()
-    if (!server.clientPause.holds(nowMs, true)) return false
-    const entry = table.resolve(args)
-    if (entry.kind === 'error' || entry.info.name === 'client|unpause') return false
-    const isWrite = entry.info.flags.includes('write') || entry.run === 'exec' || needsLua(entry.info.name)
-    if (!server.clientPause.holds(nowMs, isWrite)) return false
+    if (!isDelayedByPause(server, table, args)) return false
     this.#postponed = args
     this.#isBarred = true
     server.clientPause.wait(() => {
@@ -297,8 +298,9 @@ class Connection implements RedisConnection {
       return
     }
     session.lastCommand = entry.info.name
-    if (!entry.allowedBeforeAuth && this.#parser.isRestricted) {
-      this.#refuse(request, args, AUTHENTICATION_REQUIRED)
+    const denied = authorize(session, server, entry, args)
+    if (denied !== null) {
+      this.#refuse(request, args, denied)
     } else if (isRefusedWhileSubscribed(session, entry.info.name)) {
       this.#refuse(request, args, refusedWhileSubscribed(entry.info.name))
     } else if (session.transaction.queues(entry)) {
@@ -326,7 +328,12 @@ class Connection implements RedisConnection {
   }
 
   #once(request: number, words: readonly ByteString[]): void {
-    const tagged = parseOnce(words, this.#options.table, this.session.transaction.isOpen)
+    const { table, server } = this.#options
+    const parsed = parseOnce(words, table, this.session.transaction.isOpen)
+    const tagged =
+      parsed.kind === 'error'
+        ? parsed
+        : (authorize(this.session, server, parsed.entry, parsed.args) ?? parsed)
     if (tagged.kind === 'error') {
       this.#refuse(request, words.slice(ONCE_PREFIX_WORDS), tagged)
       return
@@ -337,13 +344,15 @@ class Connection implements RedisConnection {
     this.#tag = null
   }
 
-  #answerLate(request: number, command: ExecutedCommand, startedMs: number, { reply }: LateReply): void {
+  #answerLate(request: number, command: ExecutedCommand | null, startedMs: number, late: LateReply): void {
     const form = this.#form
-    const answer = (found: Reply): void => {
-      this.#record(command, startedMs, found)
-      this.#answer(request, form, found)
-    }
-    reply.then(answer, (thrown: unknown) => answer(error(redisErrorLine(toStorageError(thrown)))))
+    if (late.isBarrier) this.#isBarred = true
+    void settle(late).then((reply) => {
+      if (command !== null) this.#record(command, startedMs, reply)
+      if (late.isBarrier) this.#isBarred = false
+      // A barrier may have changed the protocol.
+      this.#answerHere(request, reply, late.isBarrier ? this.#form : form)
+    })
   }
 
   #answerWithPushes(request: number, command: ExecutedCommand, startedMs: number, pushes: Pushes): void {
@@ -368,7 +377,7 @@ class Connection implements RedisConnection {
     const form = this.#form
     this.#immediate.stop()
     this.#replies.put(request, 0, null)
-    this.session.blocked = this.#options.block(blocking, (reply) => {
+    const blocked = this.#options.block(blocking, (reply) => {
       this.session.blocked = null
       if (this.#state === 'closed') return
       // The wait is not latency.
@@ -377,6 +386,7 @@ class Connection implements RedisConnection {
       if (isAbandoned) this.#state = 'ending'
       this.#answer(this.#replies.take(), isAbandoned ? 0 : form, reply)
     })
+    this.session.blocked = { command: blocking.command, interrupt: (reply) => blocked.interrupt(reply) }
     if (!this.#mayBlock) this.stopBlocking()
   }
 
@@ -405,7 +415,8 @@ class Connection implements RedisConnection {
 
   #execute(request: DataRequest, respond: (reply: Reply) => void): void {
     this.#immediate.stop()
-    this.#options.execute(this.#tag === null ? request : { ...request, tag: this.#tag }, respond)
+    const tagged = this.#tag === null ? request : { ...request, tag: this.#tag }
+    this.#options.execute(withCaller(tagged, this.session), respond)
   }
 
   #startMs(): number {
@@ -445,12 +456,16 @@ class Connection implements RedisConnection {
       this.#answer(request, form, taken === null ? EXEC_WITHOUT_MULTI : EXEC_ABORTED)
       return
     }
-    const { queue, watches } = taken
+    const { watches } = taken
+    const queue = authorizeQueue(this.session, this.#options.server, taken.queue)
     const commands = dataCommandsOf(queue, this.session.database)
-    const join = (replies: readonly Reply[]): Reply =>
-      joinReplies(queue, replies, this.session, this.#options.server)
+    const finish = (replies: readonly Reply[], replyForm?: ReplyForm): void => {
+      const joined = joinReplies(queue, replies, this.session, this.#options.server)
+      if (isDeferred(joined)) this.#answerLate(request, null, startedMs, joined)
+      else this.#answerHere(request, joined, replyForm)
+    }
     if (commands.length === 0 && watches.length === 0) {
-      this.#answerHere(request, join([]))
+      finish([])
       return
     }
     // They may change what the requests behind EXEC mean: a name, the protocol.
@@ -459,7 +474,7 @@ class Connection implements RedisConnection {
       if (this.#state === 'closed') return
       this.#isBarred = false
       this.#record({ info, args: ['exec'] }, startedMs, reply)
-      if (Array.isArray(reply)) this.#answerHere(request, join(reply), form)
+      if (Array.isArray(reply)) finish(reply, form)
       else this.#answer(request, form, reply)
     })
   }
@@ -496,15 +511,12 @@ class Connection implements RedisConnection {
 
   #answer(request: number, form: ReplyForm, reply: Reply): void {
     if (this.#state === 'closed') return
-    if (isError(reply)) this.#countError(reply)
+    if (isError(reply)) {
+      this.#options.server.counters.errorReplies++
+      this.#options.server.statistics.recordError(reply.text)
+    }
     this.#replies.put(request, form, reply)
     if (!this.#isParsing) this.#scheduleProceed()
-  }
-
-  #countError(reply: ErrorReply): void {
-    const { counters, statistics } = this.#options.server
-    counters.errorReplies++
-    statistics.recordError(reply.text)
   }
 
   #flush(): void {

@@ -1,14 +1,15 @@
 /** What a Redis connection remembers between commands. Owned by one connection; lost with it. */
 
 import assert from 'node:assert/strict'
+import type { Principal } from '../auth/access.ts'
+import { DEFAULT_USER } from '../auth/model.ts'
 import type { ByteString } from '../base/bytes.ts'
 import type { BlockedCommand } from './blocking-request.ts'
 import { ClientTransaction } from './client-transaction.ts'
 import type { CatalogEntry } from './command-catalog.ts'
+import type { ExecutedCommand } from './command-statistics.ts'
 import type { RespVersion } from './resp-encoder.ts'
 import type { Subscriber } from './subscriptions.ts'
-
-export const DEFAULT_USER = 'default'
 
 export type RedisSession<Entry extends CatalogEntry = CatalogEntry> = Subscriber & {
   /** Counts up from 1 for the life of the process; never used twice. */
@@ -24,11 +25,11 @@ export type RedisSession<Entry extends CatalogEntry = CatalogEntry> = Subscriber
   name: ByteString
   libraryName: ByteString
   libraryVersion: ByteString
-  user: string
-  isAuthenticated: boolean
+  /** Null until the connection authenticates. */
+  principal: Principal | null
   database: number
   /** Null unless the client waits in a blocking command. */
-  blocked: BlockedCommand | null
+  blocked: (BlockedCommand & { readonly command: ExecutedCommand }) | null
   /** For CLIENT LIST: `get`, `client|info`; empty before the first command. */
   lastCommand: string
   readonly transaction: ClientTransaction<Entry>
@@ -45,8 +46,8 @@ export type RedisSessionSetup = {
   readonly remoteAddress: string
   readonly localAddress: string
   readonly nowMs: number
-  /** True when no password is set: such a connection stays valid if one is set later, as in Redis. */
-  readonly isAuthenticated: boolean
+  /** `default` if no password is set: such a connection stays valid if one is set later, as in Redis. */
+  readonly principal: Principal | null
 }
 
 export function createRedisSession<Entry extends CatalogEntry>(
@@ -62,8 +63,7 @@ export function createRedisSession<Entry extends CatalogEntry>(
     name: '',
     libraryName: '',
     libraryVersion: '',
-    user: DEFAULT_USER,
-    isAuthenticated: setup.isAuthenticated,
+    principal: setup.principal,
     database: 0,
     blocked: null,
     subscribed: null,
@@ -74,4 +74,8 @@ export function createRedisSession<Entry extends CatalogEntry>(
     transaction: new ClientTransaction(),
     closesAfterReply: false,
   }
+}
+
+export function userOf({ principal }: RedisSession): string {
+  return principal?.name ?? DEFAULT_USER
 }

@@ -3,10 +3,12 @@
  * they may ask of it. `server` implements it; tests fake it. All calls are synchronous and cheap.
  */
 
+import type { Access } from '../auth/access.ts'
 import type { ByteString } from '../base/bytes.ts'
 import type { StorageError } from '../base/errors.ts'
 import type { DatabaseCounts } from '../kv/key-counts.ts'
 import type { ErrorReply, Reply } from '../kv/reply.ts'
+import type { AclLog } from './acl/acl-log.ts'
 import type { ClientPause, PauseMode } from './client-pause.ts'
 import type { ClusterView } from './cluster-view.ts'
 import type { CommandCatalog } from './command-catalog.ts'
@@ -20,12 +22,16 @@ export interface ServerFacts {
   readonly commands: CommandCatalog
   readonly configuration: RedisConfiguration
   readonly identity: ServerIdentity
+  readonly access: Access
+  readonly aclLog: AclLog
   /** Counted by the connections themselves. */
   readonly counters: RedisCounters
   readonly statistics: CommandStatistics
   readonly clientPause: ClientPause
   readonly subscriptions: Subscriptions
   readonly pubsub: ClusterPubSub
+  /** Bytes from a cryptographic source, in hexadecimal. */
+  readonly secretHex: (bytes: number) => string
   wallMs(): number
   monotonicMs(): number
   role(): 'master' | 'replica'

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, test } from 'node:test'
 import { createClient } from 'redis'
-import { categoriesOf } from '../../src/redis/commands/command-replies.ts'
+import { categoriesOf } from '../../src/redis/acl/categories.ts'
 import { REDIS_COMMANDS } from '../../src/redis/redis-commands.ts'
 import { type RunningServer, redisServerMissing, startRedisServer } from './redis-server.ts'
 

@@ -4,10 +4,12 @@
  */
 
 import { Buffer } from 'node:buffer'
+import { createMemoryAccess } from '../../sim/access/memory-access.ts'
 import type { ByteString } from '../../src/base/bytes.ts'
 import { OperationLatencies } from '../../src/base/operation-latencies.ts'
 import { matchesGlob } from '../../src/kv/glob.ts'
 import { NIL_ARRAY, type Reply } from '../../src/kv/reply.ts'
+import { AclLog } from '../../src/redis/acl/acl-log.ts'
 import { isEmptyReply } from '../../src/redis/blocking-request.ts'
 import { ClientPause } from '../../src/redis/client-pause.ts'
 import { CommandStatistics } from '../../src/redis/command-statistics.ts'
@@ -29,6 +31,16 @@ export type LooseServer = ServerFacts & {
   nowMs: number
 }
 
+const IDENTITY: ServerFacts['identity'] = {
+  holdfastVersion: '0.1.0',
+  nodeId: 'n1',
+  runId: 'a'.repeat(40),
+  processId: 1234,
+  redisPort: 6379,
+  operatingSystem: 'Linux',
+  startedAtMonotonicMs: 1000,
+}
+
 function localPubSub(subscriptions: Subscriptions): ServerFacts['pubsub'] {
   return {
     startListening: () => null,
@@ -43,26 +55,22 @@ export function createLooseServer(table: CommandTable, password: ByteString = ''
   const open = new Map<number, RedisSession>()
   const closedIds: number[] = []
   const subscriptions = new Subscriptions()
+  const configuration = createRedisConfiguration({
+    host: '127.0.0.1',
+    port: () => 6379,
+    dataDirectory: '/data',
+    password,
+  })
   return {
     open,
     closedIds,
     nowMs: 5000,
     commands: table,
-    configuration: createRedisConfiguration({
-      host: '127.0.0.1',
-      port: () => 6379,
-      dataDirectory: '/data',
-      password,
-    }),
-    identity: {
-      holdfastVersion: '0.1.0',
-      nodeId: 'n1',
-      runId: 'a'.repeat(40),
-      processId: 1234,
-      redisPort: 6379,
-      operatingSystem: 'Linux',
-      startedAtMonotonicMs: 1000,
-    },
+    configuration,
+    access: createMemoryAccess({ password: () => configuration.password }),
+    aclLog: new AclLog(() => 1_700_000_000_123),
+    secretHex: (bytes) => 'ab'.repeat(bytes),
+    identity: IDENTITY,
     counters: createRedisCounters(),
     statistics: new CommandStatistics(
       () => ({ slowerThanUs: 10_000, entriesMax: 128 }),
@@ -125,6 +133,8 @@ export type LooseConnection = {
   bufferedBytes: number
   receive(bytes: ByteString): void
   endTurn(): void
+  /** Ends turns until no reply is owed. For commands that wait for promises, such as AUTH. */
+  settle(): Promise<void>
   /** Whether anything waits for the end of a turn, or for a later one. */
   readonly isWaiting: boolean
   /** Everything written since the last call. */
@@ -142,7 +152,7 @@ export function connectLoosely(
     remoteAddress: `127.0.0.1:${40_000 + id}`,
     localAddress: '127.0.0.1:6379',
     nowMs: server.monotonicMs(),
-    isAuthenticated: server.configuration.password === '',
+    principal: server.access.anonymous,
   })
   server.open.set(id, session)
   let turnEnds: (() => void)[] = []
@@ -155,6 +165,12 @@ export function connectLoosely(
       const due = turnEnds
       turnEnds = []
       for (const run of due) run()
+    },
+    settle: async () => {
+      while (connection.owedReplies > 0 || loose.isWaiting) {
+        await Promise.resolve()
+        loose.endTurn()
+      }
     },
     get isWaiting() {
       return turnEnds.length > 0

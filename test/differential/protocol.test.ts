@@ -47,7 +47,7 @@ function makeExecutor(): Executor {
   }
 }
 
-function ours(bytes: ByteString, cutEvery: number, password: ByteString): Exchange {
+async function ours(bytes: ByteString, cutEvery: number, password: ByteString): Promise<Exchange> {
   const executor = makeExecutor()
   const transact: TransactionExecutor = ({ commands }, respond) => {
     const replies: Reply[] = []
@@ -57,6 +57,7 @@ function ours(bytes: ByteString, cutEvery: number, password: ByteString): Exchan
   const client = connectLoosely(createLooseServer(REDIS_COMMANDS, password), executor, { transact })
   const stream = ENDLESS.includes(bytes) ? bytes : bytes + PROBE.request
   for (let at = 0; at < stream.length; at += cutEvery) client.receive(stream.slice(at, at + cutEvery))
+  if (!client.events.includes('destroy')) await client.settle()
   const received = client.take()
   const isClosed = client.events.includes('end') || client.events.includes('destroy')
   return isClosed || !received.endsWith(PROBE.reply)
@@ -99,7 +100,7 @@ describe('the same bytes as redis-server', { skip: missing ?? false }, () => {
       ? [1, 7, Number.MAX_SAFE_INTEGER]
       : [Number.MAX_SAFE_INTEGER]) {
       assert.deepEqual(
-        normalise(ours(first + bytes, cutEvery, password)),
+        normalise(await ours(first + bytes, cutEvery, password)),
         theirs,
         JSON.stringify(bytes.slice(0, 200)),
       )

@@ -6,6 +6,7 @@
  * which scripts cannot use because it refuses to nest.
  */
 import { REDIS_VERSION } from '../../base/version.ts'
+import { ACL_CHECK_CALL } from '../../env/lua.ts'
 import { Tag } from './lua-values.ts'
 import { NUMBER_LIBRARIES } from './prelude-numbers.ts'
 
@@ -175,10 +176,8 @@ function redis.set_repl(...)
   if select('#', ...) ~= 1 then raise('redis.set_repl() requires one argument.') end
   if (...) ~= 3 then raise('redis.set_repl() accepts only REPL_ALL: every write is replicated') end
 end
-function redis.acl_check_cmd(name)
-  if name == nil then raise('Please specify at least one argument for this redis lib call') end
-  return true
-end
+local call = redis.call
+function redis.acl_check_cmd(...) return call('${ACL_CHECK_CALL}', ...) == 1 end
 function redis.breakpoint() return false end
 function redis.debug() end
 

@@ -5,7 +5,7 @@ import { parseInteger } from '../../kv/integers.ts'
 import { type ErrorReply, error, OK } from '../../kv/reply.ts'
 import { lowerCase } from '../lower-case.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
-import { DEFAULT_USER, type RedisSession } from '../redis-session.ts'
+import { type RedisSession, userOf } from '../redis-session.ts'
 import type { ServerFacts } from '../server-facts.ts'
 import { filterOfType } from './client-list.ts'
 
@@ -26,7 +26,7 @@ export const CLIENT_KILL: RedisCommandSpec = {
       const address = args[2] as ByteString
       return kill(session, server, (other) => other.remoteAddress === address) === 0 ? NO_SUCH_CLIENT : OK
     }
-    const filter = readFilters(args)
+    const filter = readFilters(args, server)
     if ('kind' in filter) return filter
     return kill(session, server, (other) => {
       if (filter.skipsCaller && other === session) return false
@@ -52,7 +52,7 @@ function kill(
 type Condition = (session: RedisSession) => boolean
 type KillFilter = { readonly skipsCaller: boolean; readonly conditions: readonly Condition[] }
 
-function readFilters(args: readonly ByteString[]): KillFilter | ErrorReply {
+function readFilters(args: readonly ByteString[], server: ServerFacts): KillFilter | ErrorReply {
   const conditions: Condition[] = []
   let skipsCaller = true
   for (let index = 2; index < args.length; index += 2) {
@@ -64,7 +64,7 @@ function readFilters(args: readonly ByteString[]): KillFilter | ErrorReply {
       if (answer !== 'yes' && answer !== 'no') return SYNTAX_ERROR
       skipsCaller = answer === 'yes'
     } else {
-      const condition = readCondition(option, value)
+      const condition = readCondition(option, value, server)
       if (typeof condition !== 'function') return condition
       conditions.push(condition)
     }
@@ -72,7 +72,7 @@ function readFilters(args: readonly ByteString[]): KillFilter | ErrorReply {
   return { skipsCaller, conditions }
 }
 
-function readCondition(option: string, value: ByteString): Condition | ErrorReply {
+function readCondition(option: string, value: ByteString, server: ServerFacts): Condition | ErrorReply {
   if (option === 'id') {
     const id = parseInteger(value)
     return id === null || id < 1 ? BAD_ID : (session) => session.id === Number(id)
@@ -80,8 +80,8 @@ function readCondition(option: string, value: ByteString): Condition | ErrorRepl
   if (option === 'addr') return (session) => session.remoteAddress === value
   if (option === 'laddr') return (session) => session.localAddress === value
   if (option === 'user') {
-    if (value !== DEFAULT_USER) return error(`ERR No such user '${value}'`)
-    return (session) => session.user === value
+    if (server.access.permissionsOf(value) === null) return error(`ERR No such user '${value}'`)
+    return (session) => userOf(session) === value
   }
   if (option !== 'type') return SYNTAX_ERROR
   return filterOfType(value)

@@ -1,5 +1,5 @@
 import type { ByteString } from '../../base/bytes.ts'
-import type { RedisSession } from '../redis-session.ts'
+import { type RedisSession, userOf } from '../redis-session.ts'
 
 /**
  * One connection as CLIENT LIST shows it, with its line end. Redis' fields and order; sizes of
@@ -21,7 +21,7 @@ export function clientLine(session: RedisSession, nowMs: number): ByteString {
     ['multi', session.transaction.queuedCommands],
     ['events', 'r'],
     ['cmd', session.lastCommand === '' ? 'NULL' : session.lastCommand],
-    ['user', session.user],
+    ['user', userOf(session)],
     ['redir', -1],
     ['resp', session.protocol],
     ['lib-name', session.libraryName],

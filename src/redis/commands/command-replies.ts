@@ -1,6 +1,7 @@
 /** Commands described as Redis' COMMAND INFO and COMMAND DOCS describe them. */
-import type { CommandFlag, CommandInfo } from '../../kv/command-info.ts'
+import type { CommandInfo } from '../../kv/command-info.ts'
 import type { Reply } from '../../kv/reply.ts'
+import { categoriesOf } from '../acl/categories.ts'
 import type { CatalogEntry } from '../command-catalog.ts'
 
 /** Ten fields: name, arity, flags, first key, last key, step, ACL categories, tips, key specifications, subcommands. */
@@ -43,27 +44,6 @@ function docsOf(info: CommandInfo, subcommands: readonly CommandInfo[]): Reply {
     ])
   }
   return { kind: 'map', entries }
-}
-
-const CATEGORY_OF_FLAG: Readonly<Partial<Record<CommandFlag, readonly string[]>>> = {
-  write: ['@write'],
-  readonly: ['@read'],
-  admin: ['@admin', '@dangerous'],
-  pubsub: ['@pubsub'],
-  fast: ['@fast'],
-  blocking: ['@blocking'],
-}
-
-/** ACL categories: those that follow from the flags, and the command's own. */
-export function categoriesOf(info: CommandInfo): string[] {
-  const categories = new Set(info.categories)
-  for (const flag of info.flags) {
-    for (const category of CATEGORY_OF_FLAG[flag] ?? []) categories.add(category)
-  }
-  // As in Redis, a read-only script is not in @read: granting reads must not grant scripts.
-  if (categories.has('@scripting')) categories.delete('@read')
-  if (!info.flags.includes('fast')) categories.add('@slow')
-  return [...categories].sort()
 }
 
 /** What a command does to its keys, only roughly. */

@@ -4,6 +4,7 @@ import { arityFits, commandKeys } from '../../kv/command-keys.ts'
 import { SYNTAX_ERROR } from '../../kv/errors.ts'
 import { matchesGlob } from '../../kv/glob.ts'
 import { error, type Reply } from '../../kv/reply.ts'
+import { categoriesOf } from '../acl/categories.ts'
 import type { CatalogEntry, CommandCatalog } from '../command-catalog.ts'
 import { lowerCase } from '../lower-case.ts'
 import {
@@ -12,7 +13,7 @@ import {
   type RedisCommandHandler,
   type RedisCommandSpec,
 } from '../redis-command-spec.ts'
-import { categoriesOf, docsReply, infoReply, keyAccess } from './command-replies.ts'
+import { docsReply, infoReply, keyAccess } from './command-replies.ts'
 
 const NO_SUCH_COMMAND = error('ERR Invalid command specified')
 const NO_KEYS = error('ERR The command has no key arguments')

@@ -4,11 +4,14 @@ import type { CommandFlag } from '../../kv/command-info.ts'
 import { SYNTAX_ERROR, wrongArity } from '../../kv/errors.ts'
 import { matchesGlob } from '../../kv/glob.ts'
 import { error, OK, type Reply } from '../../kv/reply.ts'
+import { isAdmin, requireAdminRole } from '../acl/authorization.ts'
 import { lowerCase } from '../lower-case.ts'
 import { describeCommand, helpReply, type RedisCommandSpec } from '../redis-command-spec.ts'
 import type { ServerFacts } from '../server-facts.ts'
 
 const ADMIN_FLAGS: readonly CommandFlag[] = ['admin', 'noscript', 'loading', 'stale']
+/** The password of the built-in admins. Reading or setting it would make any user an admin. */
+const ADMIN_PASSWORD = 'requirepass'
 const NO_CONFIG_FILE = error('ERR The server is running without a config file')
 
 const CONFIG_GET: RedisCommandSpec = {
@@ -22,7 +25,7 @@ const CONFIG_GET: RedisCommandSpec = {
     group: 'server',
     complexity: 'O(N) where N is the number of parameters',
   }),
-  run: (_session, args, server) => {
+  run: (session, args, server) => {
     const shown = new Map<string, readonly [name: ByteString, value: ByteString]>()
     for (const pattern of args.slice(2)) {
       for (const entry of matching(pattern, server)) {
@@ -30,6 +33,7 @@ const CONFIG_GET: RedisCommandSpec = {
         if (!shown.has(name)) shown.set(name, entry)
       }
     }
+    if (!isAdmin(session, server)) shown.delete(ADMIN_PASSWORD)
     return { kind: 'map', entries: [...shown.values()] } satisfies Reply
   },
 }
@@ -57,12 +61,15 @@ const CONFIG_SET: RedisCommandSpec = {
     group: 'server',
     complexity: 'O(N) where N is the number of parameters given',
   }),
-  run: (_session, args, server) => {
+  run: (session, args, server) => {
     if (args.length % 2 !== 0) return SYNTAX_ERROR
     const changes: [string, ByteString][] = []
     for (let index = 2; index < args.length; index += 2) {
       changes.push([args[index] as ByteString, args[index + 1] as ByteString])
     }
+    const setsPassword = changes.some(([name]) => lowerCase(name) === ADMIN_PASSWORD)
+    const denied = setsPassword ? requireAdminRole(session, server, CONFIG_SET.info) : null
+    if (denied !== null) return denied
     const fault = server.configuration.set(changes)
     if (fault === null) {
       if (changes.some(([name]) => lowerCase(name) === 'notify-keyspace-events'))

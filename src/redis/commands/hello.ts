@@ -3,11 +3,11 @@ import type { ByteString } from '../../base/bytes.ts'
 import { REDIS_VERSION } from '../../base/version.ts'
 import { parseInteger } from '../../kv/integers.ts'
 import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
-import { authenticate, needsAuthentication } from '../authentication.ts'
+import { logIn, needsAuthentication } from '../authentication.ts'
 import { isClientName } from '../client-name.ts'
 import { lowerCase } from '../lower-case.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
-import { BAD_CLIENT_NAME, WRONG_PASSWORD } from '../redis-errors.ts'
+import { BAD_CLIENT_NAME } from '../redis-errors.ts'
 import type { RedisSession } from '../redis-session.ts'
 import type { ServerFacts } from '../server-facts.ts'
 
@@ -33,14 +33,13 @@ export const HELLO: RedisCommandSpec = {
     if (wanted !== 2 && wanted !== 3) return NO_SUCH_PROTOCOL
     const options = readOptions(args)
     if ('kind' in options) return options
-    if (options.credentials !== null) {
-      const [user, password] = options.credentials
-      if (!authenticate(session, server, user, password)) return WRONG_PASSWORD
+    const accept = (): Reply => {
+      if (options.name !== null) session.name = options.name
+      session.protocol = wanted
+      return greeting(session, server)
     }
-    if (needsAuthentication(session, server)) return NOT_AUTHENTICATED
-    if (options.name !== null) session.name = options.name
-    session.protocol = wanted
-    return greeting(session, server)
+    if (options.credentials !== null) return logIn(session, server, options.credentials, accept)
+    return needsAuthentication(session, server) ? NOT_AUTHENTICATED : accept()
   },
 }
 

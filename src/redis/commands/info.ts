@@ -139,6 +139,10 @@ function statsFields(server: ServerFacts): Field[] {
     ['pubsubshard_channels', server.subscriptions.names('shard').length],
     ['client_output_buffer_limit_disconnections', counters.slowSubscribersClosed],
     ['total_error_replies', counters.errorReplies],
+    ['acl_access_denied_auth', server.aclLog.totals.auth],
+    ['acl_access_denied_cmd', server.aclLog.totals.command],
+    ['acl_access_denied_key', server.aclLog.totals.key],
+    ['acl_access_denied_channel', server.aclLog.totals.channel],
   ]
 }
 

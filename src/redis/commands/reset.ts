@@ -1,7 +1,6 @@
 /** RESET: the connection as it was when it was opened. */
 import { status } from '../../kv/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
-import { DEFAULT_USER } from '../redis-session.ts'
 
 const RESET_DONE = status('RESET')
 
@@ -22,8 +21,7 @@ export const RESET: RedisCommandSpec = {
     session.takesOldReads = false
     session.protocol = 2
     session.name = ''
-    session.user = DEFAULT_USER
-    session.isAuthenticated = server.configuration.password === ''
+    session.principal = server.access.anonymous
     return RESET_DONE
   },
 }

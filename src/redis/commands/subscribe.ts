@@ -66,6 +66,17 @@ export const SUBSCRIPTION_COMMANDS: readonly RedisCommandSpec[] = [
   ...commandsOf('s', 'shard', 'shard channels'),
 ]
 
+function infoOf(name: string): CommandInfo {
+  return (SUBSCRIPTION_COMMANDS.find(({ info }) => info.name === name) as RedisCommandSpec).info
+}
+
+/** The command that creates each kind of subscription. */
+export const SUBSCRIBE_COMMANDS: Readonly<Record<SubscriptionKind, CommandInfo>> = {
+  channel: infoOf('subscribe'),
+  pattern: infoOf('psubscribe'),
+  shard: infoOf('ssubscribe'),
+}
+
 const ALLOWED_WHILE_SUBSCRIBED: ReadonlySet<string> = new Set([
   ...SUBSCRIPTION_COMMANDS.map(({ info }) => info.name),
   'ping',

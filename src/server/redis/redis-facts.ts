@@ -1,6 +1,7 @@
 /** What the connection-level Redis commands may know of this node (redis/server-facts.ts). */
 import type { OperationLatencies } from '../../base/operation-latencies.ts'
 import type { Clock } from '../../env/clock.ts'
+import { AclLog } from '../../redis/acl/acl-log.ts'
 import { ClientPause } from '../../redis/client-pause.ts'
 import { CommandStatistics } from '../../redis/command-statistics.ts'
 import type { CommandTable } from '../../redis/command-table.ts'
@@ -20,6 +21,8 @@ export type RedisFactsOptions = {
   readonly configuration: RedisConfiguration
   readonly latencies: OperationLatencies
   readonly identity: ServerIdentity
+  readonly access: ServerFacts['access']
+  readonly secretHex: ServerFacts['secretHex']
   readonly service: () => RedisService
   readonly status: () => NodeStatus
   readonly isLoading: () => boolean
@@ -52,6 +55,9 @@ export function makeRedisFacts(options: RedisFactsOptions): ServerFacts {
     commands: options.table,
     configuration: options.configuration,
     identity: options.identity,
+    access: options.access,
+    secretHex: options.secretHex,
+    aclLog: new AclLog(() => options.clock.wallMs()),
     counters: createRedisCounters(),
     statistics: new CommandStatistics(
       () => options.configuration.slowLog,

@@ -109,6 +109,11 @@ export class RedisService {
     return (request, respond) => order.add(request, isWriteRequest(request), respond)
   }
 
+  /** Applies a change of the users to the open connections. */
+  reauthorize(): void {
+    for (const { protocol } of this.#clients.values()) protocol.reauthorize()
+  }
+
   closeSession(id: number): void {
     this.#clients.get(id)?.connection.destroy()
   }
@@ -179,7 +184,7 @@ export class RedisService {
       remoteAddress: `${connection.remote.host}:${connection.remote.port}`,
       localAddress: `${this.address.host}:${this.address.port}`,
       nowMs: clock.monotonicMs(),
-      isAuthenticated: facts.configuration.password === '',
+      principal: facts.access.anonymous,
     })
     const protocol = this.#makeProtocol(connection, session)
     this.#clients.set(session.id, { session, connection, protocol })
@@ -368,17 +373,19 @@ function operationOf(
   const lane = isWrite ? lanes.of(group) : null
   if (request.kind === 'command') {
     const { args, mayBeStale } = request
-    const bytes = bytesOf(args)
+    const bytes = bytesOf(args) + callerBytes(request)
     if (marked !== undefined) return { group, isWrite, command: marked, bytes, lane, isTagged: true }
     return { group, isWrite, command: clientCommandOf(request), bytes, lane, mayBeStale }
   }
   const { watches } = request
   const commands = request.commands.map(({ args }) => args)
   let bytes = bytesOf(watches.map(({ key }) => key)) + watches.length * WATCH_OVERHEAD_BYTES
+  bytes += callerBytes(request)
   for (const args of commands) bytes += bytesOf(args)
   if (marked !== undefined) return { group, isWrite, command: marked, bytes, lane, isTagged: true }
   const databases = request.commands.map(({ database = 0 }) => database)
-  const command = { kind: 'transaction', watches, commands, session: request.tag ?? null } as const
+  const caller = request.caller === undefined ? {} : { caller: request.caller }
+  const command = { kind: 'transaction', watches, commands, session: request.tag ?? null, ...caller } as const
   return {
     group,
     isWrite,
@@ -386,6 +393,10 @@ function operationOf(
     bytes,
     lane,
   }
+}
+
+function callerBytes({ caller }: DataRequest): number {
+  return caller === undefined ? 0 : bytesOf(caller.rules)
 }
 
 function bytesOf(args: readonly ByteString[]): number {

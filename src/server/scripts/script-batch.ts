@@ -155,7 +155,7 @@ class Pass {
     const run = (args: readonly ByteString[], database = 0): Promise<Reply> =>
       needsLua(args[0] as ByteString)
         ? this.#parts.commands.evaluate(
-            { state, effects, ownership, database, functions: this.#functions },
+            { state, effects, ownership, database, caller: request.caller, functions: this.#functions },
             args,
           )
         : state.settle(() => effects.execute(args, database))

@@ -1,14 +1,17 @@
 /** `redis.call` for one attempt of a script: checks each command, and executes it on the attempt's staged state. */
 import type { ByteString } from '../../base/bytes.ts'
+import { ACL_CHECK_CALL } from '../../env/lua.ts'
 import type { CommandInfo } from '../../kv/command-info.ts'
 import { kvCommands } from '../../kv/command-table.ts'
 import { parseDatabase } from '../../kv/databases.ts'
 import { type ErrorReply, error, OK, type Reply, status } from '../../kv/reply.ts'
 import { isAboutAllKeys, isScan, slotsOfCommand } from '../../kv/slots/command-slots.ts'
 import { isOutOfScope, SLOTS_ARE_ELSEWHERE } from '../../kv/slots/out-of-scope.ts'
+import { deniedInScript } from '../../redis/acl/denial.ts'
 import { REDIS_COMMANDS } from '../../redis/redis-commands.ts'
 import { dataCommandVersion } from '../upgrade/command-versions.ts'
 import { type Effects, isPublication } from './effects.ts'
+import type { CallerCheck, ScriptDenial } from './script-permissions.ts'
 
 /** Which slots belong to the group that runs the script. */
 export type Ownership = { readonly hasAllSlots: boolean; readonly hasSlot: (slot: number) => boolean }
@@ -24,30 +27,49 @@ const NON_LOCAL_KEY = error(
     'Give all keys of the script one hash tag, as in {queue}:jobs',
 )
 const ALL_GROUPS = error('ERR Script called a command that spans all groups; nothing was changed')
+const INVALID_CHECK = error('ERR Invalid command passed to redis.acl_check_cmd()')
+const WRONG_CHECK_ARITY = error('ERR Wrong number of args for redis.acl_check_cmd()')
+/** A script can catch denials in a loop. */
+const REPORTED_DENIALS_MAX = 16
 
 export class ScriptCalls {
   readonly effects: Effects
   readonly #ownership: Ownership
   readonly #isReadOnly: boolean
+  readonly #check: CallerCheck
   #database: number
+  readonly denials: ScriptDenial[] = []
   /** Why the script must end without any effect. */
   abort: ErrorReply | null = null
 
-  constructor(effects: Effects, ownership: Ownership, database: number, isReadOnly: boolean) {
+  constructor(
+    effects: Effects,
+    ownership: Ownership,
+    database: number,
+    isReadOnly: boolean,
+    check: CallerCheck,
+  ) {
     this.effects = effects
     this.#ownership = ownership
     this.#database = database
     this.#isReadOnly = isReadOnly
+    this.#check = check
   }
 
   /** Undefined if something is not in memory. The caller checks `abort` afterwards. */
   call(sent: readonly ByteString[]): Reply | undefined {
     if (sent.length === 0) return NO_ARGUMENTS
+    if (sent[0] === ACL_CHECK_CALL) return this.#isAllowed(sent.slice(1))
     const entry = REDIS_COMMANDS.resolve(sent)
     if (entry.kind === 'error')
       return entry.text.startsWith('ERR wrong number') ? WRONG_ARITY : UNKNOWN_COMMAND
     const { info } = entry
     if (info.flags.includes('noscript')) return NOT_ALLOWED
+    const denied = this.#check(info, sent)
+    if (denied !== null) {
+      if (this.denials.length < REPORTED_DENIALS_MAX) this.denials.push(denied)
+      return deniedInScript(denied.caller.user, denied.denial)
+    }
     const args = sent.with(0, info.name)
     if (!kvCommands.has(info.name)) return this.#answerHere(args)
     if (this.#isReadOnly && (info.flags.includes('write') || isPublication(args))) return READ_ONLY
@@ -59,6 +81,14 @@ export class ScriptCalls {
     // Without the peer's name, the gateway retries by the script's declared keys.
     this.abort = reply !== undefined && isOutOfScope(reply) ? SLOTS_ARE_ELSEWHERE : this.effects.excess
     return reply
+  }
+
+  #isAllowed(args: readonly ByteString[]): Reply {
+    if (args.length === 0) return NO_ARGUMENTS
+    const entry = REDIS_COMMANDS.resolve(args)
+    if (entry.kind === 'error')
+      return entry.text.startsWith('ERR wrong number') ? WRONG_CHECK_ARITY : INVALID_CHECK
+    return this.#check(entry.info, args) === null ? 1 : 0
   }
 
   /** A group that has never moved a slot does not know which slots are its own, so the state machine cannot check. */

@@ -9,6 +9,7 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { LuaCode, LuaJob } from '../../env/lua.ts'
+import type { ScriptCaller } from '../../kv/command.ts'
 import { NOT_AN_INTEGER } from '../../kv/errors.ts'
 import { stepSeed } from '../../kv/execute-transaction.ts'
 import { type ErrorReply, error, isError, type Reply } from '../../kv/reply.ts'
@@ -20,6 +21,7 @@ import type { BatchState } from './batch-state.ts'
 import type { Effects } from './effects.ts'
 import type { LuaRunner } from './lua-runner.ts'
 import { type Ownership, ScriptCalls } from './script-calls.ts'
+import { type ScriptDenial, ScriptPermissions } from './script-permissions.ts'
 import {
   type LibraryCode,
   parseLibrary,
@@ -44,6 +46,7 @@ export type Evaluation = {
   readonly effects: Effects
   readonly ownership: Ownership
   readonly database: number
+  readonly caller: ScriptCaller | undefined
   /** Replies from the group that stores the functions, shared by the batch. */
   readonly functions: Map<ByteString, Reply>
 }
@@ -59,13 +62,21 @@ export class ScriptCommands {
   readonly #runner: LuaRunner
   readonly #clock: Clock
   readonly #askScriptGroup: AskScriptGroup
+  readonly #onDenied: (denied: ScriptDenial) => void
+  readonly #permissions = new ScriptPermissions()
   readonly #scripts = new SourceCache<CachedScript>()
   readonly #libraries = new SourceCache<LibraryCode>()
 
-  constructor(runner: LuaRunner, clock: Clock, askScriptGroup: AskScriptGroup) {
+  constructor(
+    runner: LuaRunner,
+    clock: Clock,
+    askScriptGroup: AskScriptGroup,
+    onDenied: (denied: ScriptDenial) => void,
+  ) {
     this.#runner = runner
     this.#clock = clock
     this.#askScriptGroup = askScriptGroup
+    this.#onDenied = onDenied
   }
 
   async evaluate(at: Evaluation, args: readonly ByteString[]): Promise<Reply> {
@@ -97,13 +108,15 @@ export class ScriptCommands {
   }
 
   async #run(
-    { state, effects, ownership, database }: Evaluation,
+    { state, effects, ownership, database, caller }: Evaluation,
     job: LuaJob,
     isReadOnly: boolean,
   ): Promise<Reply> {
-    const begin = (): ScriptCalls => new ScriptCalls(effects.fork(), ownership, database, isReadOnly)
+    const check = this.#permissions.checkOf(caller)
+    const begin = (): ScriptCalls => new ScriptCalls(effects.fork(), ownership, database, isReadOnly, check)
     const { reply, calls } = await this.#runner.run(job, state, begin)
     if (calls !== null) effects.absorb(calls.effects)
+    for (const denied of calls?.denials ?? []) this.#onDenied(denied)
     return reply
   }
 

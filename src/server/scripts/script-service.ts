@@ -16,6 +16,7 @@ import { LuaRunner, type LuaWorld } from './lua-runner.ts'
 import { containsScript, prepareBatch } from './script-batch.ts'
 import type { Ownership } from './script-calls.ts'
 import { ScriptCommands } from './script-commands.ts'
+import type { ScriptDenial } from './script-permissions.ts'
 
 export type ScriptServiceOptions = LuaWorld & {
   readonly machine: Machine<KvCommand, Reply>
@@ -27,11 +28,18 @@ export class ScriptService {
   readonly #options: ScriptServiceOptions
   readonly #runner: LuaRunner
   readonly #commands: ScriptCommands
+  /** Called when ACL rules deny a command of a script that this node runs. */
+  onDenied: (denied: ScriptDenial) => void = () => {}
 
   constructor(options: ScriptServiceOptions) {
     this.#options = options
     this.#runner = new LuaRunner(options)
-    this.#commands = new ScriptCommands(this.#runner, options.clock, (args) => this.#askScriptGroup(args))
+    this.#commands = new ScriptCommands(
+      this.#runner,
+      options.clock,
+      (args) => this.#askScriptGroup(args),
+      (denied) => this.onDenied(denied),
+    )
   }
 
   preparerOf(group: GroupId): Preparer<KvCommand> {

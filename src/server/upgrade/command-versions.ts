@@ -137,6 +137,7 @@ function redisVersion(args: readonly ByteString[]): number {
 
 function envelopeVersion(command: ClientCommand | TransactionCommand): number {
   if (command.kind === 'transaction' && command.script !== undefined) return SCRIPTS_VERSION
+  if (command.caller !== undefined) return SCRIPTS_VERSION
   if (namesDatabases(command)) return DATABASES_VERSION
   return command.maxValueBytes === undefined ? 1 : VALUE_LIMIT_VERSION
 }

@@ -5,6 +5,8 @@ import type { ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { HOLDFAST_VERSION } from '../../base/version.ts'
 import { randomHex } from '../../env/random.ts'
+import { actionOf } from '../../redis/acl/authorization.ts'
+import { originOf } from '../../redis/authentication.ts'
 import type { ClusterView } from '../../redis/cluster-view.ts'
 import { REDIS_COMMANDS } from '../../redis/redis-commands.ts'
 import { createRedisConfiguration, type RedisConfiguration } from '../../redis/redis-configuration.ts'
@@ -21,6 +23,7 @@ import { buildClusterView } from '../redis/cluster-view.ts'
 import { countByDatabase } from '../redis/count-keys.ts'
 import { makeRedisFacts } from '../redis/redis-facts.ts'
 import { RedisService } from '../redis/redis-service.ts'
+import type { ScriptDenial } from '../scripts/script-permissions.ts'
 import type { Scrubber } from '../scrub/scrubber.ts'
 import { controlUpgrade } from '../upgrade/upgrade-control.ts'
 import type { NodeContext } from './node-context.ts'
@@ -66,7 +69,16 @@ export function wireRedis(node: NodeContext, admin: RedisAdmin): RedisGateway {
     },
     onError: (error) => node.world.measurements.errors.answered(error),
   })
+  node.access.subscribe(() => service.reauthorize())
+  if (node.scripts !== null) node.scripts.onDenied = (denied) => recordScriptDenial(facts, denied)
   return { service, facts }
+}
+
+function recordScriptDenial(facts: ServerFacts, { caller, info, denial }: ScriptDenial): void {
+  const { user, address } = caller
+  facts.aclLog.addDenial(denial, { context: 'lua', user, client: `addr=${address} user=${user}` })
+  const origin = originOf({ remoteAddress: address })
+  facts.access.audit({ user, origin, action: actionOf(info), outcome: 'denied' })
 }
 
 function wireFacts(
@@ -82,6 +94,8 @@ function wireFacts(
     clock: node.world.clock,
     table: REDIS_COMMANDS,
     configuration,
+    access: node.access,
+    secretHex: (bytes) => node.world.passwordHasher.newSalt(bytes),
     subscriptions,
     pubsub,
     latencies: node.world.measurements.latencies,

@@ -1,0 +1,87 @@
+/** ACL LOG: a node's most recent denied commands and failed logins, in memory. Repeats share one entry. */
+import { Buffer } from 'node:buffer'
+import type { ByteString } from '../../base/bytes.ts'
+import type { Denial } from './denial.ts'
+
+export type AclEvent = {
+  readonly reason: 'auth' | 'command' | 'key' | 'channel'
+  readonly context: 'toplevel' | 'multi' | 'lua'
+  readonly object: ByteString
+  readonly user: ByteString
+  /** In the format of CLIENT INFO. */
+  readonly client: ByteString
+}
+
+export type AclLogEntry = AclEvent & {
+  readonly id: number
+  readonly count: number
+  readonly createdMs: number
+  readonly updatedMs: number
+}
+
+const ENTRIES_MAX = 128
+const TEXT_BYTES_MAX = 1024
+/** An event joins an equal one among this many recent entries, if that was updated within `GROUPING_MS`. */
+const GROUPING_ENTRIES = 10
+const GROUPING_MS = 60_000
+const REASONS = { command: 'command', role: 'command', key: 'key', sort: 'key', channel: 'channel' } as const
+
+export class AclLog {
+  /** Since the process started. */
+  readonly totals: Record<AclEvent['reason'], number> = { auth: 0, command: 0, key: 0, channel: 0 }
+  readonly #wallMs: () => number
+  #entries: AclLogEntry[] = []
+  #nextId = 0
+
+  constructor(wallMs: () => number) {
+    this.#wallMs = wallMs
+  }
+
+  /** The newest first. */
+  get entries(): readonly AclLogEntry[] {
+    return this.#entries
+  }
+
+  add({ reason, context, ...texts }: AclEvent): void {
+    this.totals[reason] += 1
+    const updatedMs = this.#wallMs()
+    const [object, user, client] = [shorten(texts.object), shorten(texts.user), shorten(texts.client)]
+    const at = this.#entries
+      .slice(0, GROUPING_ENTRIES)
+      .findIndex(
+        (entry) =>
+          entry.reason === reason &&
+          entry.context === context &&
+          entry.object === object &&
+          entry.user === user &&
+          updatedMs - entry.updatedMs <= GROUPING_MS,
+      )
+    const [earlier] = at < 0 ? [] : this.#entries.splice(at, 1)
+    const { id, count, createdMs } = earlier ?? { id: this.#nextId++, count: 0, createdMs: updatedMs }
+    this.#entries.unshift({
+      reason,
+      context,
+      object,
+      user,
+      client,
+      id,
+      count: count + 1,
+      createdMs,
+      updatedMs,
+    })
+    if (this.#entries.length > ENTRIES_MAX) this.#entries.pop()
+  }
+
+  addDenial({ reason, object }: Denial, where: Pick<AclEvent, 'context' | 'user' | 'client'>): void {
+    this.add({ ...where, reason: REASONS[reason], object })
+  }
+
+  reset(): void {
+    this.#entries = []
+  }
+}
+
+/** Copies, because a slice would keep the whole request in memory. */
+function shorten(text: ByteString): ByteString {
+  return Buffer.from(text.slice(0, TEXT_BYTES_MAX), 'latin1').toString('latin1')
+}

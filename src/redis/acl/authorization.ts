@@ -1,0 +1,154 @@
+/**
+ * Applies a user's permissions to a connection: to each command, again at EXEC, and to subscriptions and blocked
+ * commands when the users change. The admin role allows everything.
+ */
+import { cachedPerPermissions, type Principal } from '../../auth/access.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { redisErrorLine } from '../../base/error-edges.ts'
+import { storageError } from '../../base/errors.ts'
+import type { CommandInfo } from '../../kv/command-info.ts'
+import { type ErrorReply, error } from '../../kv/reply.ts'
+import { needsLua } from '../../kv/script/script-names.ts'
+import { originOf, principalOf } from '../authentication.ts'
+import type { QueuedCommand } from '../client-transaction.ts'
+import type { TableEntry } from '../command-table.ts'
+import { clientLine } from '../commands/client-line.ts'
+import { SUBSCRIBE_COMMANDS } from '../commands/subscribe.ts'
+import type { DataRequest } from '../data-request.ts'
+import { AUTHENTICATION_REQUIRED } from '../redis-errors.ts'
+import { type RedisSession, userOf } from '../redis-session.ts'
+import type { ServerFacts } from '../server-facts.ts'
+import { SUBSCRIPTION_KINDS } from '../subscriptions.ts'
+import { type Denial, deniedAtExec, deniedCommand } from './denial.ts'
+import { RuleChecker } from './rule-checker.ts'
+
+type Queue = readonly QueuedCommand<TableEntry>[]
+
+const checkerOf = cachedPerPermissions(({ redisRules }) => new RuleChecker(redisRules))
+
+/** The error to reply with, or null if the command may run. */
+export function authorize(
+  session: RedisSession,
+  server: ServerFacts,
+  entry: TableEntry,
+  args: readonly ByteString[],
+): ErrorReply | null {
+  if (entry.allowedBeforeAuth) return null
+  const principal = principalOf(session, server)
+  if (principal === null || principal.status === 'revoked') return AUTHENTICATION_REQUIRED
+  if (principal.status === 'suspended') return usersUnavailable()
+  // The connection authorises the wrapped command.
+  const denial = entry.run === 'once' ? null : check(principal, entry.info, args)
+  if (denial !== null) {
+    recordDenial(session, server, entry.info, denial, session.transaction.isOpen)
+    return deniedCommand(principal.name, denial)
+  }
+  if (entry.isAudited) audit(session, server, entry.info, 'allowed')
+  return null
+}
+
+/** Replaces each command that lost its permission since it was queued with one that replies with an error. */
+export function authorizeQueue(session: RedisSession, server: ServerFacts, queue: Queue): Queue {
+  const principal = principalOf(session, server) as Principal
+  if (principal.permissions.isAdmin) return queue
+  return queue.map((command) => {
+    const denial = check(principal, command.entry.info, command.args)
+    if (denial === null) return command
+    recordDenial(session, server, command.entry.info, denial, true)
+    // The name changes, so that a denied SELECT does not choose the database of the following commands.
+    const info = { ...command.entry.info, name: 'denied' }
+    return { ...command, entry: { ...command.entry, info, run: () => deniedAtExec(denial) } }
+  })
+}
+
+/** Adds the user's rules to a request with a script, so that the leader can check the script's commands. */
+export function withCaller(request: DataRequest, session: RedisSession): DataRequest {
+  // A connection without a principal is `default`, an admin.
+  if (session.principal === null) return request
+  const { name, permissions } = session.principal
+  if (permissions.isAdmin) return request
+  const hasScript =
+    request.kind === 'command'
+      ? needsLua(request.info.name)
+      : request.commands.some(({ info }) => needsLua(info.name))
+  if (!hasScript || checkerOf(permissions).allowsAllData) return request
+  return { ...request, caller: { user: name, address: session.remoteAddress, rules: permissions.redisRules } }
+}
+
+/** Ends a blocked command that is no longer allowed. Returns false if the connection must be closed. */
+export function reauthorize(session: RedisSession<TableEntry>, server: ServerFacts): boolean {
+  const { principal, subscribed, blocked } = session
+  if (principal === null) return true
+  if (principal.status === 'revoked') return false
+  if (blocked !== null) {
+    const { info, args } = blocked.command
+    const denial = check(principal, info, args)
+    if (principal.status === 'suspended') blocked.interrupt(usersUnavailable())
+    else if (denial !== null) {
+      recordDenial(session, server, info, denial, false)
+      blocked.interrupt(deniedCommand(principal.name, denial))
+    }
+  }
+  if (subscribed === null) return true
+  return (
+    principal.status === 'active' &&
+    SUBSCRIPTION_KINDS.every((kind) =>
+      [...subscribed[kind]].every((name) => check(principal, SUBSCRIBE_COMMANDS[kind], ['', name]) === null),
+    )
+  )
+}
+
+/** For a command of which only some forms need the admin role. Null if the user has it. */
+export function requireAdminRole(
+  session: RedisSession,
+  server: ServerFacts,
+  info: CommandInfo,
+): ErrorReply | null {
+  if (isAdmin(session, server)) return null
+  const denial: Denial = { reason: 'role', object: info.name, position: 0 }
+  recordDenial(session, server, info, denial, false)
+  return deniedCommand(userOf(session), denial)
+}
+
+export function isAdmin(session: RedisSession, server: ServerFacts): boolean {
+  const principal = principalOf(session, server)
+  return principal?.status === 'active' && principal.permissions.isAdmin
+}
+
+function check({ permissions }: Principal, info: CommandInfo, args: readonly ByteString[]): Denial | null {
+  return permissions.isAdmin ? null : checkerOf(permissions).check(info, args)
+}
+
+function usersUnavailable(): ErrorReply {
+  return error(redisErrorLine(storageError('usersUnavailable')))
+}
+
+function recordDenial(
+  session: RedisSession,
+  server: ServerFacts,
+  info: CommandInfo,
+  denial: Denial,
+  isInTransaction: boolean,
+): void {
+  const client = clientLine(session, server.monotonicMs()).trimEnd()
+  server.aclLog.addDenial(denial, {
+    context: isInTransaction ? 'multi' : 'toplevel',
+    user: userOf(session),
+    client,
+  })
+  audit(session, server, info, 'denied')
+}
+
+function audit(
+  session: RedisSession,
+  server: ServerFacts,
+  info: CommandInfo,
+  outcome: 'allowed' | 'denied',
+): void {
+  server.access.audit({ user: userOf(session), origin: originOf(session), action: actionOf(info), outcome })
+}
+
+/** As the audit log names a command: `CONFIG SET`. */
+export function actionOf({ name }: CommandInfo): string {
+  return name.toUpperCase().replace('|', ' ')
+}

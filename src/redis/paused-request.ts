@@ -1,0 +1,20 @@
+/** Which requests CLIENT PAUSE delays. */
+import type { ByteString } from '../base/bytes.ts'
+import { needsLua } from '../kv/script/script-names.ts'
+import type { CommandTable } from './command-table.ts'
+import type { ServerFacts } from './server-facts.ts'
+
+export function isDelayedByPause(
+  server: ServerFacts,
+  table: CommandTable,
+  args: readonly ByteString[],
+): boolean {
+  // The common case needs no clock.
+  if (server.clientPause.untilMs === 0) return false
+  const nowMs = server.monotonicMs()
+  if (!server.clientPause.holds(nowMs, true)) return false
+  const entry = table.resolve(args)
+  if (entry.kind === 'error' || entry.info.name === 'client|unpause') return false
+  const isWrite = entry.info.flags.includes('write') || entry.run === 'exec' || needsLua(entry.info.name)
+  return server.clientPause.holds(nowMs, isWrite)
+}
