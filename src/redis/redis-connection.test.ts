@@ -354,7 +354,8 @@ describe('Redis connection: authentication', () => {
     client.receive(request('HELLO', '2', 'AUTH', 'default', 'secret') + request('PING'))
     assert.match(client.take(), /standalone[^]*\+PONG\r\n$/)
     client.receive(request('QUIT'))
-    assert.deepEqual(client.events, ['end'])
+    // The socket was paused while the unknown user was looked up.
+    assert.deepEqual(client.events, ['pause', 'resume', 'end'])
   })
 
   test('AUTH lifts the limits of the parser for what follows in the same chunk', () => {
