@@ -33,6 +33,7 @@ export function logIn(
     if (login.kind === 'unavailable') return error(redisErrorLine(login.error))
     if (login.kind === 'accepted') {
       session.principal = login.principal
+      session.confirmedAtMs = Number.NaN
       return onSuccess()
     }
     const client = clientLine(session, server.monotonicMs()).trimEnd()

@@ -298,7 +298,7 @@ class Connection implements RedisConnection {
       return
     }
     session.lastCommand = entry.info.name
-    const denied = authorize(session, server, entry, args)
+    const denied = authorize(session, server, entry, args, this.#startMs())
     if (denied !== null) {
       this.#refuse(request, args, denied)
     } else if (isRefusedWhileSubscribed(session, entry.info.name)) {
@@ -333,7 +333,7 @@ class Connection implements RedisConnection {
     const tagged =
       parsed.kind === 'error'
         ? parsed
-        : (authorize(this.session, server, parsed.entry, parsed.args) ?? parsed)
+        : (authorize(this.session, server, parsed.entry, parsed.args, this.#startMs()) ?? parsed)
     if (tagged.kind === 'error') {
       this.#refuse(request, words.slice(ONCE_PREFIX_WORDS), tagged)
       return

@@ -27,6 +27,8 @@ export type RedisSession<Entry extends CatalogEntry = CatalogEntry> = Subscriber
   libraryVersion: ByteString
   /** Null until the connection authenticates. */
   principal: Principal | null
+  /** When the principal was last found active. */
+  confirmedAtMs: number
   database: number
   /** Null unless the client waits in a blocking command. */
   blocked: (BlockedCommand & { readonly command: ExecutedCommand }) | null
@@ -64,6 +66,7 @@ export function createRedisSession<Entry extends CatalogEntry>(
     libraryName: '',
     libraryVersion: '',
     principal: setup.principal,
+    confirmedAtMs: Number.NaN,
     database: 0,
     blocked: null,
     subscribed: null,

@@ -26,17 +26,23 @@ type Queue = readonly QueuedCommand<TableEntry>[]
 
 const checkerOf = cachedPerPermissions(({ redisRules }) => new RuleChecker(redisRules))
 
-/** The error to reply with, or null if the command may run. */
+/** The error to reply with, or null if the command may run. `readMs` is when the request was read. */
 export function authorize(
   session: RedisSession,
   server: ServerFacts,
   entry: TableEntry,
   args: readonly ByteString[],
+  readMs: number,
 ): ErrorReply | null {
   if (entry.allowedBeforeAuth) return null
   const principal = principalOf(session, server)
-  if (principal === null || principal.status === 'revoked') return AUTHENTICATION_REQUIRED
-  if (principal.status === 'suspended') return usersUnavailable()
+  if (principal === null) return AUTHENTICATION_REQUIRED
+  // The status costs a clock read, so the requests of one chunk share it.
+  if (session.confirmedAtMs !== readMs) {
+    const { status } = principal
+    if (status !== 'active') return status === 'revoked' ? AUTHENTICATION_REQUIRED : usersUnavailable()
+    session.confirmedAtMs = readMs
+  }
   // The connection authorises the wrapped command.
   const denial = entry.run === 'once' ? null : check(principal, entry.info, args)
   if (denial !== null) {

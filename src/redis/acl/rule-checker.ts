@@ -14,7 +14,13 @@ import type { Selector } from './selector.ts'
 import { parseStoredRules } from './user-rules.ts'
 
 /** What one selector says about one command. `allowed` lists first arguments if only those are allowed. */
-type Verdict = { readonly privilege: Privilege; readonly allowed: boolean | ReadonlySet<ByteString> }
+type Verdict = {
+  readonly info: CommandInfo
+  readonly privilege: Privilege
+  readonly allowed: boolean | ReadonlySet<ByteString>
+  /** The access that an allowed command needs to its only key, the first argument. Null for other commands. */
+  readonly soleKey: KeyAccess | null
+}
 /** `prefix`: the pattern is this text followed by `*`. */
 type Pattern = { readonly glob: ByteString; readonly prefix: ByteString | null; readonly access: KeyAccess }
 
@@ -62,6 +68,7 @@ class SelectorCheck {
   readonly #keys: readonly Pattern[]
   readonly #channels: readonly Pattern[]
   readonly #verdicts = new Map<CommandInfo, Verdict>()
+  #last: Verdict | null = null
 
   constructor(selector: Selector) {
     this.#selector = selector
@@ -70,7 +77,10 @@ class SelectorCheck {
   }
 
   check(info: CommandInfo, args: readonly ByteString[]): Denial | null {
-    const { privilege, allowed } = this.#verdicts.get(info) ?? this.#addVerdict(info)
+    if (this.#last?.info !== info) this.#last = this.#verdicts.get(info) ?? this.#addVerdict(info)
+    const { privilege, allowed, soleKey } = this.#last
+    if (soleKey !== null)
+      return this.#selector.hasAllKeys ? null : this.#checkKey(args[1] as ByteString, soleKey, 0)
     if (allowed !== true && (allowed === false || !allowed.has(lowerCase(args[1] ?? ''))))
       return { reason: 'command', object: info.name, position: 0 }
     if (privilege.kind === 'keys')
@@ -82,7 +92,13 @@ class SelectorCheck {
 
   #addVerdict(info: CommandInfo): Verdict {
     const privilege = PRIVILEGES.get(info.name) ?? UNDECLARED
-    const verdict = { privilege, allowed: privilege.kind === 'public' || allowedBy(this.#selector, info) }
+    const allowed = privilege.kind === 'public' || allowedBy(this.#selector, info)
+    const verdict = {
+      info,
+      privilege,
+      allowed,
+      soleKey: allowed === true ? soleKeyOf(info, privilege) : null,
+    }
     this.#verdicts.set(info, verdict)
     return verdict
   }
@@ -93,10 +109,7 @@ class SelectorCheck {
     args: readonly ByteString[],
   ): Denial | null {
     const access = typeof first === 'function' ? first(args) : first
-    if (info.name === 'sort' || info.name === 'sort_ro') return this.#checkSort(args)
-    // Most commands have one key; they need no array of keys.
-    if (info.keys?.last === 1 && info.findKeys === undefined)
-      return this.#checkKey(args[1] as ByteString, access, 0)
+    if (isSort(info)) return this.#checkSort(args)
     for (const [at, key] of commandKeys(info, args).entries()) {
       const denial = this.#checkKey(key, at === 0 ? access : others, at)
       if (denial !== null) return denial
@@ -137,6 +150,17 @@ class SelectorCheck {
     }
     return null
   }
+}
+
+function isSort({ name }: CommandInfo): boolean {
+  return name === 'sort' || name === 'sort_ro'
+}
+
+function soleKeyOf(info: CommandInfo, privilege: Privilege): KeyAccess | null {
+  const hasSoleKey = info.keys?.last === 1 && info.findKeys === undefined && !isSort(info)
+  return hasSoleKey && privilege.kind === 'keys' && typeof privilege.first === 'number'
+    ? privilege.first
+    : null
 }
 
 function allowedBy(selector: Selector, info: CommandInfo): Verdict['allowed'] {

@@ -20,7 +20,7 @@ async function begin(nodes: number, rules: string) {
     assert.equal(await client.call('AUTH app secret', 'ACL WHOAMI'), 'app')
     return client
   }
-  return { story, admin, login }
+  return { story, gateway, admin, login }
 }
 
 test("the leader applies the caller's rules to scripts, functions and transactions from any node", async () => {
@@ -119,4 +119,25 @@ test('rules cannot make a user an admin, and secrets appear in no reply', async 
   await admin.call('ACL SETUSER app role:admin')
   assert.deepEqual(await call('CONFIG GET requirepass'), ['requirepass', 'secret-of-root'])
   assert.deepEqual([await call('ACL DELUSER app'), await call('PING')], [1, LOST])
+})
+
+test('a node that is cut off from the control group stops serving stored users until it is back', async () => {
+  const { story, gateway, login } = await begin(3, '~* &* +@all')
+  const { cluster } = story
+  const [reader, subscriber] = [await login(), await login()]
+  await reader.call('READONLY', 'SET k 1')
+  await subscriber.call('SUBSCRIBE news')
+  const blocked = (await login()).send('BLPOP q 0')
+  await cluster.run(100)
+  cluster.network.partition([
+    [gateway.host],
+    cluster.nodes.filter((node) => node !== gateway).map(({ host }) => host),
+  ])
+  await cluster.run(30_000)
+  assert.match(String(await story.settle('blocked', blocked)), /^(TRYAGAIN|CLUSTERDOWN)/)
+  assert.match(String(await reader.call('GET k')), /^TRYAGAIN .*users/)
+  assert.equal(await subscriber.call('PING'), LOST)
+  cluster.network.heal()
+  await cluster.run(5_000)
+  assert.equal(await reader.call('GET k'), '1')
 })
