@@ -31,6 +31,7 @@ const SWEEPS = [
   'sim/faults/damage-log.test.ts',
   'sim/moves/crash-sweep.test.ts',
   'sim/moves/run-moves.test.ts',
+  'sim/seeds/access-stories.test.ts',
   'sim/seeds/backup-stories.test.ts',
   'sim/seeds/fault-matrix.test.ts',
   'sim/seeds/full-disk-seed.test.ts',

@@ -18,9 +18,10 @@ import type { SimRandom } from '../world/random.ts'
 const USERS = ['ann', 'bob', 'eve']
 const ADMINISTRATORS = 2
 const CHANGE_PAUSE_MS_MAX = 2_000
-const LOGIN_PAUSE_MS_MAX = 600
+const LOGIN_PAUSE_MS_MAX = 300
 const SESSION_CHECK_MS = 200
-const SESSIONS_MAX = 24
+/** The share of logins that repeat the credentials of an open session, which the node has cached. */
+const REPEAT_SHARE = 0.4
 const TIMEOUT_MS = 4_000
 /** Covers the drift of a node's clock. */
 const LEASE_TOLERANCE = 1.002
@@ -30,6 +31,7 @@ type Session = {
   readonly node: SimNode
   readonly access: Access
   readonly principal: Principal
+  readonly password: string
   readonly revisions: readonly number[]
 }
 
@@ -96,13 +98,20 @@ export class AccessClients {
     })
   }
 
-  /** Logs in with the user's password of the latest or an earlier revision. */
+  /** Logs in with the password of an open session, of the latest revision or of the node's own. */
   #guess(random: SimRandom): Promise<unknown> {
+    if (this.#sessions.length > 0 && random.chance(REPEAT_SHARE)) {
+      const { node, principal, password } = random.pick(this.#sessions)
+      return this.#onNode(node, (access) => this.#logIn(node, access, principal.name, password))
+    }
     const user = random.pick(USERS)
-    const revision = Math.max(0, this.#oracle.revision - random.pick([0, 0, 0, 2, 8]))
-    const password = this.#oracle.passwordAt(revision, user) ?? 'none'
     const node = random.pick(this.#cluster.nodes)
-    return this.#onNode(node, (access) => this.#logIn(node, access, user, password))
+    const usesLatest = random.chance(0.5)
+    return this.#onNode(node, (access) => {
+      this.#oracle.observe(access.state)
+      const revision = usesLatest ? this.#oracle.revision : access.state.revision
+      return this.#logIn(node, access, user, this.#oracle.passwordAt(revision, user) ?? 'none')
+    })
   }
 
   async #read(access: Access): Promise<number> {
@@ -125,9 +134,9 @@ export class AccessClients {
       assert(revisions.length < during.length, `${node.host} denied the right password of ${user}`)
     if (login.kind !== 'accepted') return login
     assert(revisions.length > 0, `${node.host} accepted a wrong password or a revoked user: ${user}`)
-    const session = { node, access, principal: login.principal, revisions }
+    const session = { node, access, principal: login.principal, password, revisions }
     if (node.running?.access === access) this.#requireFresh(session)
-    this.#sessions = [...this.#sessions, session].slice(-SESSIONS_MAX)
+    if (!this.#sessions.some(({ principal }) => principal === session.principal)) this.#sessions.push(session)
     return login
   }
 

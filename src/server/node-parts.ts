@@ -221,6 +221,7 @@ export class NodeParts implements RunningNode {
     if (foreseen !== null && foreseen.clusterId !== clusterId) throw interrupted(clusterId)
     if (this.#node.options.isStandalone === true) requireSoleMember(this.#node.identity, foreseen)
     this.#node.control.start(seed, foreseen)
+    this.#node.refreshUsers()
     host.start()
     this.#monitor.start()
     if (this.#node.options.failsOnCorruption === true)

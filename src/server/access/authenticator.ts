@@ -56,6 +56,7 @@ export class Authenticator {
   )
   readonly #unconfirmed: Login = { kind: 'unavailable', error: storageError('usersUnavailable') }
   #nodePassword: NodePassword | null = null
+  #hasLookedForUsers = false
 
   constructor(sources: AuthenticatorSources) {
     this.#sources = sources
@@ -69,7 +70,11 @@ export class Authenticator {
     const nodePassword = this.#currentNodePassword()
     // Without a password or users, only Redis rejects a name that it does not know.
     const ignoresName = origin.protocol !== 'redis' && directory.state.revision === 0
-    if (nodePassword === null && (isBuiltInUser(user) || ignoresName)) return accepted(builtIn)
+    if (nodePassword === null && isBuiltInUser(user)) return accepted(builtIn)
+    if (nodePassword === null && ignoresName) {
+      if (this.#hasLookedForUsers || !hasStoredUsers()) return accepted(builtIn)
+      return this.#lookForUsers().then(() => this.authenticate(user, password, origin))
+    }
     const name = user.slice(0, ACCESS_LIMITS.nameLength + 1)
     const sha256 = passwordDigest(password)
     const attempt = { name, sha256, key: sha256 + name }
@@ -83,6 +88,12 @@ export class Authenticator {
     if (!isVerifiedHere && this.#limiter.isThrottled(address)) return this.#throttled
     if (isBuiltInUser(name) || !hasStoredUsers()) return this.#deny(attempt, address)
     return this.#enqueue(attempt, address, mayBeBuiltIn)
+  }
+
+  /** A restarted node may not have loaded the users yet, and must not mistake a restricted one for `root`. */
+  async #lookForUsers(): Promise<void> {
+    await this.#confirm()
+    this.#hasLookedForUsers = true
   }
 
   #currentNodePassword(): NodePassword | null {
@@ -127,8 +138,7 @@ export class Authenticator {
     const isFull = this.#pending.size >= PENDING_LOGINS_MAX || count >= PENDING_LOGINS_PER_ADDRESS_MAX
     // The node's password was already compared, so an attempt that gets no further still counts as a guess.
     const charge = (login: Login): Login => {
-      if (mayBeBuiltIn && login.kind === 'unavailable' && login !== this.#throttled)
-        this.#chargeUnchecked(attempt, address)
+      if (mayBeBuiltIn && login.kind === 'unavailable') this.#chargeUnchecked(attempt, address)
       return login
     }
     if (isFull) return charge(this.#busy)

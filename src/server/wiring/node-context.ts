@@ -1,5 +1,6 @@
 /** The state that the subsystems of a node share. Fields that start as null are set during startup. */
 
+import { ACCESS_VERSION } from '../../auth/model.ts'
 import { type ByteString, utf8ToBytes } from '../../base/bytes.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
@@ -20,6 +21,7 @@ import type { AccessService } from '../access/access-service.ts'
 import type { SnapshotService } from '../collections/snapshots/snapshot-service.ts'
 import type { ControlService } from '../control/control-service.ts'
 import { KnownCluster } from '../control/known-cluster.ts'
+import type { RecordWatcher } from '../control/record-watcher.ts'
 import { type Machines, makeMachines } from '../machines.ts'
 import type { Measurements } from '../monitoring/measurements.ts'
 import type { MoveService } from '../moves/move-service.ts'
@@ -27,7 +29,7 @@ import type { NodeOptions, World } from '../node-options.ts'
 import type { Routers } from '../routing/routers.ts'
 import { ScriptService } from '../scripts/script-service.ts'
 import { UpgradeService } from '../upgrade/upgrade-service.ts'
-import { wireAccess } from './wire-access.ts'
+import { watchAccess, wireAccess } from './wire-access.ts'
 
 export type NodeWorld = World & TransportWorld & { readonly measurements: Measurements }
 
@@ -58,6 +60,7 @@ export class NodeContext {
   /** The first fatal error; null while the node can continue. */
   failure: Error | null = null
   isStopping = false
+  readonly #users: RecordWatcher
   readonly #failed = Promise.withResolvers<Error>()
 
   constructor(world: NodeWorld, options: NodeOptions, identity: Identity, log: SharedLog) {
@@ -82,6 +85,7 @@ export class NodeContext {
     })
     this.configuration = { password: utf8ToBytes(options.password ?? '') }
     this.access = wireAccess(this)
+    this.#users = watchAccess(this.access, world.logger)
     const { lua, clock, logger } = world
     const scripting = {
       clock,
@@ -126,6 +130,12 @@ export class NodeContext {
 
   groupHere(id: GroupId): AnyGroup | null {
     return this.host?.groups.get(id) ?? null
+  }
+
+  /** Reads the users from the local replica of the control group. */
+  refreshUsers(): void {
+    const store = this.groupHere(CONTROL_GROUP)?.store
+    if (store !== undefined && store.applied.machineVersion >= ACCESS_VERSION) this.#users.refresh(store)
   }
 
   *dataGroups(): Iterable<Group<KvCommand, Reply>> {

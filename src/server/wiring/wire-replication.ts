@@ -1,5 +1,4 @@
 /** Connects a node's Raft groups and request routers to its WAL and peer transport. */
-import { ACCESS_VERSION } from '../../auth/model.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { hasEnded } from '../../cluster/groups.ts'
@@ -11,7 +10,6 @@ import { DEFAULT_RETRY_POLICY } from '../routing/retry-policy.ts'
 import { Routers } from '../routing/routers.ts'
 import type { SpaceService } from '../space/space-service.ts'
 import type { NodeContext } from './node-context.ts'
-import { watchAccess } from './wire-access.ts'
 
 export function wireGroupHost(
   node: NodeContext,
@@ -19,7 +17,6 @@ export function wireGroupHost(
   space: SpaceService,
   collections: CollectionService,
 ): GroupHost {
-  const users = watchAccess(node.access, node.world.logger)
   return new GroupHost(
     self,
     {
@@ -44,8 +41,7 @@ export function wireGroupHost(
         node.control?.onApplied(group)
         if (group === CONTROL_GROUP) {
           node.snapshots?.refresh()
-          const store = node.groupHere(group)?.store
-          if (store !== undefined && store.applied.machineVersion >= ACCESS_VERSION) users.refresh(store)
+          node.refreshUsers()
         }
         collections.onApplied(group, node.groupHere(group))
       },
