@@ -6,6 +6,8 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { storageError } from '../src/base/errors.ts'
 import { createEventLoopMonitor } from '../src/env-node/event-loop-monitor.ts'
+import { ClientLimits } from '../src/env-node/limits/client-limits.ts'
+import { listenerMetrics } from '../src/runtime/listener-limits.ts'
 import { showThreshold } from '../src/runtime/options/alert-thresholds-kind.ts'
 import { makeProcessMetrics } from '../src/runtime/process-metrics.ts'
 import type { AlertRule } from '../src/server/alerts/alert-rule.ts'
@@ -21,7 +23,9 @@ export const MONITORING_REFERENCE = 'docs/reference/monitoring.md'
 
 /** Every metric that a node has, with made-up values. */
 export function allMetrics(): readonly Metric[] {
-  const processMetrics = makeProcessMetrics(createEventLoopMonitor())
+  const limits = new ClientLimits()
+  limits.port('redis')
+  const processMetrics = makeProcessMetrics(createEventLoopMonitor(), () => listenerMetrics(limits))
   const roundTrip = { samples: 1, medianMs: 1, maxMs: 1 }
   const status = { ...STATUS, nodes: STATUS.nodes.map((node) => ({ ...node, roundTrip })) }
   const node = nodeWith(status, ({ errors, latencies }) => {

@@ -35,9 +35,13 @@ export function availableMemoryBytes(): number {
   return measureMemory(thisHost()).availableBytes
 }
 
+export function memoryLimitBytes(): number {
+  return measureMemory(thisHost()).limitBytes
+}
+
 /** The reserve for requests in progress. */
 export function minFreeMemoryBytes(): number {
-  return Math.min(FREE_BYTES_MIN, measureMemory(thisHost()).limitBytes * FREE_SHARE_MAX)
+  return Math.min(FREE_BYTES_MIN, memoryLimitBytes() * FREE_SHARE_MAX)
 }
 
 export function measureMemory({ platform, totalBytes, freeBytes, residentBytes, read }: MemoryHost): Memory {

@@ -17,9 +17,13 @@ import {
 import { loadSync } from '@grpc/proto-loader'
 import { StorageError } from '../base/errors.ts'
 import type { Logger } from '../env/logger.ts'
-import { type Address, NetworkFault } from '../env/network.ts'
+import type { Address } from '../env/network.ts'
 import { type Doorkeeper, type Refusal, stateOfCall, unaryCalls } from './grpc-unary-call.ts'
-import type { Endpoint } from './shared-port.ts'
+import { ClientLimits, type PortLimiter } from './limits/client-limits.ts'
+import { limitSessions } from './limits/grpc-limits.ts'
+import { REQUEST_BYTES_MAX } from './limits/limit-settings.ts'
+import { type Endpoint, listenShared } from './shared-port.ts'
+import type { TlsGate } from './tls-gate.ts'
 
 export type GrpcService = {
   /** A file that defines it, and its full name there. */
@@ -35,8 +39,8 @@ export type GrpcService = {
   /** The reply to a call that is still running when the server closes; null: the call fails with its connection. */
   readonly interrupt?: (method: string) => object | null
   /**
-   * The reply to a call that is not answered, whatever it asks: its request is not even unpacked. Null: it is answered. What it throws
-   * is told as what `call` throws.
+   * Authenticates a call from its headers. Returns the reply to a refused call, whose request is never read, or null, which also
+   * marks the connection as authenticated. Errors are reported like those of `call`.
    */
   readonly refuse?: (metadata: GrpcMetadata, address: string) => object | null | Promise<object | null>
   /** Whether an error of `call` is reported as PERMISSION_DENIED, with its message. */
@@ -59,28 +63,32 @@ type RunningCalls = Set<() => void>
 
 export type GrpcListener = { readonly address: Address; close(): Promise<void> }
 
-const RECEIVE_BYTES_MAX = 64 * 1024 * 1024
 const CLOSE_GRACE_MS = 1_000
 /** For the replies to interrupted calls to reach their clients. */
 const FLUSH_MS = 250
 
-/** Rejects with `NetworkFault` when the address can't be bound. */
-export async function listenGrpc(
+/** A port for gRPC alone. Rejects with `NetworkFault` when the address can't be bound. */
+export function listenGrpc(
   address: Address,
   services: readonly GrpcService[],
   logger: Logger,
+  gate?: TlsGate,
+  limiter: PortLimiter = new ClientLimits().port('eraft'),
 ): Promise<GrpcListener> {
-  const running: RunningCalls = new Set()
-  const server = makeServer(services, running, logger)
-  const port = await bind(server, address)
-  return { address: { host: address.host, port }, close: () => close(server, running) }
+  const http1 = async (): Promise<Endpoint> => ({
+    serve: (socket) => socket.destroy(),
+    close: async () => {},
+  })
+  const http2 = async (): Promise<Endpoint> => openGrpc(services, logger, limiter)
+  return listenShared(address, { http1, http2 }, logger, gate, limiter)
 }
 
-/** Serves connections that the caller has accepted. */
-export function openGrpc(services: readonly GrpcService[], logger: Logger): Endpoint {
+/** Serves connections that the caller has accepted and `limiter` has admitted. */
+export function openGrpc(services: readonly GrpcService[], logger: Logger, limiter: PortLimiter): Endpoint {
   const running: RunningCalls = new Set()
   const server = makeServer(services, running, logger)
   const injector = server.createConnectionInjector(ServerCredentials.createInsecure())
+  limitSessions(server, limiter)
   return {
     serve: (socket) => injector.injectConnection(socket),
     close: async () => {
@@ -92,7 +100,7 @@ export function openGrpc(services: readonly GrpcService[], logger: Logger): Endp
 
 function makeServer(services: readonly GrpcService[], running: RunningCalls, logger: Logger): Server {
   const server = new Server({
-    'grpc.max_receive_message_length': RECEIVE_BYTES_MAX,
+    'grpc.max_receive_message_length': REQUEST_BYTES_MAX,
     'grpc.max_send_message_length': -1,
     interceptors: [unaryCalls(doorkeeperOf(services, logger))],
   })
@@ -184,23 +192,8 @@ function answering(
   return Object.fromEntries(calls) as Record<string, UntypedHandleCall>
 }
 
-function bind(server: Server, { host, port }: Address): Promise<number> {
-  const place = host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
-  return new Promise((resolve, reject) => {
-    server.bindAsync(place, ServerCredentials.createInsecure(), (error, bound) => {
-      if (error === null) resolve(bound)
-      else reject(new NetworkFault(`listen on ${place}`, codeOf(error.message), error))
-    })
-  })
-}
-
-/** grpc-js has it in the text only. */
-function codeOf(message: string): string {
-  return /\bE[A-Z]{3,}\b/.exec(message)?.[0] ?? 'EUNKNOWN'
-}
-
 /** Open connections keep the process alive; `tryShutdown` can return before injected ones have ended, so the timers outlive it. */
-function close(server: Server, running: RunningCalls, destroyInjected = (): void => {}): Promise<void> {
+function close(server: Server, running: RunningCalls, destroyInjected: () => void): Promise<void> {
   return new Promise((resolve) => {
     const force = (): void => {
       destroyInjected()

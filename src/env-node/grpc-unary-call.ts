@@ -2,11 +2,12 @@
  * A call whose request is complete with its first message, whether or not the client has closed its side. gRPC's own server for
  * Node waits for that, those in Go do not; and Milvus' client for Node leaves it out when it sends a request again.
  *
- * Whoever is refused is so by what came before the request: that is never unpacked, and may be made to fill the memory.
+ * A call is authenticated from its headers. The request of a refused call is neither buffered nor decompressed.
  */
 import assert from 'node:assert/strict'
 import { type Metadata, ServerInterceptingCall, type ServerInterceptor, status } from '@grpc/grpc-js'
 import { CallState } from './grpc-call-state.ts'
+import { CallLimits } from './limits/grpc-limits.ts'
 
 const states = new WeakMap<Metadata, CallState>()
 
@@ -24,6 +25,7 @@ export type Doorkeeper = (path: string, metadata: Metadata, peer: string) => Adm
 
 class UnaryCall extends ServerInterceptingCall {
   readonly #refuse: (metadata: Metadata) => Admission
+  readonly #limits: CallLimits
 
   constructor(
     call: ConstructorParameters<typeof ServerInterceptingCall>[0],
@@ -31,6 +33,12 @@ class UnaryCall extends ServerInterceptingCall {
   ) {
     super(call)
     this.#refuse = refuse
+    this.#limits = new CallLimits(call)
+  }
+
+  override sendMessage(message: unknown, callback: () => void): void {
+    super.sendMessage(message, callback)
+    this.#limits.onReply()
   }
 
   override start(listener: Listener): void {
@@ -47,8 +55,8 @@ class UnaryCall extends ServerInterceptingCall {
         // grpc-js delivers no message until the listener has received the metadata.
         const proceed = (refusal: Refusal | null): void => {
           if (state.signal.aborted) return
-          if (refusal === null) listener.onReceiveMetadata(metadata)
-          else this.#end(refusal)
+          if (refusal !== null) this.#end(refusal)
+          else if (this.#limits.admit()) listener.onReceiveMetadata(metadata)
         }
         const admission = this.#refuse(metadata)
         if (admission instanceof Promise) void admission.then(proceed)
@@ -56,7 +64,7 @@ class UnaryCall extends ServerInterceptingCall {
       },
       onReceiveMessage: (message) => {
         // The answer to the first is on its way.
-        if (isComplete) return
+        if (isComplete || !this.#limits.execute()) return
         listener.onReceiveMessage(message)
         complete()
       },
@@ -66,6 +74,7 @@ class UnaryCall extends ServerInterceptingCall {
         complete()
       },
       onCancel: () => {
+        this.#limits.onEnd()
         state.onClose()
         listener.onCancel()
       },

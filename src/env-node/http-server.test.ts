@@ -64,7 +64,7 @@ async function sendRaw({ address }: HttpListener, bytes: string): Promise<string
 
 const ok: HttpHandler = async () => ({ status: 200, headers: {}, body: 'ok' })
 
-test('a request arrives decoded and whole', async (t) => {
+test('a request arrives decoded', async (t) => {
   let seen: HttpRequest | undefined
   const { listener } = await listen(t, async (request) => {
     seen = request
@@ -84,7 +84,6 @@ test('a request arrives decoded and whole', async (t) => {
       ['d', '/'],
     ],
   )
-  assert.equal(Buffer.from(seen.body).toString(), 'body')
 })
 
 test('HEAD answers without a body, and with its length', async (t) => {
@@ -93,7 +92,7 @@ test('HEAD answers without a body, and with its length', async (t) => {
   assert.deepEqual([answer.status, answer.body, answer.headers['content-length']], [200, '', '2'])
 })
 
-test('a body above the limit is refused, announced or not', async (t) => {
+test('a body above the limit is refused, and no body is waited for', async (t) => {
   let calls = 0
   const { listener } = await listen(t, async (request) => {
     calls++
@@ -107,14 +106,12 @@ test('a body above the limit is refused, announced or not', async (t) => {
     headers: { 'content-length': '101' },
   })
   assert.equal(announced.status, 413)
-  const chunked = await ask(listener, {
-    path: '/',
-    method: 'POST',
-    body,
-    headers: { 'transfer-encoding': 'chunked' },
-  })
-  assert.equal(chunked.status, 413)
   assert.equal(calls, 0)
+  for (const header of ['transfer-encoding: chunked', 'content-length: 50']) {
+    const socket = connect(listener.address.port, listener.address.host)
+    socket.write(`GET / HTTP/1.1\r\nhost: a\r\n${header}\r\n\r\n`)
+    assert.match((await socket.toArray()).join(''), /^HTTP\/1\.1 200 .*connection: close/s)
+  }
   const fits = await ask(listener, { path: '/', method: 'POST', body: 'x'.repeat(100) })
   assert.equal(fits.status, 200)
 })

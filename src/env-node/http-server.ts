@@ -1,7 +1,6 @@
 /**
- * The HTTP port. Owns sockets and limits, so that a handler sees only whole requests of bounded
- * size and no client can hold the process: slow senders, large bodies, too many connections and
- * handlers that never answer all end here, each with its own status.
+ * The HTTP port. Its routes take no body, so a request is answered from its headers and a body is never buffered. Slow senders and
+ * handlers that never answer end here, each with its own status.
  */
 import assert from 'node:assert/strict'
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
@@ -15,11 +14,19 @@ import {
 } from '../env/http.ts'
 import type { Logger } from '../env/logger.ts'
 import { type Address, NetworkFault } from '../env/network.ts'
+import { ClientLimits, type PortLimiter } from './limits/client-limits.ts'
+import {
+  chargeOf,
+  chargeResponse,
+  limitHttpConnection,
+  limitHttpRequests,
+  refuseMalformed,
+} from './limits/http-limits.ts'
+import { HEADER_BYTES_MAX } from './limits/limit-settings.ts'
 import type { TlsGate } from './tls-gate.ts'
 
 export type HttpLimits = {
   readonly bodyBytesMax: number
-  readonly connectionsMax: number
   readonly headersTimeoutMs: number
   /** From the first byte of a request to its last. */
   readonly requestTimeoutMs: number
@@ -29,7 +36,6 @@ export type HttpLimits = {
 
 export const HTTP_LIMITS: HttpLimits = {
   bodyBytesMax: 1_048_576,
-  connectionsMax: 1_024,
   headersTimeoutMs: 10_000,
   requestTimeoutMs: 30_000,
   handlerTimeoutMs: 30_000,
@@ -39,7 +45,6 @@ export const HTTP_LIMITS: HttpLimits = {
 /** `openPaths` are also served without TLS and without a client certificate. */
 type HttpTls = { readonly gate: TlsGate; readonly openPaths: readonly string[] }
 
-const HEADER_BYTES_MAX = 16_384
 const KEEP_ALIVE_TIMEOUT_MS = 30_000
 
 /** Rejects with `NetworkFault` when the address can't be bound. */
@@ -49,6 +54,7 @@ export async function listenHttp(
   logger: Logger,
   limits: HttpLimits = HTTP_LIMITS,
   tls?: HttpTls,
+  limiter: PortLimiter = new ClientLimits().port('http'),
 ): Promise<HttpListener> {
   const server = createServer(
     {
@@ -58,17 +64,18 @@ export async function listenHttp(
       keepAliveTimeout: KEEP_ALIVE_TIMEOUT_MS,
       connectionsCheckingInterval: Math.min(1_000, limits.headersTimeoutMs),
     },
-    (request, response) =>
-      void answer(
-        request,
-        response,
-        tls === undefined ? handler : guard(handler, tls, request.socket),
-        logger,
-        limits,
-      ),
+    limitHttpRequests(
+      (request, response) =>
+        void answer(
+          request,
+          response,
+          tls === undefined ? handler : guard(handler, tls, request.socket),
+          logger,
+          limits,
+        ),
+    ),
   )
-  if (tls !== undefined) routeThrough(tls.gate, server)
-  server.maxConnections = limits.connectionsMax
+  routeThrough(limiter, tls?.gate, server)
   server.on('clientError', refuseMalformed)
   await bind(server, address)
   server.on('error', (error) => logger.error('the HTTP listener failed', { error }))
@@ -83,12 +90,20 @@ export async function listenHttp(
   }
 }
 
-/** The server's own connection listener, which parses HTTP, gets only the connections that the gate admits. */
-function routeThrough(gate: TlsGate, server: Server): void {
+/** The server's own connection listener, which parses HTTP, gets only the connections that the limiter and the gate admit. */
+function routeThrough(limiter: PortLimiter, gate: TlsGate | undefined, server: Server): void {
   const [parse, ...others] = server.listeners('connection') as ((socket: Socket) => void)[]
   assert(parse !== undefined && others.length === 0)
   server.off('connection', parse)
-  server.on('connection', (socket) => gate.accept(socket, (admitted) => parse.call(server, admitted)))
+  server.on('connection', (socket) => {
+    const slot = limiter.admit(socket)
+    const serve = (admitted: Socket): void => {
+      limitHttpConnection(admitted, slot)
+      if (!admitted.destroyed) parse.call(server, admitted)
+    }
+    if (gate === undefined) serve(socket)
+    else gate.accept(socket, serve, slot)
+  })
 }
 
 function guard(handler: HttpHandler, { gate, openPaths }: HttpTls, socket: Socket): HttpHandler {
@@ -121,21 +136,6 @@ function close(server: Server, graceMs: number): Promise<void> {
   })
 }
 
-/** Bytes that are no HTTP get an HTTP answer, as far as one can be given. */
-function refuseMalformed(error: NodeJS.ErrnoException, socket: Socket): void {
-  if (!socket.writable || error.code === 'ECONNRESET') {
-    socket.destroy()
-    return
-  }
-  const status =
-    error.code === 'HPE_HEADER_OVERFLOW'
-      ? '431 Request Header Fields Too Large'
-      : error.code === 'ERR_HTTP_REQUEST_TIMEOUT'
-        ? '408 Request Timeout'
-        : '400 Bad Request'
-  socket.end(`HTTP/1.1 ${status}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n`)
-}
-
 async function answer(
   incoming: IncomingMessage,
   outgoing: ServerResponse,
@@ -144,14 +144,13 @@ async function answer(
   limits: HttpLimits,
 ): Promise<void> {
   let response: HttpResponse | null
+  chargeOf(incoming).slot.renew()
   try {
-    const request = await readRequest(incoming, limits.bodyBytesMax)
+    const request = readRequest(incoming, limits.bodyBytesMax)
     response = isResponse(request)
       ? request
       : await untilGone(outgoing, handler(request), limits.handlerTimeoutMs)
   } catch (error) {
-    // A client that went away in the middle of its request is not our error.
-    if (incoming.destroyed && !incoming.complete) return
     logger.error('an HTTP request failed', {
       method: incoming.method,
       url: incoming.url,
@@ -164,8 +163,10 @@ async function answer(
 
 function send(incoming: IncomingMessage, outgoing: ServerResponse, response: HttpResponse): void {
   const body = typeof response.body === 'string' ? Buffer.from(response.body) : response.body
-  // A body that was not read to its end leaves the connection in the middle of a request.
-  const connection = incoming.complete ? {} : { connection: 'close' }
+  // An unread body leaves the connection in the middle of a request.
+  const hasBody = declaredBytes(incoming) > 0 || incoming.headers['transfer-encoding'] !== undefined
+  const connection = hasBody ? { connection: 'close' } : {}
+  if (response.isAuthenticated === true) chargeOf(incoming).slot.authenticate()
   outgoing.writeHead(response.status, {
     'x-content-type-options': 'nosniff',
     'cache-control': 'no-store',
@@ -174,21 +175,19 @@ function send(incoming: IncomingMessage, outgoing: ServerResponse, response: Htt
     'content-length': body.length,
   })
   outgoing.end(incoming.method === 'HEAD' ? undefined : body)
+  chargeResponse(incoming, body.length)
 }
 
-async function readRequest(
-  incoming: IncomingMessage,
-  bodyBytesMax: number,
-): Promise<HttpRequest | HttpResponse> {
+function declaredBytes(incoming: IncomingMessage): number {
+  return Number(incoming.headers['content-length'] ?? 0)
+}
+
+function readRequest(incoming: IncomingMessage, bodyBytesMax: number): HttpRequest | HttpResponse {
   const target = parseTarget(incoming.url ?? '')
   if (target === null) return problemResponse(400, 'Bad Request', 'the request target is not a path')
-  const chunks: Buffer[] = []
-  let length = 0
-  if (Number(incoming.headers['content-length'] ?? 0) > bodyBytesMax) return tooLarge(bodyBytesMax)
-  for await (const chunk of incoming.iterator({ destroyOnReturn: false }) as AsyncIterable<Buffer>) {
-    length += chunk.length
-    if (length > bodyBytesMax) return tooLarge(bodyBytesMax)
-    chunks.push(chunk)
+  if (declaredBytes(incoming) > bodyBytesMax) {
+    chargeOf(incoming).slot.report('request-size')
+    return problemResponse(413, 'Content Too Large', `a body may have at most ${bodyBytesMax} bytes`)
   }
   const headers = new Map<string, string>()
   for (const [name, value] of Object.entries(incoming.headers)) {
@@ -196,12 +195,7 @@ async function readRequest(
   }
   const method = incoming.method ?? 'GET'
   assert(method === method.toUpperCase())
-  const address = incoming.socket.remoteAddress ?? ''
-  return { method, ...target, headers, body: Buffer.concat(chunks, length), address }
-}
-
-function tooLarge(bodyBytesMax: number): HttpResponse {
-  return problemResponse(413, 'Content Too Large', `a body may have at most ${bodyBytesMax} bytes`)
+  return { method, ...target, headers, address: incoming.socket.remoteAddress ?? '' }
 }
 
 function parseTarget(url: string): Pick<HttpRequest, 'path' | 'query'> | null {

@@ -9,6 +9,7 @@ import { fileURLToPath } from 'node:url'
 import { describeNetwork } from '../../test/conformance/network-suite.ts'
 import { sleep } from '../env/clock.ts'
 import type { NetworkFault } from '../env/network.ts'
+import { ClientLimits } from './limits/client-limits.ts'
 import { createNodeClock } from './node-clock.ts'
 import { createNodeNetwork } from './node-network.ts'
 import { PeerCertificates } from './peer-certificates.ts'
@@ -167,11 +168,12 @@ describe('system calls', () => {
     await listener.close()
   })
 
-  test('connections beyond the limit are closed, the others go on', async () => {
-    const network = createNodeNetwork({ maxConnections: 2 })
+  test('authenticated connections beyond the limit are closed, the others go on', async () => {
+    const network = createNodeNetwork({ limiter: new ClientLimits().port('peer', 2) })
     let closes = 0
     const listener = await network.listen({ host: '127.0.0.1', port: 0 }, (connection) => {
       connection.handle({ onData: (chunk) => connection.write(chunk), onClose: () => undefined })
+      connection.limits?.attach({ isAuthenticated: () => true })
     })
     const sockets = [0, 1, 2].map(() => openSocket(listener.address.port, '127.0.0.1'))
     let echoed = 0

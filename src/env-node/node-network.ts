@@ -23,13 +23,16 @@ import {
   type Network,
   NetworkFault,
 } from '../env/network.ts'
+import { type PortLimiter } from './limits/client-limits.ts'
+import type { ConnectionSlot } from './limits/connection-slot.ts'
+import { SocketLimits } from './limits/socket-limits.ts'
 import type { Certificates } from './peer-certificates.ts'
 import type { TlsGate } from './tls-gate.ts'
 import { turnQueue } from './turn-queue.ts'
 
 export type NodeNetworkOptions = {
-  /** Connections beyond this are closed as they arrive. Per listener. */
-  readonly maxConnections?: number
+  /** For accepted connections, whose protocol must then attach itself to `Connection.limits`. */
+  readonly limiter?: PortLimiter
   /** Both sides must show a certificate of the authority. Renewed ones are asked for once a minute. */
   readonly certificates?: { readonly read: () => Certificates }
   /** TLS for accepted client connections. Excludes `certificates`. */
@@ -38,7 +41,6 @@ export type NodeNetworkOptions = {
   readonly onAcceptFault?: (fault: NetworkFault) => void
 }
 
-export const DEFAULT_MAX_CONNECTIONS = 20_000
 /** A silent peer's machine is asked for a sign of life after this; the system's own probes follow. */
 export const KEEP_ALIVE_DELAY_MS = 10_000
 /** How long an ended connection waits for the other side to close too. */
@@ -88,10 +90,9 @@ function listen(
   onConnection: (connection: Connection) => void,
   options: NodeNetworkOptions,
 ): Promise<Listener> {
-  const { certificates, gate, onAcceptFault } = options
+  const { certificates, gate, limiter, onAcceptFault } = options
   const server =
     certificates === undefined ? createServer(SOCKET_OPTIONS) : createSecured(certificates, onAcceptFault)
-  server.maxConnections = options.maxConnections ?? DEFAULT_MAX_CONNECTIONS
   return new Promise((resolve, reject) => {
     server.once('error', (error) => reject(toFault(`listen on ${address.host}:${address.port}`, error)))
     server.listen({ host: address.host, port: address.port }, () => {
@@ -101,13 +102,22 @@ function listen(
       server.removeAllListeners('error')
       server.on('error', (error) => onAcceptFault?.(toFault('accept', error)))
       const serve = (socket: Socket): void => {
-        if (listener.isClosed) return void socket.destroy()
+        const slot = limiter?.slotOf(socket)
+        if (listener.isClosed || slot === null) return void socket.destroy()
         const host = (socket.remoteAddress ?? '').replace(IPV4_IN_IPV6, '')
         const remote = { host, port: socket.remotePort ?? 0 }
-        onConnection(new SocketConnection(socket, remote, null))
+        onConnection(new SocketConnection(socket, remote, null, slot))
       }
-      if (gate !== undefined) server.on('connection', (socket) => gate.accept(socket, serve))
-      else server.on(certificates === undefined ? 'connection' : 'secureConnection', serve)
+      server.on('connection', (socket) => {
+        const slot = limiter?.admit(socket)
+        if (gate !== undefined) gate.accept(socket, serve, slot)
+        else if (certificates === undefined) serve(socket)
+        else slot?.addOverhead('tls')
+      })
+      server.on('secureConnection', serve)
+      server.prependListener('tlsClientError', (error: NodeJS.ErrnoException, socket: Socket) => {
+        if (error.code === 'ERR_TLS_HANDSHAKE_TIMEOUT') limiter?.slotOf(socket)?.report('handshake-timeout')
+      })
       resolve(listener)
     })
   })
@@ -163,6 +173,7 @@ class ServerListener implements Listener {
 
 class SocketConnection implements Connection {
   readonly remote: Address
+  readonly limits: SocketLimits | undefined
   readonly #socket: Socket
   #handler: ConnectionHandler | null = null
   /** Byte strings queued behind `#pieces`. */
@@ -189,9 +200,11 @@ class SocketConnection implements Connection {
     socket: Socket,
     remote: Address,
     opening: { readonly timeoutMs: number; readonly event: 'connect' | 'secureConnect' } | null,
+    slot?: ConnectionSlot,
   ) {
     this.remote = remote
     this.#socket = socket
+    this.limits = slot && new SocketLimits(slot, (lastBytes) => this.#refuse(lastBytes))
     if (opening !== null) {
       this.#deadline = setTimeout(() => this.#timeOutConnect(), Math.ceil(opening.timeoutMs))
       socket.once(opening.event, () => {
@@ -213,8 +226,8 @@ class SocketConnection implements Connection {
     assert(this.#handler === null, 'a connection has one handler')
     this.#handler = handler
     this.#socket.on('data', (chunk: Buffer) => {
-      if (this.#isClosed || this.#isEnded) return
-      handler.onData(chunk)
+      if (!this.#isClosed && !this.#isEnded) handler.onData(chunk)
+      this.limits?.onData()
     })
   }
 
@@ -257,6 +270,12 @@ class SocketConnection implements Connection {
     this.#dropQueued()
     this.#clearDeadline()
     this.#socket.destroy()
+  }
+
+  #refuse(lastBytes: ByteString): void {
+    this.write(lastBytes)
+    this.#flush()
+    this.destroy()
   }
 
   #onInputEnd(): void {

@@ -5,9 +5,14 @@
 import { createServer, type Server, type Socket } from 'node:net'
 import type { Logger } from '../env/logger.ts'
 import { type Address, NetworkFault } from '../env/network.ts'
+import { ClientLimits, type PortLimiter } from './limits/client-limits.ts'
+import type { ConnectionSlot } from './limits/connection-slot.ts'
 import type { TlsGate } from './tls-gate.ts'
 
-export type Endpoint = { readonly serve: (socket: Socket) => void; close(): Promise<void> }
+export type Endpoint = {
+  readonly serve: (socket: Socket, slot: ConnectionSlot) => void
+  close(): Promise<void>
+}
 export type SharedPort = { readonly address: Address; close(): Promise<void> }
 
 type Protocol = 'http1' | 'http2'
@@ -15,6 +20,8 @@ type Protocol = 'http1' | 'http2'
 /** The start of the HTTP/2 connection preface. No HTTP/1.1 method has this name. */
 const PREFACE = 'PRI '
 const FIRST_BYTES_TIMEOUT_MS = 10_000
+/** TCP keepalive frees the slot of a client whose host has disappeared. */
+const SOCKET_OPTIONS = { pauseOnConnect: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 }
 
 /** Rejects with `NetworkFault` when the address can't be bound. */
 export async function listenShared(
@@ -22,6 +29,7 @@ export async function listenShared(
   loaders: Readonly<Record<Protocol, () => Promise<Endpoint>>>,
   logger: Logger,
   gate?: TlsGate,
+  limiter: PortLimiter = new ClientLimits().port('milvus'),
 ): Promise<SharedPort> {
   const endpoints = new Map<Protocol, Promise<Endpoint | null>>()
   const unassigned = new Set<Socket>()
@@ -31,25 +39,28 @@ export async function listenShared(
       endpoints.delete(protocol)
       return null
     })
-  const assign = async (socket: Socket, protocol: Protocol): Promise<void> => {
+  const assign = async (socket: Socket, slot: ConnectionSlot, protocol: Protocol): Promise<void> => {
     if (!endpoints.has(protocol)) endpoints.set(protocol, load(protocol))
     const endpoint = await endpoints.get(protocol)
     unassigned.delete(socket)
-    if (!endpoint || socket.destroyed) return void socket.destroy()
-    endpoint.serve(socket)
+    if (!endpoint || socket.destroyed || slot.isClosed) return void socket.destroy()
+    endpoint.serve(socket, slot)
     socket.resume()
   }
-  const serve = (socket: Socket): void => {
+  const serve = (socket: Socket, slot: ConnectionSlot): void => {
     // A reset connection closes by itself, and needs no log line.
     socket.on('error', () => {})
     unassigned.add(socket)
     socket.once('close', () => unassigned.delete(socket))
-    detectProtocol(socket, (protocol) => void assign(socket, protocol))
+    detectProtocol(socket, slot, (protocol) => void assign(socket, slot, protocol))
   }
-  const server = createServer({ pauseOnConnect: true, noDelay: true }, (socket) =>
-    gate === undefined ? serve(socket) : gate.accept(socket, serve),
-  )
+  const server = createServer(SOCKET_OPTIONS, (socket) => {
+    const slot = limiter.admit(socket)
+    if (gate === undefined) serve(socket, slot)
+    else gate.accept(socket, (secured) => serve(secured, slot), slot)
+  })
   const port = await listen(server, address)
+  server.on('error', (error) => logger.warning('a connection could not be accepted', { address, error }))
   return {
     address: { host: address.host, port },
     close: async () => {
@@ -65,14 +76,19 @@ export async function listenShared(
 }
 
 /** Leaves the socket paused, with all its bytes unread. Closes a connection that sends too few bytes in time. */
-function detectProtocol(socket: Socket, onDetected: (protocol: Protocol) => void): void {
-  const timer = setTimeout(() => socket.destroy(), FIRST_BYTES_TIMEOUT_MS)
+function detectProtocol(
+  socket: Socket,
+  slot: ConnectionSlot,
+  onDetected: (protocol: Protocol) => void,
+): void {
+  const timer = setTimeout(() => slot.refuse('handshake-timeout'), FIRST_BYTES_TIMEOUT_MS)
   let received: Buffer = Buffer.alloc(0)
   const onData = (chunk: Buffer): void => {
     received = Buffer.concat([received, chunk])
     if (received.length < PREFACE.length) return
     clearTimeout(timer)
     socket.pause().off('data', onData).unshift(received)
+    slot.check()
     onDetected(received.toString('latin1', 0, PREFACE.length) === PREFACE ? 'http2' : 'http1')
   }
   socket.once('close', () => clearTimeout(timer))

@@ -9,6 +9,8 @@
 import { constants } from 'node:crypto'
 import type { Socket } from 'node:net'
 import { createServer, type SecureContextOptions, type Server, TLSSocket } from 'node:tls'
+import { connectionId } from './limits/client-limits.ts'
+import type { ConnectionSlot } from './limits/connection-slot.ts'
 
 /** PEM text. With `ca`, clients must present a certificate that it issued. */
 export type ServerCertificates = { readonly cert: string; readonly key: string; readonly ca?: string }
@@ -40,7 +42,7 @@ export class TlsGate {
   readonly #requiresCertificate: boolean
   /** Accepted sockets that no listener owns yet. */
   readonly #unserved = new Set<Socket>()
-  /** By TCP addresses: Node.js has no public link from a TLS socket to the socket that it wraps. */
+  /** By `connectionId`. */
   readonly #handshakes = new Map<string, Pending>()
 
   constructor(certificates: ServerCertificates, options: GateOptions) {
@@ -63,13 +65,14 @@ export class TlsGate {
   }
 
   /** Calls `serve` with the connection if it is admitted. */
-  accept(socket: Socket, serve: (socket: Socket) => void): void {
+  accept(socket: Socket, serve: (socket: Socket) => void, slot?: ConnectionSlot): void {
     const { plaintextReply, onRejected, handshakeTimeoutMs = HANDSHAKE_TIMEOUT_MS } = this.#options
     const { remoteAddress, allowHalfOpen } = socket
     const id = connectionId(socket)
     // A deadline, not an idle timeout: a client cannot extend it by sending a byte at a time.
     const deadline = setTimeout(() => {
       onRejected(`no handshake within ${handshakeTimeoutMs} ms`, remoteAddress)
+      slot?.report('handshake-timeout')
       socket.destroy()
     }, handshakeTimeoutMs)
     const close = (): void => void socket.destroy()
@@ -93,6 +96,8 @@ export class TlsGate {
       }
       socket.pause().unshift(first)
       if (first[0] === HANDSHAKE_RECORD) {
+        slot?.addOverhead('tls')
+        if (socket.destroyed) return
         this.#handshakes.set(id, pending)
         // The TLS socket inherits this. A client that gives up the handshake must not be waited for.
         socket.allowHalfOpen = false
@@ -136,8 +141,4 @@ export class TlsGate {
 
 function contextOptions(certificates: ServerCertificates): SecureContextOptions {
   return { ...certificates, minVersion: 'TLSv1.2', secureOptions: constants.SSL_OP_NO_RENEGOTIATION }
-}
-
-function connectionId({ localAddress, remoteAddress, remotePort }: Socket): string {
-  return `${localAddress} ${remoteAddress} ${remotePort}`
 }

@@ -8,6 +8,7 @@
 import assert from 'node:assert/strict'
 import { writeSync } from 'node:fs'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
+import type { Socket } from 'node:net'
 import { parentPort, workerData } from 'node:worker_threads'
 import type { KeepaliveUpdate } from './keepalive/keepalive-contract.ts'
 import type { KeepaliveSender } from './keepalive/keepalive-sender.ts'
@@ -57,7 +58,13 @@ function serve(data: WatchdogWorkerData): void {
 
 function listen(address: { readonly host: string; readonly port: number }): void {
   const server = createServer({ requestTimeout: REQUEST_TIMEOUT_MS, keepAlive: false }, answer)
-  server.maxConnections = MAX_CONNECTIONS
+  // The oldest connection gives way, so that idle clients cannot make a liveness probe fail.
+  const sockets = new Set<Socket>()
+  server.on('connection', (socket) => {
+    sockets.add(socket.once('close', () => sockets.delete(socket)))
+    const [oldest] = sockets
+    if (sockets.size > MAX_CONNECTIONS && oldest !== undefined) sockets.delete(oldest.destroy())
+  })
   server.once('error', (error: NodeJS.ErrnoException) => tell({ kind: 'failed', errno: error.code ?? 'EIO' }))
   server.listen(address.port, address.host, () => {
     const bound = server.address()

@@ -1,6 +1,6 @@
 /**
  * Requests and answers of the HTTP port, decoded. Whoever owns the socket keeps the limits (bytes,
- * time, connections) and never hands over half a request; the handler is code without I/O.
+ * time, connections) and hands over no request body; the handler is code without I/O.
  */
 import type { Address } from './network.ts'
 
@@ -13,7 +13,6 @@ export type HttpRequest = {
   readonly query: ReadonlyMap<string, string>
   /** Names in lower case. */
   readonly headers: ReadonlyMap<string, string>
-  readonly body: Uint8Array
   /** The client's IP address. */
   readonly address: string
 }
@@ -22,6 +21,8 @@ export type HttpResponse = {
   readonly status: number
   readonly headers: Readonly<Record<string, string>>
   readonly body: string | Uint8Array
+  /** The request had valid credentials, so its connection is no longer evicted for unauthenticated ones. */
+  readonly isAuthenticated?: boolean
 }
 
 /** A rejection becomes a 500 answer and an error line in the log. */

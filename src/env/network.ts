@@ -50,6 +50,8 @@ export type ConnectionHandler = {
 
 export interface Connection {
   readonly remote: Address
+  /** Only on connections that a real listener accepted. */
+  readonly limits?: ConnectionLimits | undefined
   handle(handler: ConnectionHandler): void
   /**
    * Queues bytes, which must not change afterwards. They leave at the end of the turn at the latest, all in one
@@ -68,6 +70,48 @@ export interface Connection {
   end(): void
   /** Closes now, drops what is queued. `onClose` follows in a later turn. */
   destroy(): void
+}
+
+/** The limits of docs/limits.md, as refusals and metrics name them. */
+export type LimitName =
+  | 'max-connections'
+  | 'max-unauthenticated-connections'
+  | 'authentication-timeout'
+  | 'max-concurrent-streams'
+  | 'max-client-memory'
+  | 'unauthenticated-memory'
+  | 'unauthenticated-bytes'
+  | 'unauthenticated-pipeline'
+  | 'handshake-timeout'
+  | 'header-size'
+  | 'request-size'
+  | 'decompressed-size'
+
+/** What the limits need to know from a protocol. These functions may run inside a call of any connection's `limits`. */
+export type LimitedClient = {
+  /** Polled until it returns true. Until then the connection can time out or be evicted. */
+  readonly isAuthenticated: () => boolean
+  /** The last bytes for a connection that a limit closes. */
+  readonly encodeRefusal?: (message: string) => ByteString
+  readonly memory?: {
+    readonly heldBytes: () => number
+    /** The part that `reclaim` frees. */
+    readonly reclaimableBytes: () => number
+    /** Frees the buffers and ends the connection. */
+    readonly reclaim: (message: string) => void
+  }
+}
+
+export interface ConnectionLimits {
+  attach(client: LimitedClient): void
+  /** The client's memory has changed. */
+  update(): void
+  /** The protocol should buffer as little as it can. */
+  readonly isUnderMemoryPressure: boolean
+  /** Counts a refusal that the protocol sends itself, and returns a message for it. */
+  report(limit: LimitName): string
+  /** Counts a refusal and closes the connection. */
+  refuse(limit: LimitName): void
 }
 
 export class NetworkFault extends Error {

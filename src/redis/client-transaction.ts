@@ -61,6 +61,10 @@ export class ClientTransaction<Entry extends CatalogEntry> {
     return this.#queue?.length ?? -1
   }
 
+  get heldBytes(): number {
+    return this.#queuedBytes + this.#watchedBytes
+  }
+
   get watchedKeys(): number {
     return this.#watches.size
   }

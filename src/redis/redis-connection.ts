@@ -29,6 +29,7 @@ import type { ExecutedCommand } from './command-statistics.ts'
 import type { CommandTable, TableEntry } from './command-table.ts'
 import { ONCE_PREFIX_WORDS, parseOnce } from './commands/holdfast-once.ts'
 import { isRefusedWhileSubscribed } from './commands/subscribe.ts'
+import { ConnectionMemory, type MemoryLimits } from './connection-memory.ts'
 import type { DataRequest } from './data-request.ts'
 import { commandOf, dataCommandsOf, joinReplies } from './exec-queue.ts'
 import { ImmediateAnswers, type ImmediateReads } from './immediate-answers.ts'
@@ -45,7 +46,7 @@ import {
 import type { RedisSession } from './redis-session.ts'
 import { type ReplyForm, ReplyQueue } from './reply-queue.ts'
 import { encodePush } from './resp-encoder.ts'
-import { createRespParser, type RespParser } from './resp-parser.ts'
+import { createRespParser, isSizeFailure, type RespParser } from './resp-parser.ts'
 import type { ServerFacts } from './server-facts.ts'
 import { watchKeys } from './watch-keys.ts'
 
@@ -55,6 +56,8 @@ export const MAX_OUTPUT_BYTES = 16 * 1024 * 1024
 export const MAX_OUTPUT_BYTES_RESTRICTED = 1024
 /** Carried out in a row for one client: with the cheapest ones about a millisecond. */
 export const REQUESTS_PER_TURN = 512
+/** Lower, so that hundreds of unauthenticated clients do not delay the others. */
+const REQUESTS_PER_TURN_RESTRICTED = 16
 /** A subscriber with more unsent output than this is disconnected, as in Redis. */
 export const SUBSCRIBER_OUTPUT_BYTES_MAX = 32 * 1024 * 1024
 /** A blocked connection keeps reading, to notice a disconnect, until this much input is waiting. */
@@ -87,6 +90,7 @@ export type RedisConnectionOptions = {
   readonly end: () => void
   /** Close now. Called once. */
   readonly destroy: () => void
+  readonly limits?: MemoryLimits | undefined
   readonly maxPipelined?: number
   /** Not below the socket's high-water mark, or `drained` might never be called. */
   readonly maxOutputBytes?: number
@@ -94,6 +98,7 @@ export type RedisConnectionOptions = {
 
 export interface RedisConnection {
   readonly session: RedisSession<TableEntry>
+  readonly memory: ConnectionMemory
   receive(chunk: Buffer): void
   /** The socket has sent what it held back. */
   drained(): void
@@ -121,6 +126,7 @@ const CHANGES_REPLIES: ReadonlySet<string> = new Set(['client|reply', 'reset'])
 
 class Connection implements RedisConnection {
   readonly session: RedisSession<TableEntry>
+  readonly memory: ConnectionMemory
   readonly #options: RedisConnectionOptions
   readonly #parser: RespParser
   readonly #maxPipelined: number
@@ -167,6 +173,15 @@ class Connection implements RedisConnection {
     })
     this.#immediate = new ImmediateAnswers(options.immediateReads ?? (() => null))
     this.#parser = createRespParser(options.server.configuration, options.table.knownNames)
+    const { transaction } = this.session
+    this.memory = new ConnectionMemory(this.#parser, this.#replies, transaction, options.limits, {
+      onInputDropped: () => {
+        this.#postponed = null
+        this.stopBlocking()
+        this.#scheduleProceed()
+      },
+      destroy: () => this.#destroy(),
+    })
     this.session.push = (bytes) => this.#push(bytes)
   }
 
@@ -230,8 +245,10 @@ class Connection implements RedisConnection {
   #proceed(): void {
     if (this.#state === 'closed' || this.#isParsing) return
     this.#replies.refresh()
+    const inputBytes = this.#parser.heldBytes
     this.#parse()
     this.#flush()
+    this.memory.update(inputBytes)
   }
 
   #parse(): void {
@@ -240,7 +257,7 @@ class Connection implements RedisConnection {
       this.#updatePause()
       for (let carriedOut = 0; this.#state === 'open' && !this.#isPaused; carriedOut++) {
         if (this.session.blocked !== null) break
-        if (carriedOut === REQUESTS_PER_TURN) {
+        if (carriedOut >= (this.#parser.isRestricted ? REQUESTS_PER_TURN_RESTRICTED : REQUESTS_PER_TURN)) {
           this.#giveWay()
           break
         }
@@ -506,6 +523,7 @@ class Connection implements RedisConnection {
   #failProtocol(failure: ByteString): void {
     assert(this.#state === 'open')
     this.#state = 'ending'
+    if (isSizeFailure(failure)) this.#options.limits?.report('request-size')
     this.#answer(this.#replies.take(), this.session.protocol, error(failure))
   }
 
@@ -546,6 +564,7 @@ class Connection implements RedisConnection {
   // Full at the limit, and until half of it, so that the socket isn't switched for every reply.
   #isStillFull(): boolean {
     const { owed, waitingBytes } = this.#replies
+    if (this.memory.mustPause) return true
     return this.#isFull
       ? owed > this.#maxPipelined / 2 || waitingBytes > this.#maxOutputBytes / 2
       : owed >= this.#maxPipelined || waitingBytes > this.#maxOutputBytes

@@ -9,7 +9,7 @@
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
 import type { Reply } from '../kv/reply.ts'
-import { replyBytes } from '../kv/reply-size.ts'
+import { estimateReplyBytes, replyBytes } from '../kv/reply-size.ts'
 import { appendReply, encodeScalar, isLarge, piecesOf, type RespVersion } from './resp-encoder.ts'
 
 /** Output is handed over early at this size, so that large replies never form one huge string. */
@@ -44,6 +44,7 @@ export class ReplyQueue {
   #output: ByteString = ''
   /** What is left of the oldest request's reply, when that is a large one. */
   #large: Iterator<ByteString, void> | null = null
+  #largeBytes = 0
   #isLargeScheduled = false
   #bufferedBytes = 0
   #isClosed = false
@@ -61,6 +62,17 @@ export class ReplyQueue {
   /** Of all replies that are there and not yet with the operating system, as of the last look. */
   get waitingBytes(): number {
     return this.#output.length + this.#bufferedBytes + this.#heldBytes
+  }
+
+  /** The number of the oldest request without a reply. */
+  get answered(): number {
+    return this.#head
+  }
+
+  /** The current size of all unsent replies, including a large one that is being encoded. */
+  get memoryBytes(): number {
+    const largeBytes = this.#large === null ? 0 : this.#largeBytes
+    return this.#output.length + this.#options.bufferedBytes() + this.#heldBytes + largeBytes
   }
 
   /** A place in the order, for a request that was read. */
@@ -121,6 +133,7 @@ export class ReplyQueue {
     }
     if (form !== 0 && isLarge(reply)) {
       this.#large = piecesOf(reply, form)
+      this.#largeBytes = estimateReplyBytes(reply)
       this.#scheduleLarge()
       return
     }

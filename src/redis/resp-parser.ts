@@ -51,6 +51,8 @@ export interface RespParser {
   isRestricted: boolean
   /** Bytes received and not yet handed out by `next`. */
   readonly heldBytes: number
+  /** Drops what is held, and sets `failure` unless it is set. */
+  abort(failure: ByteString): void
 }
 
 const LF = 0x0a
@@ -330,7 +332,12 @@ class Parser implements RespParser {
 
   #fail(what: string): false {
     assert(this.#failure === null)
-    this.#failure = `ERR Protocol error: ${what}`
+    this.abort(`ERR Protocol error: ${what}`)
+    return false
+  }
+
+  abort(failure: ByteString): void {
+    this.#failure ??= failure
     this.#chunk = NO_CHUNK
     this.#at = 0
     this.#waiting = []
@@ -340,8 +347,13 @@ class Parser implements RespParser {
     this.#requestBytes = 0
     this.#bulkParts = []
     this.#bulkPartBytes = 0
-    return false
   }
+}
+
+export function isSizeFailure(failure: ByteString): boolean {
+  return /^ERR Protocol error: (unauthenticated|too big|invalid (multi)?bulk length|request of more)/.test(
+    failure,
+  )
 }
 
 /** The same bytes as one piece of memory. */

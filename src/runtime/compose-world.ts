@@ -21,10 +21,8 @@ import type { Measurements } from '../server/monitoring/measurements.ts'
 import { timedDisk, timedEngines } from '../server/monitoring/timed-world.ts'
 import type { World } from '../server/node-options.ts'
 import { ThreadViews } from './collections-thread.ts'
+import type { ListenerLimits } from './listener-limits.ts'
 import { createPeerNetwork, loadPeerCertificates } from './peer-network.ts'
-
-/** Beyond what the node answers, so that it, and not the socket, says that there are too many. */
-const CONNECTIONS_HEADROOM = 1_000
 
 export type ComposedWorld = {
   readonly world: World
@@ -37,7 +35,7 @@ export type WorldParts = {
   /** Counts errors into `measurements`. */
   readonly logger: Logger
   readonly measurements: Measurements
-  readonly maxConnections: number
+  readonly limits: ListenerLimits
   readonly electionTimeoutMs: number
   readonly watchdog: Watchdog | null
   readonly loop: EventLoopMonitor
@@ -50,8 +48,7 @@ export type WorldParts = {
 }
 
 export function composeWorld(parts: WorldParts): ComposedWorld {
-  const { directory, logger, measurements, maxConnections, watchdog, loop, peerCertificates, redisGate } =
-    parts
+  const { directory, logger, measurements, limits, watchdog, loop, peerCertificates, redisGate } = parts
   const certificates = peerCertificates === null ? null : loadPeerCertificates(peerCertificates, logger)
   const keepalive = createNodeKeepalive(parts.electionTimeoutMs, certificates, (update) =>
     watchdog?.updateKeepalives(update),
@@ -62,12 +59,14 @@ export function composeWorld(parts: WorldParts): ComposedWorld {
   })
   const disk = createNodeDisk({ directory, ...(watchdog === null ? {} : { dedicatedProgress: watchdog }) })
   const plain: NodeNetworkOptions = {
-    maxConnections: maxConnections + CONNECTIONS_HEADROOM,
+    limiter: limits.redis,
     onAcceptFault: (fault) => logger.warning('a connection could not be accepted', { error: fault }),
   }
   const network = createNodeNetwork(redisGate === undefined ? plain : { ...plain, gate: redisGate })
   const peerNetwork =
-    certificates === null ? createNodeNetwork(plain) : createPeerNetwork(certificates, logger)
+    certificates === null
+      ? createNodeNetwork({ ...plain, limiter: limits.peer })
+      : createPeerNetwork(certificates, limits.peer, logger)
   const engines = createRocksEngineStore({ directory: join(directory, 'engines'), log: logger })
   const random = createNodeRandom()
   const onEvent = (event: GuardEvent): void => {

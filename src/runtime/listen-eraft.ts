@@ -2,7 +2,7 @@
 import { fileURLToPath } from 'node:url'
 import type { Logger } from '../env/logger.ts'
 import type { GrpcListener, GrpcService } from '../env-node/grpc-server.ts'
-import { type Endpoint, listenShared } from '../env-node/shared-port.ts'
+import type { PortLimiter } from '../env-node/limits/client-limits.ts'
 import type { TlsGate } from '../env-node/tls-gate.ts'
 import type { EraftServices } from '../server/eraft/eraft-services.ts'
 import { Err } from '../server/eraft/messages.ts'
@@ -18,9 +18,10 @@ export async function listenEraft(
   services: () => EraftServices | null,
   logger: Logger,
   gate?: TlsGate,
+  limiter?: PortLimiter,
 ): Promise<GrpcListener | null> {
   if (port === null) return null
-  const { listenGrpc, openGrpc } = await import('../env-node/grpc-server.ts')
+  const { listenGrpc } = await import('../env-node/grpc-server.ts')
   const serviceIn = (file: string, name: keyof EraftServices): GrpcService => ({
     file: fileURLToPath(new URL(`${file}.proto`, PROTOCOLS)),
     name: `${file}pb.${name}`,
@@ -35,10 +36,5 @@ export async function listenEraft(
     serviceIn('shardctrler', 'ShardCtrlerService'),
     serviceIn('kvraft', 'KVService'),
   ]
-  if (gate === undefined) return listenGrpc({ host, port }, offered, logger)
-  const http1 = async (): Promise<Endpoint> => ({
-    serve: (socket) => socket.destroy(),
-    close: async () => {},
-  })
-  return listenShared({ host, port }, { http1, http2: async () => openGrpc(offered, logger) }, logger, gate)
+  return listenGrpc({ host, port }, offered, logger, gate, limiter)
 }

@@ -4,6 +4,7 @@ import { storageError } from '../base/errors.ts'
 import type { Logger } from '../env/logger.ts'
 import type { Address } from '../env/network.ts'
 import type { GrpcService } from '../env-node/grpc-server.ts'
+import { ClientLimits, type PortLimiter } from '../env-node/limits/client-limits.ts'
 import { type Endpoint, listenShared } from '../env-node/shared-port.ts'
 import type { TlsGate } from '../env-node/tls-gate.ts'
 import type { MilvusService } from '../server/milvus/milvus-service.ts'
@@ -21,6 +22,7 @@ export function listenMilvus(
   service: () => MilvusService | null,
   logger: Logger,
   gate?: TlsGate,
+  limiter: PortLimiter = new ClientLimits().port('milvus'),
 ): Promise<MilvusListener> {
   const ready = (): MilvusService => {
     const running = service()
@@ -38,8 +40,8 @@ export function listenMilvus(
         refuse: (metadata) => ready().refuse(metadata),
       }),
     )
-    return openGrpc(services, logger)
+    return openGrpc(services, logger, limiter)
   }
   const http1 = async (): Promise<Endpoint> => (await import('./rest/rest-server.ts')).openRest(ready, logger)
-  return listenShared(address, { http1, http2 }, logger, gate)
+  return listenShared(address, { http1, http2 }, logger, gate, limiter)
 }

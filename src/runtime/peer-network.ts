@@ -1,6 +1,7 @@
 /** Connections between nodes that prove to each other that they are nodes (`peer-tls-dir`). */
 import type { Logger } from '../env/logger.ts'
 import type { Network } from '../env/network.ts'
+import type { PortLimiter } from '../env-node/limits/client-limits.ts'
 import { createNodeNetwork } from '../env-node/node-network.ts'
 import { PeerCertificates } from '../env-node/peer-certificates.ts'
 
@@ -14,10 +15,15 @@ export function loadPeerCertificates(directory: string, logger: Logger): PeerCer
   )
 }
 
-export function createPeerNetwork(certificates: PeerCertificates, logger: Logger): Network {
+export function createPeerNetwork(
+  certificates: PeerCertificates,
+  limiter: PortLimiter,
+  logger: Logger,
+): Network {
   let toldMs = Number.NEGATIVE_INFINITY
   return createNodeNetwork({
     certificates,
+    limiter,
     onAcceptFault: (error) => {
       const nowMs = performance.now()
       if (nowMs - toldMs < TELL_EVERY_MS) return

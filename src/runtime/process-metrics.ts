@@ -7,7 +7,10 @@ import type { Metric } from '../server/monitoring/metrics-text.ts'
 
 const MS_PER_SECOND = 1_000
 
-export function makeProcessMetrics(loop: EventLoopMonitor): () => readonly Metric[] {
+export function makeProcessMetrics(
+  loop: EventLoopMonitor,
+  more: () => readonly Metric[],
+): () => readonly Metric[] {
   return () => {
     const { p50Ms, p99Ms, maxMs, busyRatio } = loop.read()
     const { rss, heapUsed } = processMemory()
@@ -38,6 +41,7 @@ export function makeProcessMetrics(loop: EventLoopMonitor): () => readonly Metri
         'Event loop utilization over the last minute, 0 to 1',
         busyRatio,
       ),
+      ...more(),
     ]
   }
 }

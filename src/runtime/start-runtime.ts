@@ -25,6 +25,7 @@ import { type Endpoints, removeEndpoints, writeEndpoints } from './endpoints-fil
 import { explainDirectory, explainFailure } from './explain-failure.ts'
 import { listenEraft } from './listen-eraft.ts'
 import { listenMilvus, type MilvusListener } from './listen-milvus.ts'
+import { createListenerLimits, type ListenerLimits } from './listener-limits.ts'
 import { localHost, nodeOptionsFrom, storeEndpointsFrom } from './node-options-from.ts'
 import { loadBackupKey, loadPassword } from './options/load-options.ts'
 import type { ResolvedOptions } from './options/resolved-options.ts'
@@ -89,16 +90,15 @@ async function start(
   const tls = await startTls(resolved, logger, defer)
   let serving: RunningNode | null = null
   const loop = createEventLoopMonitor()
-  const processMetrics = makeProcessMetrics(loop)
+  const limits = createListenerLimits(values, () => (serving?.password ?? password ?? '').length > 0, logger)
+  const processMetrics = makeProcessMetrics(loop, limits.metrics)
   const routes = listeners.http ? routesOf(() => serving, processMetrics, password) : null
-  const http = await openHttp(resolved, routes, logger, tls)
+  const http = await openHttp(resolved, routes, logger, tls, limits)
   defer(() => http.close())
-  const eraft = await listenEraft(values, () => serving?.eraft ?? null, logger, tls?.eraft)
+  const eraft = await listenEraft(values, () => serving?.eraft ?? null, logger, tls?.eraft, limits.eraft)
   const closeEraft = once(() => eraft?.close())
   defer(closeEraft)
-  const milvusAddress = { host: values.host, port: values['milvus-port'] }
-  const service = (): RunningNode['milvus'] | null => serving?.milvus ?? null
-  const milvus = listeners.milvus ? await listenMilvus(milvusAddress, service, logger, tls?.milvus) : null
+  const milvus = listeners.milvus ? await openMilvus(resolved, () => serving, logger, tls, limits) : null
   const closeMilvus = once(() => milvus?.close())
   defer(closeMilvus)
   const watchdog = listeners.peer ? await watch(resolved, logger, isPretty) : null
@@ -108,7 +108,7 @@ async function start(
     logger,
     measurements,
     electionTimeoutMs: values['election-timeout'],
-    maxConnections: values['max-connections'],
+    limits,
     watchdog,
     loop,
     peerCertificates: values['peer-tls-dir'],
@@ -180,11 +180,23 @@ async function openHttp(
   routes: HttpHandler | null,
   logger: Logger,
   tls: ClientTls | null,
+  limits: ListenerLimits,
 ): Promise<HttpListener> {
   const address = { host: values.host, port: values['http-port'] }
   if (routes === null) return unboundListener(address)
   const httpTls = tls === null ? undefined : { gate: tls.http, openPaths: PROBE_PATHS }
-  return listenHttp(address, routes, logger, HTTP_LIMITS, httpTls)
+  return listenHttp(address, routes, logger, HTTP_LIMITS, httpTls, limits.http)
+}
+
+function openMilvus(
+  { values }: ResolvedOptions,
+  node: () => RunningNode | null,
+  logger: Logger,
+  tls: ClientTls | null,
+  limits: ListenerLimits,
+): Promise<MilvusListener> {
+  const address = { host: values.host, port: values['milvus-port'] }
+  return listenMilvus(address, () => node()?.milvus ?? null, logger, tls?.milvus, limits.milvus)
 }
 
 function routesOf(

@@ -239,7 +239,9 @@ export class Transport {
 
   #accept(connection: Connection): void {
     const patience = this.#world.clock.setTimer(HELLO_TIMEOUT_MS, () => {
-      if (peer.hello === null) peer.close()
+      if (peer.hello !== null) return
+      connection.limits?.report('handshake-timeout')
+      peer.close()
     })
     let toldMs = Number.NEGATIVE_INFINITY
     const peer: PeerConnection = new PeerConnection(connection, 'incoming', this.#speaker, {
@@ -265,6 +267,7 @@ export class Transport {
       onProblem: (problem) => this.#world.logger.warning(problem, { remote: connection.remote }),
     })
     this.#incoming.add(peer)
+    connection.limits?.attach({ isAuthenticated: () => peer.hello !== null })
   }
 
   /** Before a frame of a later process is taken, those of the earlier ones are shut out. */

@@ -14,6 +14,7 @@ import { ROLES } from '../../server/roles.ts'
 import { DEFAULT_RETRY_POLICY, REQUEST_TIMEOUT_MS_MAX } from '../../server/routing/retry-policy.ts'
 import { VERIFICATIONS } from '../../storage/backup/manifest.ts'
 import { alertThresholdsKind } from './alert-thresholds-kind.ts'
+import { LISTENER_OPTIONS } from './listener-options.ts'
 import {
   addressesKind,
   backupKeyKind,
@@ -377,12 +378,7 @@ export const OPTIONS = {
     summary: 'Maximum bytes per second that a scrub reads',
     section: 'Limits',
   }),
-  'max-connections': option({
-    kind: integerKind(1, 1_000_000, 'N', 'an integer from 1 to 1000000'),
-    default: 10_000,
-    summary: 'Maximum number of client connections',
-    section: 'Limits',
-  }),
+  ...LISTENER_OPTIONS,
   'notify-keyspace-events': option({
     kind: notificationFlagsKind,
     default: null,
@@ -526,6 +522,7 @@ type OptionWithoutDefault =
   | 'node-id'
   | 'zone'
   | 'raft-snapshot-threshold'
+  | 'max-client-memory'
   | 'join'
   | 'members'
   | 'password'

@@ -11,10 +11,9 @@ import { RestCode, RestError } from '../../milvus/rest/rest-error.ts'
 import type { Status } from '../../milvus/status.ts'
 import type { Metadata } from '../../server/milvus/call.ts'
 import type { MilvusService } from '../../server/milvus/milvus-service.ts'
+import { readBody } from './read-body.ts'
 import type { RestThread } from './rest-thread.ts'
 
-/** The limit of a gRPC message. */
-const BODY_BYTES_MAX = 64 * 1024 * 1024
 const TIMEOUT_SECONDS_MAX = 86_400
 
 export type RestParts = {
@@ -137,29 +136,4 @@ function timeoutMsOf(header: string | undefined): number | null {
     RestCode.parameterInvalid,
     'the Request-Timeout header must be a positive number of seconds',
   )
-}
-
-/** The result has a buffer of its own, so that it can be transferred. */
-function readBody(incoming: IncomingMessage): Promise<Uint8Array<ArrayBuffer>> {
-  return new Promise((resolve, reject) => {
-    const chunks: Buffer[] = []
-    let length = 0
-    const refuse = (): void =>
-      reject(new RestError(RestCode.tooLarge, `the body is limited to ${BODY_BYTES_MAX} bytes`, 413))
-    if (Number(incoming.headers['content-length']) > BODY_BYTES_MAX) return refuse()
-    incoming.on('data', (chunk: Buffer) => {
-      length += chunk.length
-      if (length <= BODY_BYTES_MAX) return void chunks.push(chunk)
-      chunks.length = 0
-      refuse()
-    })
-    incoming.on('error', () => reject(new RestError(RestCode.badFormat, 'the body is incomplete', 400)))
-    incoming.on('end', () => {
-      if (length > BODY_BYTES_MAX) return
-      const body = Buffer.allocUnsafeSlow(length)
-      let at = 0
-      for (const chunk of chunks.splice(0)) at += chunk.copy(body, at)
-      resolve(body)
-    })
-  })
 }

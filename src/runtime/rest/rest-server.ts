@@ -4,6 +4,13 @@ import type { Socket } from 'node:net'
 import { getRequestListener, type HttpBindings } from '@hono/node-server'
 import { Hono } from 'hono'
 import type { Logger } from '../../env/logger.ts'
+import {
+  chargeResponse,
+  limitHttpConnection,
+  limitHttpRequests,
+  refuseMalformed,
+} from '../../env-node/limits/http-limits.ts'
+import { HEADER_BYTES_MAX } from '../../env-node/limits/limit-settings.ts'
 import type { Endpoint } from '../../env-node/shared-port.ts'
 import { RestCode, RestError } from '../../milvus/rest/rest-error.ts'
 import type { MilvusService } from '../../server/milvus/milvus-service.ts'
@@ -45,17 +52,21 @@ export async function openRest(service: () => MilvusService, logger: Logger): Pr
   const listener = getRequestListener(app.fetch, { overrideGlobalObjects: false })
   const server = createServer(
     {
+      maxHeaderSize: HEADER_BYTES_MAX,
       headersTimeout: HEADERS_TIMEOUT_MS,
       requestTimeout: REQUEST_TIMEOUT_MS,
       keepAliveTimeout: KEEP_ALIVE_MS,
       connectionsCheckingInterval: TIMEOUT_CHECK_MS,
     },
-    (incoming, outgoing) => void listener(incoming, outgoing),
+    limitHttpRequests((incoming, outgoing) => void listener(incoming, outgoing)),
   )
+  server.on('clientError', refuseMalformed)
   // The server has no port of its own, and tracks connections and their timeouts only after this event.
   server.emit('listening')
   return {
-    serve: (socket) => {
+    serve: (socket, slot) => {
+      limitHttpConnection(socket, slot)
+      if (socket.destroyed) return
       state.sockets.add(socket)
       socket.once('close', () => state.sockets.delete(socket))
       server.emit('connection', socket)
@@ -99,7 +110,9 @@ function createApp(parts: RestParts, routes: readonly string[], state: State): H
       const exchange = new RestExchange(parts, env.incoming, env.outgoing)
       state.running.add(exchange)
       try {
-        return respond(await exchange.run(route), 200)
+        const body = await exchange.run(route)
+        chargeResponse(env.incoming, body.length)
+        return respond(body, 200)
       } catch (error) {
         return fail(error as RestError)
       } finally {

@@ -26,7 +26,7 @@ function ask(path: string, status: NodeStatus | null, asking: Asking = {}): Prom
   const { method = 'GET', query = new Map(), headers = new Map(), change } = asking
   const node = status === null ? null : nodeWith(status, change)
   const routes = makeHttpRoutes({ node: () => node, processMetrics: () => [], dashboard: DASHBOARD })
-  const request: HttpRequest = { method, path, query, headers, body: new Uint8Array(0), address: '127.0.0.1' }
+  const request: HttpRequest = { method, path, query, headers, address: '127.0.0.1' }
   return routes(request)
 }
 

@@ -15,6 +15,7 @@ import type { KvCommand } from '../../kv/command.ts'
 import type { CommandInfo } from '../../kv/command-info.ts'
 import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
 import { isLoggedScriptCommand } from '../../kv/script/script-names.ts'
+import { needsAuthentication } from '../../redis/authentication.ts'
 import type { CommandTable, TableEntry } from '../../redis/command-table.ts'
 import { clientCommandOf, type DataRequest, isPublish, type ParsedCommand } from '../../redis/data-request.ts'
 import type { ImmediateReads } from '../../redis/immediate-answers.ts'
@@ -170,8 +171,9 @@ export class RedisService {
       connection.destroy()
       return
     }
-    if (this.#clients.size >= facts.configuration.maxClients) {
+    if (this.#clients.size >= facts.configuration.maxClients && !this.#evictUnauthenticated()) {
       facts.counters.connectionsRejected += 1
+      connection.limits?.report('max-connections')
       connection.handle({ onData: () => {}, onClose: () => {} })
       connection.write(TOO_MANY_CLIENTS)
       connection.end()
@@ -202,6 +204,23 @@ export class RedisService {
         protocol.closed()
       },
     })
+    connection.limits?.attach({
+      isAuthenticated: () => !needsAuthentication(session, facts),
+      encodeRefusal: (message) => (protocol.owedReplies === 0 ? `-ERR ${message}\r\n` : ''),
+      memory: protocol.memory,
+    })
+  }
+
+  /** Closes the oldest connection that has not authenticated. False if there is none. */
+  #evictUnauthenticated(): boolean {
+    for (const { session, connection } of this.#clients.values()) {
+      if (!needsAuthentication(session, this.#options.facts)) continue
+      this.#clients.delete(session.id)
+      connection.limits?.refuse('max-connections')
+      connection.destroy()
+      return true
+    }
+    return false
   }
 
   /** `isInternal`: for the steps of a command that the gateway executes itself. */
@@ -258,6 +277,7 @@ export class RedisService {
       pauseChanged: (isPaused) => (isPaused || this.#isDraining ? connection.pause() : connection.resume()),
       end: () => connection.end(),
       destroy: () => connection.destroy(),
+      limits: connection.limits,
     })
   }
 

@@ -1,0 +1,196 @@
+/**
+ * The limits that all listeners of a node share: the memory budget, and the share of unauthenticated connections.
+ *
+ * A new connection is always accepted, because it may be about to authenticate. Unauthenticated connections beyond their share
+ * are evicted instead: the oldest one of the port that holds the most, so that a flood on one port does not affect the others.
+ */
+import type { Socket } from 'node:net'
+import type { LimitName } from '../../env/network.ts'
+import { ConnectionSlot, type SlotOwner } from './connection-slot.ts'
+import {
+  describeLimit,
+  LIMIT_DEFAULTS,
+  type LimitSettings,
+  type PortName,
+  UNAUTHENTICATED_SHARE,
+} from './limit-settings.ts'
+import { MemoryBudget, type MemoryHolder } from './memory-budget.ts'
+
+/** TLS and HTTP/2 read their sockets in native code, without an event, so received bytes are also polled. */
+const SWEEP_INTERVAL_MS = 250
+
+export type LimitHooks = {
+  /** Without a password, an idle connection never times out. */
+  readonly requiresAuthentication?: () => boolean
+  readonly onRefusal?: (port: PortName, limit: LimitName, message: string, remoteAddress?: string) => void
+  readonly nowMs?: () => number
+}
+
+export class ClientLimits {
+  readonly settings: LimitSettings
+  readonly hooks: LimitHooks
+  readonly budget: MemoryBudget
+  readonly ports: PortLimiter[] = []
+  readonly #unauthenticated: MemoryHolder = {
+    heldBytes: () => this.#sum(bytesOf),
+    reclaimableBytes: () => 0,
+    reclaim: () => {},
+  }
+  #timer: NodeJS.Timeout | null = null
+
+  constructor(settings: LimitSettings = LIMIT_DEFAULTS, hooks: LimitHooks = {}) {
+    this.settings = settings
+    this.hooks = hooks
+    this.budget = new MemoryBudget(settings.memoryBytesMax)
+  }
+
+  /** `connectionsMax`: authenticated ones. */
+  port(name: PortName, connectionsMax: number = this.settings.connectionsMax): PortLimiter {
+    const port = new PortLimiter(this, name, connectionsMax)
+    this.ports.push(port)
+    return port
+  }
+
+  /** Evicts unauthenticated connections until they fit their share. */
+  enforce(): void {
+    const { unauthenticatedMax, memoryBytesMax } = this.settings
+    while (this.#sum(countOf) > unauthenticatedMax)
+      this.#largest(countOf).evictOldest('max-unauthenticated-connections')
+    while (this.#sum(bytesOf) > memoryBytesMax * UNAUTHENTICATED_SHARE)
+      this.#largest(bytesOf).evictOldest('unauthenticated-memory')
+    this.budget.update(this.#unauthenticated)
+    this.#timer ??= setInterval(() => this.sweep(), SWEEP_INTERVAL_MS).unref()
+  }
+
+  /** Runs periodically while there are connections. */
+  sweep(): void {
+    const timesOut = this.hooks.requiresAuthentication?.() ?? false
+    for (const port of this.ports) port.sweep(timesOut ? this.settings.authenticationTimeoutMs : null)
+    this.budget.refresh()
+    if (this.#timer === null || this.#sum((port) => countOf(port) + port.authenticatedCount) > 0) return
+    clearInterval(this.#timer)
+    this.#timer = null
+  }
+
+  #sum(measure: (port: PortLimiter) => number): number {
+    return this.ports.reduce((sum, port) => sum + measure(port), 0)
+  }
+
+  #largest(measure: (port: PortLimiter) => number): PortLimiter {
+    return this.ports.reduce((largest, port) => (measure(port) > measure(largest) ? port : largest))
+  }
+}
+
+const countOf = (port: PortLimiter): number => port.unauthenticatedCount
+const bytesOf = (port: PortLimiter): number => port.unauthenticatedBytes
+
+export class PortLimiter {
+  readonly name: PortName
+  readonly refusals = new Map<LimitName, number>()
+  readonly #limits: ClientLimits
+  readonly #connectionsMax: number
+  readonly #owner: SlotOwner
+  /** By TCP addresses, which a TLS socket and an HTTP/2 session share with the socket under them. */
+  readonly #slots = new Map<string, ConnectionSlot>()
+  /** Oldest first, with their cost in bytes. */
+  readonly #unauthenticated = new Map<ConnectionSlot, number>()
+  readonly #authenticated = new Set<ConnectionSlot>()
+  #unauthenticatedBytes = 0
+
+  constructor(limits: ClientLimits, name: PortName, connectionsMax: number) {
+    this.#limits = limits
+    this.name = name
+    this.#connectionsMax = connectionsMax
+    this.#owner = {
+      budget: limits.budget,
+      nowMs: limits.hooks.nowMs ?? (() => performance.now()),
+      report: (limit, remoteAddress) => this.#report(limit, remoteAddress),
+      weigh: (slot, bytes) => this.#weigh(slot, bytes),
+      requeue: (slot) => {
+        this.#remove(slot)
+        slot.check()
+      },
+      promote: (slot) => this.#promote(slot),
+      remove: (slot) => this.#remove(slot),
+    }
+  }
+
+  get settings(): LimitSettings {
+    return this.#limits.settings
+  }
+
+  get authenticatedCount(): number {
+    return this.#authenticated.size
+  }
+
+  get unauthenticatedCount(): number {
+    return this.#unauthenticated.size
+  }
+
+  get unauthenticatedBytes(): number {
+    return this.#unauthenticatedBytes
+  }
+
+  /** Takes a TCP connection as soon as it is accepted. */
+  admit(socket: Socket): ConnectionSlot {
+    const id = connectionId(socket)
+    const slot = new ConnectionSlot(this.#owner, socket)
+    this.#slots.set(id, slot)
+    socket.once('close', () => {
+      if (this.#slots.get(id) === slot) this.#slots.delete(id)
+    })
+    slot.check()
+    return slot
+  }
+
+  /** Null if the connection has closed. */
+  slotOf(socket: Socket): ConnectionSlot | null {
+    const slot = this.#slots.get(connectionId(socket))
+    return slot === undefined || slot.isClosed ? null : slot
+  }
+
+  evictOldest(limit: LimitName): void {
+    const [oldest] = this.#unauthenticated.keys()
+    if (oldest?.poll()) oldest.refuse(limit)
+  }
+
+  sweep(timeoutMs: number | null): void {
+    for (const slot of this.#unauthenticated.keys()) {
+      if (timeoutMs !== null && slot.ageMs >= timeoutMs && slot.poll()) slot.refuse('authentication-timeout')
+      else slot.check()
+    }
+  }
+
+  #report(limit: LimitName, remoteAddress: string | undefined): string {
+    const message = describeLimit(limit, this.settings)
+    this.refusals.set(limit, (this.refusals.get(limit) ?? 0) + 1)
+    this.#limits.hooks.onRefusal?.(this.name, limit, message, remoteAddress)
+    return message
+  }
+
+  #weigh(slot: ConnectionSlot, bytes: number): void {
+    const growth = bytes - (this.#unauthenticated.get(slot) ?? 0)
+    if (growth === 0) return
+    this.#unauthenticated.set(slot, bytes)
+    this.#unauthenticatedBytes += growth
+    if (growth > 0) this.#limits.enforce()
+  }
+
+  #promote(slot: ConnectionSlot): boolean {
+    if (this.#authenticated.size >= this.#connectionsMax) return false
+    this.#remove(slot)
+    this.#authenticated.add(slot)
+    return true
+  }
+
+  #remove(slot: ConnectionSlot): void {
+    this.#unauthenticatedBytes -= this.#unauthenticated.get(slot) ?? 0
+    this.#unauthenticated.delete(slot)
+    this.#authenticated.delete(slot)
+  }
+}
+
+/** Node.js has no public link from a TLS socket to the socket that it wraps. */
+export function connectionId({ localAddress, remoteAddress, remotePort }: Socket): string {
+  return `${localAddress} ${remoteAddress} ${remotePort}`
+}

@@ -1,0 +1,191 @@
+/**
+ * One accepted TCP connection under the limits, from before its TLS handshake until it closes.
+ *
+ * Until it is authenticated, everything that it receives and holds counts against the share of unauthenticated connections,
+ * and it can be evicted. After that, its buffers count against the memory budget.
+ */
+import type { Socket } from 'node:net'
+import type { LimitName } from '../../env/network.ts'
+import { OVERHEAD_BYTES, UNAUTHENTICATED_BYTES_MAX } from './limit-settings.ts'
+import type { MemoryBudget, MemoryHolder } from './memory-budget.ts'
+
+/** The slot's port. */
+export type SlotOwner = {
+  readonly budget: MemoryBudget
+  readonly nowMs: () => number
+  /** Counts a refusal and returns its message. */
+  readonly report: (limit: LimitName, remoteAddress?: string) => string
+  /** Sets what an unauthenticated slot costs. May evict slots, including this one. */
+  readonly weigh: (slot: ConnectionSlot, bytes: number) => void
+  /** Moves an unauthenticated slot to the end of the eviction order. */
+  readonly requeue: (slot: ConnectionSlot) => void
+  /** False if the port has no room for another authenticated connection. */
+  readonly promote: (slot: ConnectionSlot) => boolean
+  readonly remove: (slot: ConnectionSlot) => void
+}
+
+export type SlotProtocol = {
+  /** Tells the client why, if the protocol can, and closes the connection. */
+  readonly close: (message: string) => void
+  /** Polled. Without it, the protocol calls `authenticate`. */
+  readonly isAuthenticated?: () => boolean
+}
+
+export class ConnectionSlot {
+  readonly #owner: SlotOwner
+  readonly #socket: Socket
+  readonly #holders = new Set<MemoryHolder>()
+  #protocol: SlotProtocol | null = null
+  #state: 'unauthenticated' | 'authenticated' | 'closed' = 'unauthenticated'
+  #sinceMs: number
+  #forgivenBytes = 0
+  #overheadBytes: number = OVERHEAD_BYTES.socket
+
+  /** `socket`: the TCP socket, also under TLS. */
+  constructor(owner: SlotOwner, socket: Socket) {
+    this.#owner = owner
+    this.#socket = socket
+    this.#sinceMs = owner.nowMs()
+    socket.once('close', () => this.#release())
+  }
+
+  get isAuthenticated(): boolean {
+    return this.#state === 'authenticated'
+  }
+
+  get isClosed(): boolean {
+    return this.#state === 'closed'
+  }
+
+  get isUnderMemoryPressure(): boolean {
+    return this.#owner.budget.isUnderPressure
+  }
+
+  get ageMs(): number {
+    return this.#owner.nowMs() - this.#sinceMs
+  }
+
+  attach(protocol: SlotProtocol): void {
+    this.#protocol = protocol
+    this.check()
+  }
+
+  addOverhead(layer: keyof typeof OVERHEAD_BYTES): void {
+    this.#overheadBytes += OVERHEAD_BYTES[layer]
+    this.check()
+  }
+
+  /** False if the port is full or the connection closed. */
+  authenticate(): boolean {
+    if (this.#state !== 'unauthenticated') return this.isAuthenticated
+    if (!this.#owner.promote(this)) return false
+    this.#state = 'authenticated'
+    for (const holder of this.#holders) this.#owner.budget.update(holder)
+    return true
+  }
+
+  /** Restarts the limits on time and bytes, after a request that needs no authentication. */
+  renew(): void {
+    if (this.#state !== 'unauthenticated') return
+    this.#sinceMs = this.#owner.nowMs()
+    this.#forgivenBytes = this.#socket.bytesRead
+    this.#owner.requeue(this)
+  }
+
+  /** Asks the protocol whether the client has authenticated by now. True if the slot is still unauthenticated. */
+  poll(): boolean {
+    if (this.#state !== 'unauthenticated') return false
+    if (this.#protocol?.isAuthenticated?.() !== true) return true
+    if (!this.authenticate()) this.refuse('max-connections')
+    return false
+  }
+
+  /** Applies the limits of an unauthenticated connection. */
+  check(): void {
+    if (!this.poll()) return
+    const receivedBytes = this.#socket.bytesRead - this.#forgivenBytes
+    if (receivedBytes > UNAUTHENTICATED_BYTES_MAX) return this.refuse('unauthenticated-bytes')
+    let bytes = this.#overheadBytes + receivedBytes
+    for (const holder of this.#holders) bytes += holder.heldBytes()
+    this.#owner.weigh(this, bytes)
+  }
+
+  /** The holder is released with the connection at the latest. */
+  hold(holder: MemoryHolder): void {
+    if (!this.isClosed) this.#holders.add(holder)
+  }
+
+  update(holder: MemoryHolder): void {
+    if (!this.#holders.has(holder)) return
+    if (this.isAuthenticated) this.#owner.budget.update(holder)
+    else this.check()
+  }
+
+  drop(holder: MemoryHolder): void {
+    this.#holders.delete(holder)
+    this.#owner.budget.release(holder)
+  }
+
+  /** Counts a refusal that leaves the connection open, and returns its message. */
+  report(limit: LimitName): string {
+    return this.#owner.report(limit, this.#socket.remoteAddress)
+  }
+
+  refuse(limit: LimitName): void {
+    if (this.isClosed) return
+    const message = this.report(limit)
+    this.#release()
+    if (this.#protocol === null) return void this.#socket.destroy()
+    this.#protocol.close(message)
+    // A client that does not read must not be able to delay the close.
+    setImmediate(() => this.#socket.destroy())
+  }
+
+  #release(): void {
+    if (this.isClosed) return
+    this.#state = 'closed'
+    for (const holder of this.#holders) this.drop(holder)
+    this.#owner.remove(this)
+  }
+}
+
+/** The memory of one HTTP request or gRPC call: first its body, then its response. */
+export class RequestCharge implements MemoryHolder {
+  readonly slot: ConnectionSlot
+  #bytes = 0
+  #onReclaim: ((message: string) => void) | null = null
+
+  constructor(slot: ConnectionSlot) {
+    this.slot = slot
+    slot.hold(this)
+  }
+
+  /** `onReclaim` may run before this returns. Null: the memory cannot be freed. */
+  set(bytes: number, onReclaim: ((message: string) => void) | null): void {
+    this.#bytes = bytes
+    this.#onReclaim = onReclaim
+    this.slot.update(this)
+  }
+
+  /** The request starts to execute. */
+  pin(): void {
+    this.#onReclaim = null
+  }
+
+  release(): void {
+    this.slot.drop(this)
+  }
+
+  heldBytes(): number {
+    return this.#bytes
+  }
+
+  reclaimableBytes(): number {
+    return this.#onReclaim === null ? 0 : this.#bytes
+  }
+
+  reclaim(): void {
+    this.release()
+    this.#onReclaim?.(this.slot.report('max-client-memory'))
+  }
+}

@@ -1,0 +1,75 @@
+/** Applies the limits to the connections and requests of an HTTP/1.1 server: the HTTP port, and REST on the Milvus port. */
+import assert from 'node:assert/strict'
+import { type IncomingMessage, type RequestListener, STATUS_CODES } from 'node:http'
+import type { Socket } from 'node:net'
+import type { LimitName } from '../../env/network.ts'
+import { type ConnectionSlot, RequestCharge } from './connection-slot.ts'
+import { OVERHEAD_BYTES, UNAUTHENTICATED_PIPELINE_MAX } from './limit-settings.ts'
+
+type HttpConnection = { readonly slot: ConnectionSlot; openRequests: number }
+
+const connections = new WeakMap<Socket, HttpConnection>()
+const charges = new WeakMap<IncomingMessage, RequestCharge>()
+
+const PARSER_LIMITS: Readonly<Record<string, readonly [status: number, limit: LimitName]>> = {
+  HPE_HEADER_OVERFLOW: [431, 'header-size'],
+  ERR_HTTP_REQUEST_TIMEOUT: [408, 'handshake-timeout'],
+}
+
+/** Call before the server gets the socket. */
+export function limitHttpConnection(socket: Socket, slot: ConnectionSlot): void {
+  const connection = { slot, openRequests: 0 }
+  connections.set(socket, connection)
+  slot.attach({
+    close: (message) => {
+      // Otherwise the client would take it for the response to a request that may have been executed.
+      if (connection.openRequests === 0 && socket.writable) socket.write(rawResponse(503, message))
+      socket.destroy()
+    },
+  })
+  slot.addOverhead('http1')
+}
+
+/** Wraps the server's request listener. */
+export function limitHttpRequests(listener: RequestListener): RequestListener {
+  return (incoming, outgoing) => {
+    const connection = connections.get(incoming.socket) ?? assert.fail('every connection has a slot')
+    const { slot } = connection
+    if (!slot.isAuthenticated && connection.openRequests >= UNAUTHENTICATED_PIPELINE_MAX)
+      slot.refuse('unauthenticated-pipeline')
+    // The parser finishes the chunk that it has begun.
+    if (slot.isClosed) return
+    const charge = new RequestCharge(slot)
+    charges.set(incoming, charge)
+    connection.openRequests++
+    outgoing.once('close', () => {
+      connection.openRequests--
+      charge.release()
+    })
+    charge.set(OVERHEAD_BYTES.request, null)
+    listener(incoming, outgoing)
+  }
+}
+
+export function chargeOf(incoming: IncomingMessage): RequestCharge {
+  return charges.get(incoming) ?? assert.fail('every request has a charge')
+}
+
+/** Counts a response until the client has read it. */
+export function chargeResponse(incoming: IncomingMessage, bytes: number): void {
+  chargeOf(incoming).set(bytes, () => incoming.socket.destroy())
+}
+
+/** The server's `clientError` listener. */
+export function refuseMalformed(error: NodeJS.ErrnoException, socket: Socket): void {
+  if (!socket.writable || error.code === 'ECONNRESET') return void socket.destroy()
+  const [status, limit] = PARSER_LIMITS[error.code ?? ''] ?? [400, null]
+  const message = limit === null ? '' : (connections.get(socket)?.slot.report(limit) ?? '')
+  socket.end(rawResponse(status, message), () => socket.destroy())
+}
+
+function rawResponse(status: number, message: string): string {
+  const body = message === '' ? '' : `${message}\n`
+  const headers = `connection: close\r\ncontent-type: text/plain\r\ncontent-length: ${body.length}`
+  return `HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\n${headers}\r\n\r\n${body}`
+}

@@ -1,0 +1,109 @@
+/** Creates the limits of a node's listeners from its options, and reports them in the log and in `/metrics`. */
+import { readFileSync } from 'node:fs'
+import type { Logger } from '../env/logger.ts'
+import { memoryLimitBytes } from '../env-node/available-memory.ts'
+import { ClientLimits, type LimitHooks, type PortLimiter } from '../env-node/limits/client-limits.ts'
+import { LIMIT_DEFAULTS, LIMIT_NAMES, type PortName } from '../env-node/limits/limit-settings.ts'
+import type { Metric } from '../server/monitoring/metrics-text.ts'
+import type { OptionValues } from './options/option-table.ts'
+
+const MEMORY_SHARE = 1 / 4
+const DEFAULT_MEMORY_BYTES_MAX = 2 * 1024 ** 3
+/** The rest stays for authenticated clients, peers, the WAL and RocksDB. */
+const FILE_DESCRIPTOR_SHARE = 1 / 4
+const HTTP_CONNECTIONS_MAX = 1_024
+/** A low `max-connections` must not lock out peers. */
+const PEER_CONNECTIONS_HEADROOM = 1_000
+const LOG_INTERVAL_MS = 60_000
+
+export type ListenerLimits = Readonly<Record<PortName, PortLimiter>> & {
+  readonly metrics: () => readonly Metric[]
+}
+
+export function createListenerLimits(
+  values: OptionValues,
+  requiresAuthentication: () => boolean,
+  logger: Logger,
+): ListenerLimits {
+  const connectionsMax = values['max-connections']
+  const limits = new ClientLimits(
+    {
+      connectionsMax,
+      unauthenticatedMax: Math.min(
+        values['max-unauthenticated-connections'],
+        Math.floor(fileDescriptorLimit() * FILE_DESCRIPTOR_SHARE),
+      ),
+      authenticationTimeoutMs: values['authentication-timeout'],
+      streamsMax: values['max-concurrent-streams'],
+      memoryBytesMax: values['max-client-memory'] ?? defaultMemoryBytes(),
+    },
+    { requiresAuthentication, onRefusal: logRefusals(logger) },
+  )
+  return {
+    // The Redis gateway counts its clients itself, because CONFIG SET can change the limit.
+    redis: limits.port('redis', Number.POSITIVE_INFINITY),
+    milvus: limits.port('milvus'),
+    eraft: limits.port('eraft'),
+    http: limits.port('http', HTTP_CONNECTIONS_MAX),
+    peer: limits.port('peer', connectionsMax + PEER_CONNECTIONS_HEADROOM),
+    metrics: () => listenerMetrics(limits),
+  }
+}
+
+function defaultMemoryBytes(): number {
+  const share = Math.floor(memoryLimitBytes() * MEMORY_SHARE)
+  return Math.min(Math.max(share, LIMIT_DEFAULTS.memoryBytesMax), DEFAULT_MEMORY_BYTES_MAX)
+}
+
+function fileDescriptorLimit(): number {
+  try {
+    return Number(/^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8'))?.[1] ?? Infinity)
+  } catch {
+    return Number.POSITIVE_INFINITY // Only Linux has this file.
+  }
+}
+
+function logRefusals(logger: Logger): NonNullable<LimitHooks['onRefusal']> {
+  const loggedMs = new Map<string, number>()
+  return (port, limit, message, remoteAddress) => {
+    const [key, nowMs] = [`${port} ${limit}`, performance.now()]
+    if (nowMs - (loggedMs.get(key) ?? Number.NEGATIVE_INFINITY) < LOG_INTERVAL_MS) return
+    loggedMs.set(key, nowMs)
+    logger.warning(message, { port, remoteAddress })
+  }
+}
+
+export function listenerMetrics({ ports, budget }: ClientLimits): readonly Metric[] {
+  budget.refresh()
+  return [
+    {
+      name: 'holdfast_listener_connections',
+      kind: 'gauge',
+      help: 'Open connections by port and authentication state',
+      samples: ports.flatMap(({ name, authenticatedCount, unauthenticatedCount }) => [
+        { labels: { port: name, state: 'authenticated' }, value: authenticatedCount },
+        { labels: { port: name, state: 'unauthenticated' }, value: unauthenticatedCount },
+      ]),
+    },
+    {
+      name: 'holdfast_listener_refusals_total',
+      kind: 'counter',
+      help: 'Connections and requests that reached a limit, by port and limit',
+      samples: ports.flatMap(({ name, refusals }) =>
+        LIMIT_NAMES.map((limit) => ({ labels: { port: name, limit }, value: refusals.get(limit) ?? 0 })),
+      ),
+    },
+    {
+      name: 'holdfast_client_memory_bytes',
+      kind: 'gauge',
+      help: 'Request and reply buffers of all clients',
+      samples: [{ labels: {}, value: budget.usedBytes }],
+    },
+    {
+      name: 'holdfast_client_memory_limit_bytes',
+      kind: 'gauge',
+      help: 'The value of max-client-memory',
+      samples: [{ labels: {}, value: budget.maxBytes }],
+    },
+  ]
+}

@@ -1,0 +1,51 @@
+/** Reads the body of an authenticated REST request, within the size limit and the memory budget. */
+import type { IncomingMessage } from 'node:http'
+import { chargeOf } from '../../env-node/limits/http-limits.ts'
+import { OVERHEAD_BYTES, REQUEST_BYTES_MAX } from '../../env-node/limits/limit-settings.ts'
+import { RestCode, RestError } from '../../milvus/rest/rest-error.ts'
+
+const COMPRESSED = /\b(gzip|deflate|br|zstd|compress)\b/i
+const INCOMPLETE = 'the body is incomplete'
+
+/** Marks the connection as authenticated. The result has a buffer of its own, so that it can be transferred. */
+export function readBody(incoming: IncomingMessage): Promise<Uint8Array<ArrayBuffer>> {
+  return new Promise((resolve, reject) => {
+    const charge = chargeOf(incoming)
+    const declaredBytes = Number(incoming.headers['content-length'] ?? 0)
+    const chunks: Buffer[] = []
+    let length = 0
+    let isRefused = false
+    const refuse = (code: number, message: string, status: number): void => {
+      isRefused = true
+      chunks.length = 0
+      reject(new RestError(code, message, status))
+    }
+    const refuseForNow = (message: string): void => refuse(RestCode.unavailable, message, 503)
+    const reserve = (bytes: number): void => {
+      if (bytes <= REQUEST_BYTES_MAX) return charge.set(OVERHEAD_BYTES.request + bytes, refuseForNow)
+      charge.slot.report('request-size')
+      refuse(RestCode.tooLarge, `the body is limited to ${REQUEST_BYTES_MAX} bytes`, 413)
+    }
+    if (charge.slot.isClosed || incoming.destroyed) return refuse(RestCode.badFormat, INCOMPLETE, 400)
+    if (!charge.slot.authenticate()) return refuseForNow(charge.slot.report('max-connections'))
+    if (COMPRESSED.test(incoming.headers['content-encoding'] ?? ''))
+      return refuse(RestCode.badFormat, 'compressed bodies (Content-Encoding) are not supported', 415)
+    reserve(declaredBytes)
+    if (isRefused) return
+    incoming.on('data', (chunk: Buffer) => {
+      if (isRefused) return
+      length += chunk.length
+      chunks.push(chunk)
+      if (length > declaredBytes) reserve(length)
+    })
+    incoming.on('error', () => refuse(RestCode.badFormat, INCOMPLETE, 400))
+    incoming.on('end', () => {
+      if (isRefused) return
+      charge.pin()
+      const body = Buffer.allocUnsafeSlow(length)
+      let at = 0
+      for (const chunk of chunks.splice(0)) at += chunk.copy(body, at)
+      resolve(body)
+    })
+  })
+}
