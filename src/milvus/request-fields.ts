@@ -31,6 +31,7 @@ const TYPES = 'see the supported types in docs/reference/milvus.md'
 const READ_INERT = 'guarantee_timestamp not_return_all_meta skip_rls'
 /** Every replica holds all fields of a loaded collection, including rows written after it was loaded. */
 const LOAD_INERT = 'replica_number refresh skip_load_dynamic_field load_params'
+const CREDENTIAL_TIMES = 'created_utc_timestamps modified_utc_timestamps'
 const COLUMNS = { fields_data: 'FieldData' }
 
 /** By message name. `base`, which every request may have, carries tracing data and is inert. */
@@ -161,6 +162,25 @@ export const FIELD_TREATMENTS: Readonly<Record<string, MessageTreatments>> = {
   GetQuerySegmentInfoRequest: { honoured: 'dbName collectionName' },
   GetReplicasRequest: { honoured: `${NAMED} collectionID with_shard_nodes` },
   SelectUserRequest: { honoured: 'user include_role_info' },
+  CreateCredentialRequest: { honoured: 'username password description', inert: CREDENTIAL_TIMES },
+  UpdateCredentialRequest: {
+    honoured: 'username oldPassword newPassword description',
+    inert: CREDENTIAL_TIMES,
+  },
+  DeleteCredentialRequest: { honoured: 'username' },
+  CreateRoleRequest: { honoured: 'entity' },
+  AlterRoleRequest: { honoured: 'role_name description' },
+  DropRoleRequest: { honoured: 'role_name force_drop' },
+  OperateUserRoleRequest: { honoured: 'username role_name type' },
+  SelectRoleRequest: { honoured: 'role include_user_info' },
+  // Milvus sets the version itself, from the method.
+  OperatePrivilegeRequest: { honoured: 'entity type', inert: 'version' },
+  OperatePrivilegeV2Request: { honoured: `${NAMED} role grantor type` },
+  SelectGrantRequest: { honoured: 'entity' },
+  CreatePrivilegeGroupRequest: { honoured: 'group_name' },
+  DropPrivilegeGroupRequest: { honoured: 'group_name' },
+  OperatePrivilegeGroupRequest: { honoured: 'group_name privileges type' },
+  RestoreRBACMetaRequest: { honoured: 'RBAC_meta' },
 
   // The server assigns ids, states and versions. Milvus ignores the schema-level autoID and a field's index_params.
   CollectionSchema: {
@@ -219,6 +239,15 @@ export const FIELD_TREATMENTS: Readonly<Record<string, MessageTreatments>> = {
   Highlighter: { honoured: 'type params' },
   KeyValuePair: { honoured: 'key value' },
   UserEntity: { honoured: 'name' },
+  RoleEntity: { honoured: 'name description' },
+  ObjectEntity: { honoured: 'name' },
+  PrivilegeEntity: { honoured: 'name' },
+  GrantEntity: { honoured: 'role object object_name grantor db_name' },
+  // Only a restore takes the grantor from the request.
+  GrantorEntity: { honoured: 'user privilege' },
+  PrivilegeGroupInfo: { honoured: 'group_name privileges' },
+  UserInfo: { honoured: 'user password roles' },
+  RBACMeta: { honoured: 'users roles grants privilege_groups' },
   IDs: { honoured: 'int_id str_id' },
   ArrayArray: { honoured: 'data', inert: 'element_type' },
   SparseFloatArray: { honoured: 'contents', inert: 'dim' },

@@ -48,6 +48,27 @@ const FAILURES = {
   snapshotNotFound: { code: 2600, legacy: 1, detail: 'snapshot not found', isInputError: true },
   snapshotPinned: { code: 2601, legacy: 1, detail: 'snapshot is pinned', isInputError: true },
   unexpected: { code: 65535, legacy: 1, detail: 'unexpected error' },
+  // Milvus has only legacy codes for these.
+  createUserFailed: { code: 65535, legacy: 29, detail: 'create credential failure', isInputError: true },
+  updateUserFailed: { code: 65535, legacy: 30, detail: 'update credential failure', isInputError: true },
+  createRoleFailed: { code: 65535, legacy: 35, detail: 'create role failure', isInputError: true },
+  dropRoleFailed: { code: 65535, legacy: 36, detail: 'drop role failure', isInputError: true },
+  userRoleFailed: { code: 65535, legacy: 37, detail: 'operate user role failure', isInputError: true },
+  grantFailed: { code: 65535, legacy: 41, detail: 'operate privilege failure', isInputError: true },
+  selectGrantFailed: { code: 65535, legacy: 42, detail: 'select grant failure', isInputError: true },
+  createGroupFailed: {
+    code: 65535,
+    legacy: 58,
+    detail: 'create privilege group failure',
+    isInputError: true,
+  },
+  dropGroupFailed: { code: 65535, legacy: 59, detail: 'drop privilege group failure', isInputError: true },
+  alterGroupFailed: {
+    code: 65535,
+    legacy: 61,
+    detail: 'operate privilege group failure',
+    isInputError: true,
+  },
 } as const satisfies Record<string, Failure>
 
 type Failure = {
@@ -97,6 +118,11 @@ export class MilvusError extends Error {
   get isInputError(): boolean {
     return 'isInputError' in FAILURES[this.kind]
   }
+}
+
+/** The user lacks a privilege. As in Milvus, this fails the call itself: gRPC status PERMISSION_DENIED, or HTTP 403. */
+export class PermissionDenied extends Error {
+  override readonly name = 'PermissionDenied'
 }
 
 export function statusOf(error: unknown): Status {

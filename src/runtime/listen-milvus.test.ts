@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { EventEmitter, once } from 'node:events'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
+import { createMemoryAccess } from '../../sim/access/memory-access.ts'
 import { createSimLog } from '../../sim/world/logger.ts'
 import { createScheduler } from '../../sim/world/scheduler.ts'
 import { startTcpBalancer } from '../../test/integration/tcp-balancer.ts'
@@ -20,7 +21,7 @@ const PROTOCOL = {
 test('a disconnect cancels a running call, and shutdown answers a running write as unknown', async (t) => {
   const calls = new EventEmitter()
   const service: MilvusService = {
-    ...createMilvusService(() => null, { password: '' }),
+    ...createMilvusService(() => null, createMemoryAccess()),
     call: (_method, _request, _metadata, context) => new Promise(() => calls.emit('call', context?.signal)),
   }
   const listener = await listenMilvus(

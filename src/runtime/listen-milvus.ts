@@ -7,6 +7,7 @@ import type { GrpcService } from '../env-node/grpc-server.ts'
 import { ClientLimits, type PortLimiter } from '../env-node/limits/client-limits.ts'
 import { type Endpoint, listenShared } from '../env-node/shared-port.ts'
 import type { TlsGate } from '../env-node/tls-gate.ts'
+import { PermissionDenied } from '../milvus/status.ts'
 import type { MilvusService } from '../server/milvus/milvus-service.ts'
 
 const SERVICES = {
@@ -37,7 +38,8 @@ export function listenMilvus(
         name,
         call: async (method, request, metadata, context) => ready().call(method, request, metadata, context),
         interrupt: (method) => service()?.interrupt(method) ?? null,
-        refuse: (metadata) => ready().refuse(metadata),
+        refuse: (metadata, address) => ready().refuse(metadata, address),
+        isDenial: (error) => error instanceof PermissionDenied,
       }),
     )
     return openGrpc(services, logger, limiter)

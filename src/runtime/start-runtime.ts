@@ -6,12 +6,14 @@
  */
 
 import { resolve } from 'node:path'
+import { utf8ToBytes } from '../base/bytes.ts'
 import type { HttpHandler, HttpListener } from '../env/http.ts'
 import type { Logger } from '../env/logger.ts'
 import { createEventLoopMonitor } from '../env-node/event-loop-monitor.ts'
 import type { GrpcListener } from '../env-node/grpc-server.ts'
 import { HTTP_LIMITS, listenHttp } from '../env-node/http-server.ts'
 import { startWatchdog, type Watchdog } from '../env-node/watchdog.ts'
+import { ERAFT_WARNING } from '../server/eraft/eraft-privileges.ts'
 import { makeHttpRoutes, PROBE_PATHS } from '../server/http/http-routes.ts'
 import { countingLogger, createMeasurements } from '../server/monitoring/measurements.ts'
 import type { Metric } from '../server/monitoring/metrics-text.ts'
@@ -90,7 +92,9 @@ async function start(
   const tls = await startTls(resolved, logger, defer)
   let serving: RunningNode | null = null
   const loop = createEventLoopMonitor()
-  const limits = createListenerLimits(values, () => (serving?.password ?? password ?? '').length > 0, logger)
+  const hasPassword = (): boolean =>
+    serving === null ? password !== null : serving.access.anonymous === null
+  const limits = createListenerLimits(values, hasPassword, logger)
   const processMetrics = makeProcessMetrics(loop, limits.metrics)
   const routes = listeners.http ? routesOf(() => serving, processMetrics, password) : null
   const http = await openHttp(resolved, routes, logger, tls, limits)
@@ -205,11 +209,11 @@ function routesOf(
   initialPassword: string | null,
 ): HttpHandler {
   const dashboard = {
-    password: () => node()?.password ?? Buffer.from(initialPassword ?? ''),
     state: () => node()?.dashboard.state() ?? null,
     assets: makeAssetLoader(),
   }
-  return makeHttpRoutes({ node, processMetrics, dashboard })
+  const login = { access: () => node()?.access ?? null, initialPassword: utf8ToBytes(initialPassword ?? '') }
+  return makeHttpRoutes({ node, processMetrics, dashboard, login })
 }
 
 function restrict(world: World, { redis, peer }: Listeners): World {
@@ -271,6 +275,8 @@ async function watch(resolved: ResolvedOptions, logger: Logger, isPretty: boolea
 }
 
 function warnOfExposure({ values }: ResolvedOptions, logger: Logger): void {
+  if (values['eraft-port'] !== null && (values.password ?? values['password-file']) !== null)
+    logger.warning(ERAFT_WARNING)
   if (isLoopback(values.host)) return
   if (values['force-insecure-bind']) {
     logger.warning('force-insecure-bind exposes ports to other hosts', { host: values.host })

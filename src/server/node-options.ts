@@ -184,8 +184,6 @@ export interface RunningNode extends NodeStatusSource {
   readonly milvus: MilvusService
   readonly snapshots: SnapshotApi
   readonly dashboard: { state(): Promise<DashboardState> }
-  /** The password now in force; empty if there is none. */
-  readonly password: Uint8Array
   openKeySession(): KeySession
   /**
    * Hands over leadership, answers what is in flight, flushes, closes. Never takes much longer

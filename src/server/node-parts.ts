@@ -128,13 +128,9 @@ export class NodeParts implements RunningNode {
     this.dashboard = new DashboardService(node, parts, () => this.status())
     this.milvus = createMilvusService(
       () => (this.isServing ? parts : null),
-      this.#redis.facts.configuration,
+      node.access,
       timeMilvusCalls(world.clock, world.measurements),
     )
-  }
-
-  get password(): Uint8Array {
-    return Buffer.from(this.#redis.facts.configuration.password, 'latin1')
   }
 
   get isStopping(): boolean {

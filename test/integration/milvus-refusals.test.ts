@@ -235,12 +235,6 @@ test('what is not supported says so, with its name', async () => {
       reason('CreateResourceGroup'),
       () => client.createResourceGroup({ resource_group: 'a' }),
     ],
-    user: [
-      UNSUPPORTED,
-      reason('CreateCredential'),
-      () => client.createUser({ username: 'anna', password: 'abcdef' }),
-    ],
-    roles: [UNSUPPORTED, reason('SelectRole'), () => client.listRoles()],
     import: [UNSUPPORTED, reason('ListImportTasks'), () => client.listImportTasks({ collection_name })],
   })
 })

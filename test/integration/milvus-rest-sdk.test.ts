@@ -226,9 +226,9 @@ test("the Node.js SDK's HTTP client", async (t) => {
     assert.deepEqual(await ok(client.describeUser({ userName: 'root' })), ['admin'])
     assert.match(
       (await client.createUser({ userName: 'a', password: 'b' })).message ?? '',
-      /not supported: the only user is root/,
+      /invalid password length/,
     )
-    assert.equal((await client.listRoles()).code, 10)
+    assert.deepEqual(await ok(client.listRoles()), ['admin', 'public'])
     assert.match((await client.listImportJobs(BOOKS)).message ?? '', /use holdfast import/)
   })
   await t.test('a wrong password is refused', async () => {

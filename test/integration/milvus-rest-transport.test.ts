@@ -4,6 +4,7 @@ import { EventEmitter, once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { test } from 'node:test'
+import { createMemoryAccess } from '../../sim/access/memory-access.ts'
 import { createSimLog } from '../../sim/world/logger.ts'
 import { createScheduler } from '../../sim/world/scheduler.ts'
 import { listenMilvus } from '../../src/runtime/listen-milvus.ts'
@@ -39,7 +40,7 @@ async function earlyRefusals(post: (route: string, init?: RequestInit) => Promis
 
 test('the HTTP side of the Milvus port', async (t) => {
   const calls = new EventEmitter()
-  const starting = createMilvusService(() => null, { password: 'secret' })
+  const starting = createMilvusService(() => null, createMemoryAccess({ password: () => 'secret' }))
   let service: MilvusService = starting
   const listener = await listenMilvus(
     { host, port: 0 },

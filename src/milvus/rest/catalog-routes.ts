@@ -1,6 +1,5 @@
-/** REST routes for databases, partitions, aliases and the one user. */
+/** REST routes for databases, partitions and aliases. */
 import type { KeyValue } from '../messages.ts'
-import { invalid } from './rest-error.ts'
 import {
   COLLECTION,
   command,
@@ -77,18 +76,6 @@ export const CATALOG_ROUTES: Routes = {
   'aliases/describe': route(ALIAS_ALONE, async (call, { aliasName }) => {
     const { collection } = await call.rpc<{ collection: string }>('DescribeAlias', { alias: aliasName })
     return { dbName: call.database, collectionName: collection, aliasName }
-  }),
-
-  'users/list': route(
-    {},
-    async (call) => (await call.rpc<{ usernames: string[] }>('ListCredUsers', {})).usernames,
-  ),
-  'users/describe': route({ userName: NAME }, async (call, { userName }) => {
-    const request = { user: { name: userName }, include_role_info: true }
-    const [user] = (await call.rpc<{ results: { roles: { name: string }[] }[] }>('SelectUser', request))
-      .results
-    if (user === undefined) throw invalid(`user not found[user=${userName}]; the only user is root`)
-    return user.roles.map(({ name }) => name)
   }),
 }
 

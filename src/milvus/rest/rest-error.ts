@@ -4,6 +4,7 @@
 export const RestCode = {
   unavailable: 2,
   internal: 5,
+  rateLimit: 8,
   unimplemented: 10,
   schemaMismatch: 109,
   indexNotFound: 700,

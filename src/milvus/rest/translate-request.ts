@@ -11,6 +11,7 @@ import { CATALOG_ROUTES } from './catalog-routes.ts'
 import { COLLECTION_ROUTES } from './collection-routes.ts'
 import { ENTITY_ROUTES } from './entity-routes.ts'
 import { INDEX_ROUTES } from './index-routes.ts'
+import { RBAC_ROUTES } from './rbac-routes.ts'
 import { RestCode, RestError } from './rest-error.ts'
 import type { RestCall, Route, Routes, SchemaCache } from './route.ts'
 import { SEARCH_ROUTES } from './search-routes.ts'
@@ -36,6 +37,7 @@ export const ROUTES: Routes = {
   ...ENTITY_ROUTES,
   ...SEARCH_ROUTES,
   ...SNAPSHOT_ROUTES,
+  ...RBAC_ROUTES,
 }
 
 const UTF8 = new TextDecoder('utf-8', { fatal: true })

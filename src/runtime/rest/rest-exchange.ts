@@ -8,7 +8,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import { StorageError } from '../../base/errors.ts'
 import type { Logger } from '../../env/logger.ts'
 import { RestCode, RestError } from '../../milvus/rest/rest-error.ts'
-import type { Status } from '../../milvus/status.ts'
+import { PermissionDenied, type Status } from '../../milvus/status.ts'
 import type { Metadata } from '../../server/milvus/call.ts'
 import type { MilvusService } from '../../server/milvus/milvus-service.ts'
 import { readBody } from './read-body.ts'
@@ -26,6 +26,7 @@ export type RestParts = {
 export class RestExchange {
   readonly #parts: RestParts
   readonly #incoming: IncomingMessage
+  readonly #address: string
   readonly #controller = new AbortController()
   /** The service's reply for an interrupted write; null until the request starts a write. */
   #unknownOutcome: Status | null = null
@@ -33,6 +34,7 @@ export class RestExchange {
   constructor(parts: RestParts, incoming: IncomingMessage, outgoing: ServerResponse) {
     this.#parts = parts
     this.#incoming = incoming
+    this.#address = incoming.socket.remoteAddress ?? ''
     outgoing.once('close', () => {
       if (!outgoing.writableEnded)
         this.#controller.abort(new RestError(RestCode.timeout, 'the client disconnected', 408))
@@ -44,12 +46,9 @@ export class RestExchange {
     const { signal } = this.#controller
     let timer: NodeJS.Timeout | undefined
     try {
-      if (this.#parts.service().refuse(this.#metadata) !== null)
-        throw new RestError(
-          RestCode.notAuthenticated,
-          "user hasn't authenticated: send the header Authorization: Bearer root:PASSWORD",
-          401,
-        )
+      const refusal = await this.#parts.service().refuse(this.#metadata, this.#address)
+      if (refusal !== null) throw loginError(refusal as Status)
+      signal.throwIfAborted()
       const timeoutMs = timeoutMsOf(this.#header('request-timeout'))
       if (timeoutMs !== null) timer = setTimeout(() => this.#expire(), timeoutMs)
       const aborted = new Promise<never>((_, reject) => {
@@ -95,7 +94,7 @@ export class RestExchange {
         signal.throwIfAborted()
         const service = this.#parts.service()
         this.#unknownOutcome ??= service.interrupt(method) as Status | null
-        return await service.call(method, message, this.#metadata, { signal })
+        return await service.call(method, message, this.#metadata, { signal, address: this.#address })
       } catch (error) {
         throw this.#toRestError(error, route)
       }
@@ -111,6 +110,7 @@ export class RestExchange {
 
   #toRestError(error: unknown, route: string): RestError {
     if (error instanceof RestError) return error
+    if (error instanceof PermissionDenied) return new RestError(RestCode.notPermitted, error.message, 403)
     if (error instanceof StorageError && error.type === 'temporary')
       return new RestError(
         RestCode.unavailable,
@@ -120,6 +120,13 @@ export class RestExchange {
     this.#parts.logger.error('a REST request failed', { route, error })
     return new RestError(RestCode.internal, `internal error; see the node log${this.#writeWarning}`, 500)
   }
+}
+
+function loginError({ code, reason }: Status): RestError {
+  if (code === RestCode.rateLimit || code === RestCode.internal)
+    return new RestError(code, reason, code === RestCode.rateLimit ? 429 : 500)
+  const message = "user hasn't authenticated: send the header Authorization: Bearer USER:PASSWORD"
+  return new RestError(RestCode.notAuthenticated, message, 401)
 }
 
 /** `user:password` in base64, as gRPC clients send it. Node.js decodes header bytes as Latin-1. */

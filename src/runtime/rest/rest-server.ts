@@ -32,7 +32,6 @@ const FLUSH_MS = 250
 
 /** Routes of Milvus that Holdfast does not serve, with advice. */
 const UNSERVED: Readonly<Record<string, string>> = {
-  ':kind{users|roles|privilege_groups}/*': 'the only user is root, with the password of the node',
   'jobs/:kind{import|external_collection}/*': 'use holdfast import',
   'jobs/snapshot/*': 'use holdfast snapshot',
   'resource_groups/*': 'the cluster places replicas itself',

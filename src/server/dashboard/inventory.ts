@@ -76,9 +76,8 @@ export class Inventory {
     this.#nextCountMs = Number.POSITIVE_INFINITY
     const rows = new Map<number, number>()
     for (const collection of collections.filter(({ loaded }) => loaded !== null)) {
-      const call = { ...this.#parts, database: collection.database, metadata: () => undefined }
       try {
-        rows.set(collection.id, await countRows(call, collection, undefined, false))
+        rows.set(collection.id, await countRows(this.#parts, collection, undefined, false))
       } catch (error) {
         logger.debug('counting rows for the dashboard failed', { collection: collection.id, error })
       }

@@ -1,8 +1,5 @@
-/**
- * Everything under `/dashboard`. If the node has a password, each path needs it, through HTTP Basic authentication with any
- * user name. The content security policy allows only the node's own scripts, styles and requests.
- */
-import { createHash, timingSafeEqual } from 'node:crypto'
+/** Everything under `/dashboard`. The content security policy allows only the node's own scripts, styles and requests. */
+import { createHash } from 'node:crypto'
 import type { DashboardState } from '../../dashboard/state.ts'
 import { type HttpRequest, type HttpResponse, problemResponse } from '../../env/http.ts'
 
@@ -11,8 +8,6 @@ export const DASHBOARD_PATH = '/dashboard/'
 export type Asset = { readonly contentType: string; readonly body: string }
 
 export type DashboardRoutesOptions = {
-  /** Empty if there is none. `CONFIG SET requirepass` can change it. */
-  readonly password: () => Uint8Array
   /** Null while the node starts. */
   readonly state: () => Promise<DashboardState> | null
   /** By path below `DASHBOARD_PATH`; the page itself is `index.html`. */
@@ -25,19 +20,8 @@ export function isDashboardPath(path: string): boolean {
 
 export async function answerDashboard(
   options: DashboardRoutesOptions,
-  { path, headers }: HttpRequest,
+  { path }: HttpRequest,
 ): Promise<HttpResponse> {
-  if (!isAuthorized(options.password(), headers.get('authorization') ?? '')) {
-    const refused = problemResponse(
-      401,
-      'Unauthorized',
-      "the dashboard needs the node's password, with any user name",
-    )
-    return {
-      ...refused,
-      headers: { ...refused.headers, 'www-authenticate': 'Basic realm="Holdfast", charset="UTF-8"' },
-    }
-  }
   // Relative, so that it also works behind a proxy that adds a prefix.
   if (!path.startsWith(DASHBOARD_PATH))
     return { status: 302, headers: { location: `.${DASHBOARD_PATH}` }, body: '' }
@@ -51,14 +35,6 @@ export async function answerDashboard(
   if (asset === undefined) return problemResponse(404, 'Not Found', `${path} not found`)
   const policy = name === 'index.html' ? { 'content-security-policy': policyFor(asset.body) } : {}
   return { status: 200, headers: { 'content-type': asset.contentType, ...policy }, body: asset.body }
-}
-
-/** Compares digests, so that the time taken reveals neither the password nor its length. */
-function isAuthorized(password: Uint8Array, authorization: string): boolean {
-  if (password.length === 0) return true
-  const credentials = Buffer.from(/^Basic +(\S+)$/i.exec(authorization)?.[1] ?? '', 'base64')
-  const colon = credentials.indexOf(':')
-  return colon >= 0 && timingSafeEqual(sha256(credentials.subarray(colon + 1)), sha256(password))
 }
 
 /** An import map must be inline, so the policy allows it by its hash. */
@@ -76,6 +52,6 @@ function policyFor(page: string): string {
   ].join('; ')
 }
 
-function sha256(data: Uint8Array | string): Buffer {
+function sha256(data: string): Buffer {
   return createHash('sha256').update(data).digest()
 }

@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { createMemoryAccess } from '../../../sim/access/memory-access.ts'
 import { GROUP, LOCAL, nodeWith, STATUS } from '../../../test/node-status.ts'
+import { utf8ToBytes } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors.ts'
 import type { HttpRequest, HttpResponse } from '../../env/http.ts'
 import { HealthHistory, healthOf } from '../monitoring/health.ts'
@@ -16,8 +18,8 @@ type Asking = {
   readonly change?: (measurements: Measurements) => void
 }
 
+const PASSWORD = utf8ToBytes('pä:ss')
 const DASHBOARD = {
-  password: () => Buffer.from('pä:ss'),
   state: () => null,
   assets: async () => new Map([['index.html', { contentType: 'text/html', body: 'page' }]]),
 }
@@ -25,7 +27,9 @@ const DASHBOARD = {
 function ask(path: string, status: NodeStatus | null, asking: Asking = {}): Promise<HttpResponse> {
   const { method = 'GET', query = new Map(), headers = new Map(), change } = asking
   const node = status === null ? null : nodeWith(status, change)
-  const routes = makeHttpRoutes({ node: () => node, processMetrics: () => [], dashboard: DASHBOARD })
+  const access = () => (status === null ? null : createMemoryAccess({ password: () => PASSWORD }))
+  const login = { access, initialPassword: PASSWORD }
+  const routes = makeHttpRoutes({ node: () => node, processMetrics: () => [], dashboard: DASHBOARD, login })
   const request: HttpRequest = { method, path, query, headers, address: '127.0.0.1' }
   return routes(request)
 }
@@ -184,6 +188,9 @@ test('every dashboard path needs the password, and no other route does', async (
     assert.deepEqual(await statuses(wrong), [401, 401, 401, 401], wrong)
   for (const user of ['', 'root', 'default'])
     assert.deepEqual(await statuses(basic(`${user}:pä:ss`)), [302, 200, 503, 404])
+  const whileStarting = async (text: string): Promise<number> =>
+    (await ask('/dashboard/', null, { headers: new Map([['authorization', basic(text)]]) })).status
+  assert.deepEqual([await whileStarting(':pä:ss'), await whileStarting('root:wrong')], [200, 401])
   const open = ['/', '/livez', '/readyz', '/healthz', '/status', '/metrics']
   assert.deepEqual(await statuses('', open), [200, 200, 200, 200, 200, 200])
   assert.equal((await ask('/dashboard/state', STATUS, { method: 'POST' })).status, 405)

@@ -1,13 +1,15 @@
 /**
- * The routes of the HTTP port, all read-only. The probes, `/status` and `/metrics` need no password; the dashboard does.
+ * The routes of the HTTP port, all read-only. The probes, `/status` and `/metrics` need no login; the dashboard does.
  *
  * `/livez` answers whenever the event loop runs. `/readyz` reports whether the node can serve requests, and `/healthz` whether
  * its storage needs attention. An orchestrator must restart a node only on `/livez`: a restart fixes neither a full disk
  * nor quorum loss.
  */
 import { type HttpHandler, type HttpRequest, type HttpResponse, problemResponse } from '../../env/http.ts'
+import type { Privilege } from '../../milvus/rbac/privileges.ts'
 import { type Metric, renderMetrics } from '../monitoring/metrics-text.ts'
 import type { NodeStatus, NodeStatusSource } from '../monitoring/node-status.ts'
+import { findRefusal, type LoginOptions } from './dashboard-login.ts'
 import {
   answerDashboard,
   DASHBOARD_PATH,
@@ -27,26 +29,36 @@ export type HttpRoutesOptions = {
   /** For as long as there is no node to ask. */
   readonly processMetrics: () => readonly Metric[]
   readonly dashboard: DashboardRoutesOptions
+  readonly login: LoginOptions
 }
 
-type Route = (options: HttpRoutesOptions, request: HttpRequest) => HttpResponse | Promise<HttpResponse>
+type Answer = (options: HttpRoutesOptions, request: HttpRequest) => HttpResponse | Promise<HttpResponse>
 
-const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
-  ['/', listRoutes],
-  ['/livez', () => text(200, 'ok\n')],
-  ['/readyz', (options) => probe(options, findNotReady)],
-  ['/healthz', answerHealth],
-  ['/status', answerStatus],
-  ['/metrics', answerMetrics],
-  [DASHBOARD_PATH, ({ dashboard }, request) => answerDashboard(dashboard, request)],
+/** `privileges`: what a user needs on all databases. `none`: the route is served without credentials. */
+type Route = { readonly privileges: readonly Privilege[] | 'none'; readonly answer: Answer }
+
+export const HTTP_ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
+  ['/', { privileges: 'none', answer: listRoutes }],
+  ['/livez', { privileges: 'none', answer: () => text(200, 'ok\n') }],
+  ['/readyz', { privileges: 'none', answer: (options) => probe(options, findNotReady) }],
+  ['/healthz', { privileges: 'none', answer: answerHealth }],
+  ['/status', { privileges: 'none', answer: answerStatus }],
+  ['/metrics', { privileges: 'none', answer: answerMetrics }],
+  [
+    DASHBOARD_PATH,
+    {
+      privileges: ['ListDatabases', 'ShowCollections'],
+      answer: ({ dashboard }, request) => answerDashboard(dashboard, request),
+    },
+  ],
 ])
 
 export function makeHttpRoutes(options: HttpRoutesOptions): HttpHandler {
-  return async (request) => route(request, options)
+  return (request) => route(request, options)
 }
 
-function route(request: HttpRequest, options: HttpRoutesOptions): ReturnType<Route> {
-  const found = ROUTES.get(isDashboardPath(request.path) ? DASHBOARD_PATH : request.path)
+async function route(request: HttpRequest, options: HttpRoutesOptions): Promise<HttpResponse> {
+  const found = HTTP_ROUTES.get(isDashboardPath(request.path) ? DASHBOARD_PATH : request.path)
   if (found === undefined) {
     return problemResponse(404, 'Not Found', `${request.path} not found; / lists the endpoints`)
   }
@@ -54,12 +66,14 @@ function route(request: HttpRequest, options: HttpRoutesOptions): ReturnType<Rou
     const refused = problemResponse(405, 'Method Not Allowed', `${request.path} takes GET and HEAD`)
     return { ...refused, headers: { ...refused.headers, allow: 'GET, HEAD' } }
   }
-  return found(options, request)
+  const refusal =
+    found.privileges === 'none' ? null : await findRefusal(options.login, found.privileges, request)
+  return refusal ?? found.answer(options, request)
 }
 
 /** Browsers follow the `refresh` header to the dashboard; other clients ignore it. */
 function listRoutes(): HttpResponse {
-  const list = text(200, `${[...ROUTES.keys()].slice(1).join('\n')}\n`)
+  const list = text(200, `${[...HTTP_ROUTES.keys()].slice(1).join('\n')}\n`)
   return { ...list, headers: { ...list.headers, refresh: `0; url=.${DASHBOARD_PATH}` } }
 }
 

@@ -1,7 +1,9 @@
 /** What the methods of Milvus' service work with: one call, and the node's part for collections. */
+import type { Access, Origin, Principal } from '../../auth/access.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Random } from '../../env/random.ts'
+import { type Rights, rightsOf } from '../../milvus/rbac/rights.ts'
 import { MilvusError, statusOf } from '../../milvus/status.ts'
 import type { CollectionsChange } from '../../vector/catalog/change.ts'
 import {
@@ -40,6 +42,8 @@ export type CollectionParts = {
 export type Metadata = (name: string) => string | undefined
 
 export type CallContext = {
+  /** The client's IP address. Absent for calls from within the process. */
+  readonly address?: string
   /** Aborts when the caller stops waiting. Reads are cancelled; a write that was already proposed may still be applied. */
   readonly signal?: AbortSignal
   /** The gRPC stream of the call. Absent for calls from within the process. */
@@ -51,8 +55,13 @@ export type CallContext = {
   }
 }
 
-export type Call = CollectionParts &
+export type Call = Omit<CollectionParts, 'catalog'> &
   CallContext & {
+    /** Unless the user is an administrator, each catalog that this returns has passed the privilege check (rbac/authorize.ts). */
+    readonly catalog: Pick<CollectionCatalog, 'known' | 'read' | 'change' | 'allocateIds'>
+    readonly access: Access
+    readonly principal: Principal
+    readonly origin: Origin
     /** The database that a request without a name is about. */
     readonly database: string
     readonly metadata: Metadata
@@ -65,6 +74,11 @@ export type OfDatabase = { readonly db_name: string }
 export type OfCollection = OfDatabase & { readonly collection_name: string }
 
 export const OK = statusOf(null)
+
+/** For filtering a listing. */
+export function callerRights({ principal }: Call): Rights {
+  return rightsOf(principal.permissions)
+}
 
 export function databaseOf({ database }: Call, { db_name }: OfDatabase): string {
   return db_name === '' ? database : db_name

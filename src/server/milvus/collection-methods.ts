@@ -13,6 +13,7 @@ import {
   type Collection,
   type Collections,
   collectionNamed,
+  collectionWithId,
   databaseNamed,
   type Properties,
   SHARDS_MAX,
@@ -20,6 +21,7 @@ import {
 import { hybridTime } from '../../vector/hybrid-time.ts'
 import {
   type Call,
+  callerRights,
   change,
   databaseOf,
   describedCollection,
@@ -157,13 +159,15 @@ export const showCollections: Method<
 > = async (call, request) => {
   const collections = await call.catalog.read()
   const database = databaseOf(call, request)
-  requireDatabase(collections, database)
+  const rights = callerRights(call)
+  if (rights.canSeeDatabase(database)) requireDatabase(collections, database)
   const wanted = request.collection_names.map((name) =>
     findCollection(collections, call, { ...request, collection_name: name }),
   )
   const shown = collections.collections.filter(
     (one) =>
       one.database === database &&
+      rights.canSeeCollection(database, one.name) &&
       (wanted.length === 0 || wanted.includes(one)) &&
       (request.type === 0 || one.loaded !== null),
   )
@@ -262,8 +266,12 @@ export const listAliases: Method<OfCollection> = async (call, request) => {
   const database = databaseOf(call, request)
   const { collection_name: name } = request
   const wanted = name === '' ? null : (await describedCollection(call, request)).id
+  const isShown = (id: number): boolean =>
+    wanted === null
+      ? callerRights(call).allows('ListAliases', database, collectionWithId(collections, id)?.name)
+      : id === wanted
   const aliases = collections.aliases.filter(
-    (alias) => alias.database === database && (wanted === null || alias.collection === wanted),
+    (alias) => alias.database === database && isShown(alias.collection),
   )
   return { status: OK, db_name: database, collection_name: name, aliases: aliases.map((alias) => alias.name) }
 }
@@ -298,7 +306,9 @@ export const alterDatabase: Method<OfDatabase & Altered> = (call, request) =>
   })
 
 export const listDatabases: Method<object> = async (call) => {
-  const { databases } = await call.catalog.read()
+  const databases = (await call.catalog.read()).databases.filter(({ name }) =>
+    callerRights(call).canSeeDatabase(name),
+  )
   return {
     status: OK,
     db_names: databases.map(({ name }) => name),

@@ -59,9 +59,31 @@ import {
   getFlushState,
   getPartitionStatistics,
   getVersion,
+} from './node-methods.ts'
+import { backupRbac, restoreRbac } from './rbac/backup-methods.ts'
+import {
+  createPrivilegeGroup,
+  dropPrivilegeGroup,
+  listPrivilegeGroups,
+  operatePrivilegeGroup,
+} from './rbac/group-methods.ts'
+import {
+  alterRole,
+  createRole,
+  dropRole,
+  operatePrivilege,
+  operatePrivilegeV2,
+  operateUserRole,
+  selectGrant,
+  selectRole,
+} from './rbac/role-methods.ts'
+import {
+  createCredential,
+  deleteCredential,
   listCredUsers,
   selectUser,
-} from './node-methods.ts'
+  updateCredential,
+} from './rbac/user-methods.ts'
 import { hybridSearch, query, search } from './search-methods.ts'
 import {
   createSnapshot,
@@ -160,5 +182,22 @@ export const METHODS: ReadonlyMap<string, Method<never>> = new Map(
     GetReplicas: getReplicas,
     ListCredUsers: listCredUsers,
     SelectUser: selectUser,
+    CreateCredential: createCredential,
+    UpdateCredential: updateCredential,
+    DeleteCredential: deleteCredential,
+    CreateRole: createRole,
+    AlterRole: alterRole,
+    DropRole: dropRole,
+    OperateUserRole: operateUserRole,
+    SelectRole: selectRole,
+    OperatePrivilege: operatePrivilege,
+    OperatePrivilegeV2: operatePrivilegeV2,
+    SelectGrant: selectGrant,
+    CreatePrivilegeGroup: createPrivilegeGroup,
+    DropPrivilegeGroup: dropPrivilegeGroup,
+    OperatePrivilegeGroup: operatePrivilegeGroup,
+    ListPrivilegeGroups: listPrivilegeGroups,
+    BackupRBAC: backupRbac,
+    RestoreRBAC: restoreRbac,
   }),
 )

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { createMemoryAccess } from '../../../sim/access/memory-access.ts'
 import { storageError } from '../../base/errors.ts'
 import type { Status } from '../../milvus/status.ts'
 import { NO_COLLECTIONS } from '../../vector/catalog/collections.ts'
@@ -14,7 +15,7 @@ test('only a write that was certainly not applied fails in a way that clients re
       catalog,
       logger: { error: (line: string) => logged.push(line) },
     } as unknown as CollectionParts
-    return createMilvusService(() => parts, { password: '' }).call('Insert', {}, () => undefined)
+    return createMilvusService(() => parts, createMemoryAccess()).call('Insert', {}, () => undefined)
   }
   const cause = storageError('noLeader')
   await assert.rejects(insertFailingWith(cause), cause)

@@ -5,29 +5,28 @@
  * was written, the call itself fails, which makes clients retry. Clients retry nearly every failed call, so a write that may have
  * been applied always reports its error in the reply.
  */
-import { timingSafeEqual } from 'node:crypto'
-import type { ByteString } from '../../base/bytes.ts'
-import { sha256Hex } from '../../base/checksum.ts'
+import type { Access, Login, Origin, Principal } from '../../auth/access.ts'
+import { AccessRefused } from '../../auth/edits.ts'
 import { StorageError, storageError } from '../../base/errors.ts'
 import { refuseFields } from '../../milvus/request-fields.ts'
-import { type FailureKind, failedReply, MilvusError } from '../../milvus/status.ts'
+import { type FailureKind, failedReply, MilvusError, PermissionDenied } from '../../milvus/status.ts'
 import type { RefusalKind } from '../../vector/catalog/change.ts'
 import { DEFAULT_DATABASE } from '../../vector/catalog/collections.ts'
 import { ChangeRefused } from '../collections/collection-catalog.ts'
 import type { Call, CallContext, CollectionParts, Metadata, Method } from './call.ts'
 import { METHODS } from './method-table.ts'
-import { ROOT } from './node-methods.ts'
+import { authorized, logIn } from './rbac/authorize.ts'
 import { EXTENSION_METHODS } from './row-ids.ts'
 
 export interface MilvusService {
-  /** A cancelled call rejects with the reason of its signal. */
+  /** Authenticates and authorizes the caller. Rejects with `PermissionDenied`, or, if cancelled, with the reason of the signal. */
   call(method: string, request: unknown, metadata: Metadata, context?: CallContext): Promise<unknown>
-  /** As `call`, for callers in the process: rejects with the error itself instead of encoding it in the reply. */
+  /** As `call`, for callers in the process, who act as root: rejects with the error itself instead of encoding it in the reply. */
   execute(method: string, request: unknown, metadata?: Metadata, context?: CallContext): Promise<unknown>
   /** The reply to a call that shutdown interrupts; null: the call may fail in a way that clients retry. */
   interrupt(method: string): object | null
-  /** The reply to whoever may not call anything; null: he may. */
-  refuse(metadata: Metadata): object | null
+  /** Authenticates a client before its request is read. The reply for wrong credentials, or null. */
+  refuse(metadata: Metadata, address: string): object | null | Promise<object | null>
 }
 
 /** Is told of each call when it starts. */
@@ -35,7 +34,7 @@ export type CallObserver = (method: string, outcome: Promise<unknown>, signal?: 
 
 const NOT_AUTHENTICATED = new MilvusError(
   'notAuthenticated',
-  'auth check failure: use the user root and the password of the node',
+  'auth check failure: wrong user name or password; the user root has the password of the node',
 )
 
 const ROW_WRITES: ReadonlySet<string> = new Set(['Insert', 'Upsert', 'Delete', 'TruncateCollection'])
@@ -59,19 +58,20 @@ const REFUSALS: Readonly<Record<RefusalKind, FailureKind>> = {
   invalid: 'parameterInvalid',
 }
 
-/** `parts`: null until the node serves. `password`: of the user root; empty: nobody is asked. It may change. */
+/** `parts`: null until the node serves. */
 export function createMilvusService(
   parts: () => CollectionParts | null,
-  configuration: { readonly password: ByteString },
+  access: Access,
   observe: CallObserver = () => {},
 ): MilvusService {
-  const execute: MilvusService['execute'] = async (
-    name,
-    request,
-    metadata = () => undefined,
-    context = {},
-  ) => {
-    const method = METHODS.get(name) ?? EXTENSION_METHODS.get(name)
+  const executeAs = (
+    principal: Principal,
+    name: string,
+    request: unknown,
+    metadata: Metadata,
+    context: CallContext,
+  ): Promise<object> => {
+    const method = (METHODS.get(name) ?? EXTENSION_METHODS.get(name)) as Method<unknown> | undefined
     if (method === undefined)
       throw new MilvusError(
         'unimplemented',
@@ -81,19 +81,31 @@ export function createMilvusService(
     context.signal?.throwIfAborted()
     const ready = parts()
     if (ready === null) throw storageError('groupUnavailable', { message: 'the node is starting' })
-    const call: Call = { ...ready, database: metadata('dbname') || DEFAULT_DATABASE, metadata, ...context }
-    const outcome = callTwiceIfBehind(method as Method<unknown>, call, request)
+    const database = metadata('dbname') || DEFAULT_DATABASE
+    const origin = originOf(context.address)
+    const call: Call = { ...ready, database, metadata, access, principal, origin, ...context }
+    const outcome = callTwiceIfBehind(
+      principal.permissions.isAdmin ? method : authorized(name, method),
+      call,
+      request,
+    )
     observe(name, outcome, context.signal)
     return outcome
   }
   return {
-    execute,
-    refuse: (metadata) =>
-      isRoot(configuration.password, metadata('authorization')) ? null : failedReply(NOT_AUTHENTICATED),
+    execute: async (name, request, metadata = () => undefined, context = {}) =>
+      executeAs(access.system, name, request, metadata, context),
+    refuse: (metadata, address) => {
+      const login = logIn(access, metadata('authorization'), originOf(address))
+      return login instanceof Promise ? login.then(refusalOf) : refusalOf(login)
+    },
     interrupt: (name) => (ROW_WRITES.has(name) ? unknownOutcome('the node is shutting down') : null),
     call: async (name, request, metadata, context = {}) => {
       try {
-        return await execute(name, request, metadata, context)
+        const login = logIn(access, metadata('authorization'), originOf(context.address))
+        const principal = principalOf(login instanceof Promise ? await login : login)
+        if (principal instanceof MilvusError) throw principal
+        return await executeAs(principal, name, request, metadata, context)
       } catch (error) {
         if (context.signal?.aborted === true && error === context.signal.reason) throw error
         if (!ROW_WRITES.has(name) || isExpected(error)) return answerTo(error)
@@ -102,6 +114,28 @@ export function createMilvusService(
       }
     },
   }
+}
+
+function originOf(address = ''): Origin {
+  return { protocol: 'milvus', address }
+}
+
+/** The error is for the reply. Throws a temporary error if the node cannot check credentials now. */
+function principalOf(login: Login): Principal | MilvusError {
+  if (login.kind === 'denied') return NOT_AUTHENTICATED
+  if (login.kind === 'unavailable') {
+    const { error } = login
+    if (error.type === 'temporary') throw error
+    const kind = error.name === 'tooManyLogins' ? 'rateLimit' : 'internal'
+    return new MilvusError(kind, `${error.code} ${error.name}: ${error.message}. ${error.hint}`)
+  }
+  if (login.principal.status === 'suspended') throw storageError('usersUnavailable')
+  return login.principal.status === 'active' ? login.principal : NOT_AUTHENTICATED
+}
+
+function refusalOf(login: Login): object | null {
+  const principal = principalOf(login)
+  return principal instanceof MilvusError ? failedReply(principal) : null
 }
 
 /** What this node may only have missed: another one may have answered the change a moment ago. Nothing was written yet. */
@@ -125,7 +159,7 @@ async function callTwiceIfBehind(method: Method<unknown>, call: Call, request: u
 }
 
 function isExpected(error: unknown): boolean {
-  return error instanceof MilvusError || error instanceof ChangeRefused || error instanceof StorageError
+  return [MilvusError, ChangeRefused, StorageError, PermissionDenied].some((type) => error instanceof type)
 }
 
 function unknownOutcome(reason: string): object {
@@ -137,18 +171,14 @@ function unknownOutcome(reason: string): object {
 function answerTo(error: unknown): object {
   if (error instanceof MilvusError) return failedReply(error)
   if (error instanceof ChangeRefused) return failedReply(new MilvusError(REFUSALS[error.kind], error.message))
-  // The transport logs unexpected errors, and reports temporary ones as UNAVAILABLE.
+  if (error instanceof AccessRefused)
+    return failedReply(
+      new MilvusError(error.kind === 'builtIn' ? 'notPermitted' : 'parameterInvalid', error.message),
+    )
+  // The transport reports denials, logs unexpected errors, and reports temporary ones as UNAVAILABLE.
   if (!(error instanceof StorageError)) throw error
   if (error.type === 'temporary' && error.name !== 'partlyWritten') throw error
   return failedReply(
     new MilvusError('internal', `${error.code} ${error.name}: ${error.message} ${error.hint}`),
   )
-}
-
-/** `authorization`: base64 of user:password. Digests have one length, and comparing them takes the same time for all. */
-function isRoot(password: ByteString, authorization = ''): boolean {
-  if (password === '') return true
-  const given = sha256Hex(Buffer.from(authorization, 'base64'))
-  const wanted = sha256Hex(Buffer.from(`${ROOT}:${password}`, 'latin1'))
-  return timingSafeEqual(Buffer.from(given), Buffer.from(wanted))
 }

@@ -8,7 +8,6 @@ import { countRows } from './row-counts.ts'
 
 /** The version of Milvus whose protocol this is: clients choose by it what they may ask. */
 const PROTOCOL_VERSION = 'v2.6.0'
-export const ROOT = 'root'
 
 export const connect: Method<object> = async ({ random }) => ({
   status: OK,
@@ -37,20 +36,6 @@ export const checkHealth: Method<object> = async (call) => {
     quota_states: [],
   }
 }
-
-/** There is one, whose password the node was started with. */
-export const listCredUsers: Method<object> = async () => ({ status: OK, usernames: [ROOT] })
-
-export const selectUser: Method<{
-  readonly user: { readonly name: string } | null
-  readonly include_role_info: boolean
-}> = async (_call, { user, include_role_info: withRoles }) => ({
-  status: OK,
-  results:
-    (user?.name ?? ROOT) === ROOT
-      ? [{ user: { name: ROOT }, roles: withRoles ? [{ name: 'admin' }] : [] }]
-      : [],
-})
 
 export const allocTimestamp: Method<object> = async (call) => ({ status: OK, timestamp: now(call) })
 

@@ -10,7 +10,7 @@ const ALL_ROWS: RowChoice = { expression: '', values: new Map(), partitions: nul
 
 /** A stale count of a released collection is the number of rows ever inserted, as is any such count below cluster version 3. */
 export async function countRows(
-  { reader, router, signal, clusterVersion }: Call,
+  { reader, router, signal, clusterVersion }: Pick<Call, 'reader' | 'router' | 'signal' | 'clusterVersion'>,
   { id, shardCount, loaded, partitions, hasDroppedPartitions }: Collection,
   choice: RowChoice = hasDroppedPartitions
     ? { ...ALL_ROWS, partitions: partitions.map((one) => one.id) }

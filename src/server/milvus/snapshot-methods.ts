@@ -3,6 +3,7 @@
  * pinned and dropped by name until another collection takes the name.
  */
 
+import { MilvusError } from '../../milvus/status.ts'
 import { collectionNamed } from '../../vector/catalog/collections.ts'
 import { hybridTime } from '../../vector/hybrid-time.ts'
 import {
@@ -12,7 +13,7 @@ import {
   type SnapshotRef,
 } from '../collections/snapshots/find-snapshots.ts'
 import type { RestoreInfo, RestoreState } from '../collections/snapshots/snapshot-info.ts'
-import { type Call, databaseOf, type Method, nameOf, type OfCollection, OK } from './call.ts'
+import { type Call, callerRights, databaseOf, type Method, nameOf, type OfCollection, OK } from './call.ts'
 
 const PROTECTION_SECONDS_MAX = 7 * 86_400
 const STATES: Readonly<Record<RestoreState, number>> = { Pending: 1, InProgress: 2, Completed: 3, Failed: 4 }
@@ -42,7 +43,12 @@ export const listSnapshots: Method<OfCollection> = async (call, request) => {
   const name = nameOf(call, request)
   if (name.collection !== '') await requireCollection(call, request)
   const found = await call.snapshots.list(name.collection === '' ? null : name)
-  const live = found.filter(({ database, expiresMs }) => database === name.database && expiresMs === null)
+  const live = found.filter(
+    ({ database, collection, expiresMs }) =>
+      database === name.database &&
+      expiresMs === null &&
+      callerRights(call).allows('ListSnapshots', database, collection),
+  )
   return { status: OK, snapshots: live.map((snapshot) => snapshot.name) }
 }
 
@@ -73,12 +79,17 @@ export const restoreSnapshot: Method<
 }
 
 export const getRestoreSnapshotState: Method<{ readonly job_id: string }> = async (call, request) => {
-  return { status: OK, info: encodeJob(await call.snapshots.job(Number(request.job_id))) }
+  const job = await call.snapshots.job(Number(request.job_id))
+  if (!callerRights(call).canSeeCollection(job.database, job.collection))
+    throw new MilvusError('snapshotNotFound', `restore job not found[job=${job.id}]`)
+  return { status: OK, info: encodeJob(job) }
 }
 
 export const listRestoreSnapshotJobs: Method<OfCollection> = async (call, request) => {
   const isWanted = ({ database, collection }: RestoreInfo): boolean =>
-    database === databaseOf(call, request) && ['', collection].includes(request.collection_name)
+    database === databaseOf(call, request) &&
+    ['', collection].includes(request.collection_name) &&
+    callerRights(call).canSeeCollection(database, collection)
   return { status: OK, jobs: (await call.snapshots.jobs()).filter(isWanted).map(encodeJob) }
 }
 

@@ -2,7 +2,7 @@
 import { StorageError } from '../../base/errors.ts'
 import { type OperationStatus, statusOf, type TimedOperation } from '../../base/operation-latencies.ts'
 import type { Clock } from '../../env/clock.ts'
-import { MilvusError } from '../../milvus/status.ts'
+import { MilvusError, PermissionDenied } from '../../milvus/status.ts'
 import { ChangeRefused } from '../collections/collection-catalog.ts'
 import type { CallObserver } from '../milvus/milvus-service.ts'
 import type { Measurements } from './measurements.ts'
@@ -32,7 +32,8 @@ export function timeMilvusCalls(
         // A client that gives up, such as the loser of a hedged read, is not a server error.
         if (signal?.aborted === true && error === signal.reason) return
         if (error instanceof StorageError) errors.answered(error)
-        record(error instanceof MilvusError || error instanceof ChangeRefused ? 'refused' : statusOf(error))
+        const isRefused = [MilvusError, ChangeRefused, PermissionDenied].some((type) => error instanceof type)
+        record(isRefused ? 'refused' : statusOf(error))
       },
     )
   }

@@ -1,0 +1,112 @@
+/** Validates the grants of Milvus' two grant APIs, and translates between them and stored grants. Throws `MilvusError`. */
+import type { Grant, PrivilegeGroup } from '../../auth/model.ts'
+import { MilvusError } from '../status.ts'
+import { ANY, expandPrivilege, isPrivilege, type Level, levelOf, objectTypeOf } from './privileges.ts'
+
+/** An unset message is null or absent. */
+export type Entity = { readonly name: string; readonly description?: string } | null | undefined
+export type GrantorEntity = { readonly user?: Entity; readonly privilege?: Entity } | null | undefined
+
+export type GrantEntity = {
+  readonly role?: Entity
+  readonly object?: Entity
+  readonly object_name: string
+  readonly grantor?: GrantorEntity
+  readonly db_name: string
+}
+
+export type GrantScope = Omit<Grant, 'grantor'>
+
+const OBJECT_TYPES: readonly string[] = ['Global', 'Collection', 'User']
+
+export function nameIn(entity: Entity): string {
+  return entity?.name ?? ''
+}
+
+/**
+ * The v1 API has no levels, and the Node.js SDK cannot name a database in it. As in Milvus, a privilege that is wider than
+ * the named object is therefore granted at its own level. `database` is the default.
+ */
+export function decodeGrantV1(
+  entity: GrantEntity,
+  database: string,
+  groups: readonly PrivilegeGroup[],
+): GrantScope {
+  const objectType = nameIn(entity.object)
+  if (!OBJECT_TYPES.includes(objectType))
+    throw invalid(`the object type[${objectType}] is invalid; use one of ${OBJECT_TYPES.join(', ')}`)
+  const privilege = nameIn(entity.grantor?.privilege)
+  const grant = {
+    objectType,
+    objectName: entity.object_name,
+    database: entity.db_name || database,
+    privilege,
+  }
+  checkNames(grant, groups)
+  const level = isPrivilege(privilege) ? levelOf(privilege) : builtInLevelOf(privilege)
+  const fits = isPrivilege(privilege)
+    ? objectType === objectTypeOf(privilege) || (level === 'Collection' && objectType === 'Collection')
+    : privilege === ANY || objectType !== 'User'
+  if (!fits)
+    throw invalid(
+      `the privilege[${privilege}] does not apply to the object type[${objectType}]; use ${objectTypeOf(privilege)}`,
+    )
+  if (objectType === 'User') return { ...grant, database: ANY }
+  if (level === 'Cluster') return { ...grant, database: ANY, objectName: ANY }
+  return level === 'Database' || privilege === 'All' ? { ...grant, objectName: ANY } : grant
+}
+
+export function decodeGrantV2(
+  privilege: string,
+  database: string,
+  collection: string,
+  groups: readonly PrivilegeGroup[],
+): GrantScope {
+  const grant = { objectType: objectTypeOf(privilege), objectName: collection, database, privilege }
+  if (privilege === ANY) throw invalid('name a privilege or a privilege group; All has every privilege')
+  checkNames(grant, groups)
+  const level = isPrivilege(privilege) ? levelOf(privilege) : builtInLevelOf(privilege)
+  if (level === 'Cluster' && (database !== ANY || collection !== ANY))
+    throw invalid(`dbName and collectionName should be * for the cluster level privilege: ${privilege}`)
+  if (level === 'Database' && collection !== ANY)
+    throw invalid(`collectionName should be * for the database level privilege: ${privilege}`)
+  if (database === ANY && collection !== ANY)
+    throw invalid(`specify a database name for the collection[${collection}]`)
+  return grant
+}
+
+/** The two APIs file a group under different object types, so the type matters only for `*`. */
+export function isSameGrant(left: GrantScope, right: GrantScope): boolean {
+  return (
+    left.privilege === right.privilege &&
+    left.database === right.database &&
+    left.objectName === right.objectName &&
+    (left.privilege !== ANY || left.objectType === right.objectType)
+  )
+}
+
+export function encodeGrant(role: string, grant: Grant): GrantEntity {
+  return {
+    role: { name: role },
+    object: { name: grant.objectType },
+    object_name: grant.objectName,
+    grantor: { user: { name: grant.grantor }, privilege: { name: grant.privilege } },
+    db_name: grant.database,
+  }
+}
+
+function checkNames(grant: GrantScope, groups: readonly PrivilegeGroup[]): void {
+  if (expandPrivilege(grant, groups) === null)
+    throw new MilvusError('grantFailed', `not found the privilege name[${grant.privilege}]`)
+  for (const name of [grant.database, grant.objectName])
+    if (name !== ANY && !/^[^*\s]+$/.test(name))
+      throw invalid(`'${name}' is not a valid name in a grant; use an exact name, or * for all`)
+}
+
+function builtInLevelOf(group: string): Level | undefined {
+  return /^(Cluster|Database|Collection)(ReadOnly|ReadWrite|Admin)$/.exec(group)?.[1] as Level | undefined
+}
+
+function invalid(message: string): MilvusError {
+  return new MilvusError('parameterInvalid', message)
+}

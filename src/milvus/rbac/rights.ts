@@ -1,0 +1,92 @@
+/** Evaluates grants. They are compiled once per change of a user's permissions, so that a check costs a few map lookups. */
+import { cachedPerPermissions, type Permissions } from '../../auth/access.ts'
+import type { Grant, PrivilegeGroup } from '../../auth/model.ts'
+import { ANY, COLLECTION_PRIVILEGES, expandPrivilege, levelOf, type Privilege } from './privileges.ts'
+
+export type QualifiedName = { readonly database: string; readonly collection: string }
+
+/** The SDKs describe a collection before they write to it or search it. */
+const DESCRIBE: readonly Privilege[] = ['DescribeCollection', 'IndexDetail', 'DescribeAlias', 'ListAliases']
+
+const IMPLIED: Partial<Record<Privilege, readonly Privilege[]>> = {
+  Load: ['GetLoadState', 'GetLoadingProgress'],
+  Flush: ['GetFlushState'],
+  CreateCollection: ['ShowCollections', ...DESCRIBE],
+  DropCollection: ['ShowCollections'],
+  RenameCollection: ['ShowCollections'],
+}
+
+export class Rights {
+  readonly isAdmin: boolean
+  /** Privilege → database → names of collections or users. */
+  readonly #scopes = new Map<Privilege, Map<string, Set<string>>>()
+
+  constructor(grants: readonly Grant[], groups: readonly PrivilegeGroup[], isAdmin = false) {
+    this.isAdmin = isAdmin
+    for (const grant of grants)
+      for (const privilege of expandPrivilege(grant, groups) ?? []) this.#addGranted(privilege, grant)
+  }
+
+  /** An omitted argument, like `*`, asks for all databases or names. */
+  allows(privilege: Privilege, database: string = ANY, name: string = ANY): boolean {
+    if (this.isAdmin) return true
+    const databases = this.#scopes.get(privilege)
+    return includes(databases?.get(database), name) || includes(databases?.get(ANY), name)
+  }
+
+  canSeeDatabase(database: string): boolean {
+    return this.allows('DescribeDatabase', database) || this.allows('ListDatabases')
+  }
+
+  canSeeCollection(database: string, name: string): boolean {
+    return this.allows('DescribeCollection', database, name) || this.allows('ShowCollections', database)
+  }
+
+  /** Whether these rights include all of `other`. */
+  covers(other: Rights): boolean {
+    if (this.isAdmin || other.isAdmin) return this.isAdmin
+    for (const [privilege, databases] of other.#scopes)
+      for (const [database, names] of databases)
+        for (const name of names) if (!this.allows(privilege, database, name)) return false
+    return true
+  }
+
+  /** Grants name collections, so giving a collection or its copy another name could add privileges on its rows. */
+  gainsByNaming(from: QualifiedName, to: QualifiedName): boolean {
+    return COLLECTION_PRIVILEGES.some(
+      (privilege) =>
+        this.allows(privilege, to.database, to.collection) &&
+        !this.allows(privilege, from.database, from.collection),
+    )
+  }
+
+  /** A member of a group has no effect if the grant is narrower than the member's level. */
+  #addGranted(privilege: Privilege, { objectType, database, objectName }: Grant): void {
+    const level = levelOf(privilege)
+    if (level === 'Cluster') {
+      if (database === ANY && (objectName === ANY || objectType === 'User'))
+        this.#add(privilege, ANY, objectName)
+      return
+    }
+    if (level === 'Database' && objectName !== ANY) return
+    const implied = [...(IMPLIED[privilege] ?? []), ...(level === 'Collection' ? DESCRIBE : [])]
+    for (const one of [privilege, ...implied]) this.#add(one, database, objectName)
+    this.#add('DescribeDatabase', database, ANY)
+  }
+
+  #add(privilege: Privilege, database: string, name: string): void {
+    const databases = this.#scopes.get(privilege) ?? new Map<string, Set<string>>()
+    this.#scopes.set(
+      privilege,
+      databases.set(database, (databases.get(database) ?? new Set<string>()).add(name)),
+    )
+  }
+}
+
+export const rightsOf: (permissions: Permissions) => Rights = cachedPerPermissions(
+  ({ grants, privilegeGroups, isAdmin }) => new Rights(isAdmin ? [] : grants, privilegeGroups, isAdmin),
+)
+
+function includes(names: ReadonlySet<string> | undefined, name: string): boolean {
+  return names !== undefined && (names.has(name) || names.has(ANY))
+}

@@ -1,0 +1,74 @@
+/**
+ * HTTP Basic authentication for the dashboard. It shows the whole cluster and every collection's name, so a user needs the
+ * privileges to list those. The node's password works with any user name.
+ */
+import { timingSafeEqual } from 'node:crypto'
+import type { Access } from '../../auth/access.ts'
+import { passwordDigest } from '../../auth/edits.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { type StorageError, storageError } from '../../base/errors.ts'
+import { type HttpRequest, type HttpResponse, problemResponse } from '../../env/http.ts'
+import type { Privilege } from '../../milvus/rbac/privileges.ts'
+import { rightsOf } from '../../milvus/rbac/rights.ts'
+
+export type LoginOptions = {
+  /** Null while the node starts. */
+  readonly access: () => Access | null
+  /** The `password` option, which is all that a starting node knows. Empty if there is none. */
+  readonly initialPassword: ByteString
+}
+
+/** Null if the request may proceed. `privileges` must be granted on all databases. */
+export async function findRefusal(
+  options: LoginOptions,
+  privileges: readonly Privilege[],
+  { path, headers, address }: HttpRequest,
+): Promise<HttpResponse | null> {
+  const given = credentialsOf(headers.get('authorization') ?? '')
+  const access = options.access()
+  if (access === null) return isInitialPassword(options, given?.password ?? '') ? null : challenge()
+  if (given === null) return access.anonymous === null ? challenge() : null
+  const origin = { protocol: 'http', address } as const
+  const login = await access.authenticate(given.user, given.password, origin)
+  if (login.kind === 'denied') return challenge()
+  if (login.kind === 'unavailable') return unavailable(login.error)
+  const { name, status, permissions } = login.principal
+  if (status === 'suspended') return unavailable(storageError('usersUnavailable'))
+  if (privileges.every((privilege) => rightsOf(permissions).allows(privilege))) return null
+  access.audit({ user: name, origin, action: 'GET', target: path.slice(0, 255), outcome: 'denied' })
+  return problemResponse(
+    403,
+    'Forbidden',
+    `user ${name} needs the admin role, or ${privileges.join(' and ')} on all databases`,
+  )
+}
+
+function credentialsOf(header: string): { readonly user: ByteString; readonly password: ByteString } | null {
+  const text = Buffer.from(/^Basic +(\S+)$/i.exec(header)?.[1] ?? '', 'base64').toString('latin1')
+  const colon = text.indexOf(':')
+  return colon < 0 ? null : { user: text.slice(0, colon), password: text.slice(colon + 1) }
+}
+
+/** Compares digests, so that the time taken reveals neither the password nor its length. */
+function isInitialPassword({ initialPassword }: LoginOptions, password: ByteString): boolean {
+  if (initialPassword === '') return true
+  return timingSafeEqual(Buffer.from(passwordDigest(password)), Buffer.from(passwordDigest(initialPassword)))
+}
+
+function challenge(): HttpResponse {
+  const refused = problemResponse(
+    401,
+    'Unauthorized',
+    "the dashboard needs a user's name and password, or the node's password with any user name",
+  )
+  return {
+    ...refused,
+    headers: { ...refused.headers, 'www-authenticate': 'Basic realm="Holdfast", charset="UTF-8"' },
+  }
+}
+
+function unavailable({ name, message, hint }: StorageError): HttpResponse {
+  return name === 'tooManyLogins'
+    ? problemResponse(429, 'Too Many Requests', `${message} ${hint}`)
+    : problemResponse(503, 'Service Unavailable', `${message} ${hint}`)
+}

@@ -1,0 +1,148 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createMemoryAccess } from '../../../../sim/access/memory-access.ts'
+import type { Grant } from '../../../auth/model.ts'
+import { COLLECTION_PRIVILEGES } from '../../../milvus/rbac/privileges.ts'
+import { Rights } from '../../../milvus/rbac/rights.ts'
+import { PermissionDenied } from '../../../milvus/status.ts'
+import { type Collections, NO_COLLECTIONS } from '../../../vector/catalog/collections.ts'
+import { type Call, describedCollection, type Method } from '../call.ts'
+import { METHODS } from '../method-table.ts'
+import { authorized } from './authorize.ts'
+import { METHOD_PRIVILEGES } from './method-privileges.ts'
+
+const [MINE, THEIRS] = [10, 11]
+const ALIASED = { db_name: '', collection_name: 'alias' }
+
+function catalogWith(aliasTarget: number): Collections {
+  const collections = [
+    { id: MINE, database: 'default', name: 'mine' },
+    { id: THEIRS, database: 'default', name: 'theirs' },
+  ]
+  const aliases = [{ database: 'default', name: 'alias', collection: aliasTarget }]
+  return { ...NO_COLLECTIONS, collections: collections as never, aliases }
+}
+
+function grant(privilege: string, objectName = 'mine', database = 'default'): Grant {
+  return { objectType: 'Collection', objectName, database, privilege, grantor: 'root' }
+}
+
+function callWith(
+  grants: readonly Grant[],
+  known = catalogWith(MINE),
+  current = known,
+  more: object = {},
+): Call {
+  const permissions = { isAdmin: false, redisRules: [], roles: [], grants, privilegeGroups: [] }
+  return {
+    access: createMemoryAccess(),
+    principal: { name: 'anna', status: 'active', permissions },
+    origin: { protocol: 'milvus', address: '' },
+    database: 'default',
+    catalog: { known, read: async () => current },
+    ...more,
+  } as unknown as Call
+}
+
+const echo: Method<unknown> = async (_call, request) => request as object
+
+test('the check follows an alias that this node has not seen move', async () => {
+  const resolve = authorized('Search', (call) => describedCollection(call, ALIASED))
+  const grants = [grant('Search')]
+  await assert.rejects(
+    resolve(callWith(grants, catalogWith(MINE), catalogWith(THEIRS)), ALIASED),
+    PermissionDenied,
+  )
+  assert.partialDeepStrictEqual(
+    await resolve(callWith(grants, catalogWith(THEIRS), catalogWith(MINE)), ALIASED),
+    { id: MINE },
+  )
+})
+
+test('a change is proposed for the collection that was checked, not for its alias', async () => {
+  const request = await authorized('DropPartition', echo)(callWith([grant('DropPartition')]), ALIASED)
+  assert.deepEqual(request, { ...ALIASED, collection_name: 'mine' })
+})
+
+test('a collection method needs its privilege, on that collection and in that database', async () => {
+  const requestFor = (method: string, name: string, id: number): object => ({
+    collection_name: method === 'BatchDescribeCollection' ? [name] : name,
+    collection_names: [name],
+    collectionName: name,
+    alias: name,
+    compactionID: String(id),
+  })
+  const methods = [...METHOD_PRIVILEGES].filter(
+    ([name, { privilege }]) =>
+      name !== 'RestoreSnapshot' && COLLECTION_PRIVILEGES.includes(privilege as never),
+  )
+  assert(methods.length > 40)
+  for (const [method, { privilege }] of methods) {
+    const run = (grants: readonly Grant[], name: string, id: number): Promise<object> =>
+      authorized(method, echo)(callWith(grants), requestFor(method, name, id))
+    await assert.doesNotReject(run([grant(privilege)], 'mine', MINE), method)
+    await assert.rejects(run([grant('All')], 'theirs', THEIRS), PermissionDenied, method)
+    await assert.rejects(run([grant('All', '*', 'other')], 'mine', MINE), PermissionDenied, method)
+  }
+})
+
+test('an ID does not bypass a grant, and a method without a declared privilege is denied', async () => {
+  const call = callWith([grant('All')])
+  const byId = { db_name: '', collection_name: '', collectionID: String(THEIRS) }
+  for (const [method, request] of [
+    ['DescribeCollection', byId],
+    ['ManualCompaction', byId],
+    ['BatchDescribeCollection', { collection_name: [], collectionID: [String(MINE), String(THEIRS)] }],
+    ['GetCompactionStateWithPlans', { compactionID: String(MINE), collection_id: String(THEIRS) }],
+    ['Undeclared', {}],
+  ] as const)
+    await assert.rejects(authorized(method, echo)(call, request), PermissionDenied, method)
+})
+
+test('a restore may not copy rows to a name where the user has more privileges', async () => {
+  const request = {
+    db_name: '',
+    collection_name: 'theirs',
+    target_db_name: '',
+    target_collection_name: 'copy',
+  }
+  const restore = (...grants: Grant[]): Promise<object> =>
+    authorized('RestoreSnapshot', echo)(callWith(grants), request)
+  const needed = [grant('RestoreSnapshot', 'theirs'), grant('CreateCollection', '*')]
+  await restore(...needed)
+  for (const one of needed) await assert.rejects(restore(one), PermissionDenied)
+  await assert.rejects(restore(...needed, grant('Query', 'copy')), PermissionDenied)
+})
+
+test('snapshots and restore jobs of other collections are hidden', async () => {
+  const items = ['mine', 'theirs'].map((collection, id) => ({
+    id,
+    name: collection,
+    database: 'default',
+    collection,
+    expiresMs: null,
+  }))
+  const snapshots = { list: async () => items, jobs: async () => items, job: async (id: number) => items[id] }
+  const call = callWith([grant('ListSnapshots')], undefined, undefined, { snapshots })
+  const run = (name: string, request: object = { db_name: '', collection_name: '' }): Promise<object> =>
+    authorized(name, METHODS.get(name) as Method<unknown>)(call, request)
+  assert.deepEqual(((await run('ListSnapshots')) as { snapshots: string[] }).snapshots, ['mine'])
+  assert.equal(((await run('ListRestoreSnapshotJobs')) as { jobs: object[] }).jobs.length, 1)
+  await run('GetRestoreSnapshotState', { job_id: '0' })
+  await assert.rejects(run('GetRestoreSnapshotState', { job_id: '1' }), /restore job not found/)
+})
+
+test('a member of a group has no effect below its level', () => {
+  const levels = (one: Grant): boolean[] => {
+    const rights = new Rights([one], [])
+    return [
+      rights.allows('Search', 'default', 'mine'),
+      rights.allows('DropCollection', 'default'),
+      rights.allows('UpdateUser', '*', 'mine'),
+    ]
+  }
+  assert.deepEqual(levels(grant('Admin')), [true, false, false])
+  assert.deepEqual(levels(grant('Admin', 'mine', '*')), [true, false, false])
+  assert.deepEqual(levels(grant('Admin', '*')), [true, true, false])
+  assert.deepEqual(levels(grant('Admin', '*', '*')), [true, true, true])
+})
