@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { MemoryAccessStore } from '../../sim/access/memory-access.ts'
-import { type AccessReply, REQUESTS_KEPT } from './access-machine.ts'
+import type { MachineView } from '../base/machine.ts'
+import { type AccessReply, executeAccessCommand, REQUESTS_KEPT } from './access-machine.ts'
 import type { StoredEdit } from './apply-edits.ts'
 import { formatCredentials, parseCredentials } from './credentials.ts'
 import { ACCESS_LIMITS, type AccessState, INITIAL_ACCESS, type User } from './model.ts'
@@ -105,4 +106,24 @@ test('credentials survive their text form, and foreign hashes are rejected', () 
   assert.deepEqual(parseCredentials(formatCredentials(CREDENTIALS)), CREDENTIALS)
   assert.equal(parseCredentials('$2a$04$abcdefghijklmnopqrstuv'), null)
   assert.equal(parseCredentials(`${formatCredentials(CREDENTIALS)}0`), null)
+})
+
+test('a command finishes on a host that fetches only the first key of each need', () => {
+  const store = new MemoryAccessStore()
+  change(store, [putUser('ann')])
+  const commands = [
+    { kind: 'readAccess', known: -1 },
+    { kind: 'changeAccess', baseRevision: 1, request: 'second', edits: [putUser('bob')] },
+  ] as const
+  for (const command of commands) {
+    const fetched = new Map()
+    const view = { get: (key) => fetched.get(key) } as MachineView
+    for (let round = 0; round < 2; round++) {
+      const need = executeAccessCommand(view, command)
+      assert(need.kind === 'need')
+      const key = need.keys[0] ?? assert.fail()
+      fetched.set(key, store.records.get(key))
+    }
+    assert.equal(executeAccessCommand(view, command).kind, 'done')
+  }
 })

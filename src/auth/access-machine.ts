@@ -46,7 +46,8 @@ export type AccessReply =
     }
   | { readonly kind: 'accessRefused'; readonly refusal: AccessRefusal; readonly message: string }
 
-const NEED_RECORDS: Need = { kind: 'need', keys: [ACCESS_HEAD_KEY, ACCESS_KEY], ranges: [] }
+// A host may fetch only the first key of a `Need`, so a `Need` never lists a key that is already known.
+const NEED_STATE: Need = { kind: 'need', keys: [ACCESS_KEY], ranges: [] }
 const NEED_HEAD: Need = { kind: 'need', keys: [ACCESS_HEAD_KEY], ranges: [] }
 const INITIAL_HEAD: Head = { revision: 0, requests: [] }
 
@@ -61,7 +62,7 @@ export function executeAccessCommand(view: MachineView, command: AccessCommand):
   if (command.kind === 'readAccess' && command.known === head.revision)
     return done({ kind: 'access', state: null })
   const stored = view.get(ACCESS_KEY)
-  if (stored === undefined) return NEED_RECORDS
+  if (stored === undefined) return NEED_STATE
   const state = stored === null ? INITIAL_ACCESS : decodeAccess(stored)
   if (command.kind === 'readAccess') return done({ kind: 'access', state })
   if (command.baseRevision !== head.revision)
