@@ -47,6 +47,7 @@ export async function judge(name: JudgeName, seed: number, extra?: Extra): Promi
         leaps: extra === 'leaps',
         losses: extra === 'losses',
         wipes: extra === 'wipes',
+        users: extra === 'users',
       })
   }
 }

@@ -92,9 +92,7 @@ async function start(
   const tls = await startTls(resolved, logger, defer)
   let serving: RunningNode | null = null
   const loop = createEventLoopMonitor()
-  const hasPassword = (): boolean =>
-    serving === null ? password !== null : serving.access.anonymous === null
-  const limits = createListenerLimits(values, hasPassword, logger)
+  const limits = createListenerLimits(values, () => requiresLogin(serving, password), logger)
   const processMetrics = makeProcessMetrics(loop, limits.metrics)
   const routes = listeners.http ? routesOf(() => serving, processMetrics, password) : null
   const http = await openHttp(resolved, routes, logger, tls, limits)
@@ -145,6 +143,11 @@ async function start(
   const endpoints = { ...endpointsOf(node, options, { http, eraft, milvus }), ...tlsEndpoints(resolved) }
   if (listeners.redis && listeners.http) await writeEndpoints(directory, endpoints)
   return { node, endpoints }
+}
+
+/** Until the node serves, the configured password decides. */
+function requiresLogin(node: RunningNode | null, password: string | null): boolean {
+  return node === null ? password !== null : node.access.anonymous === null
 }
 
 function lockDirectory(
