@@ -118,6 +118,8 @@ export type QueryOptions = Filter & {
 export type SearchOptions = QueryOptions & {
   /** Required if the query fits several vector fields. */
   readonly vectorField?: string
+  /** Candidates that an index examines: more raise recall and cost. Default: 64. */
+  readonly ef?: number
 }
 
 export type HybridSearchOptions = QueryOptions & {

@@ -46,7 +46,7 @@ export function searchOperations(call: MilvusCaller): SearchOperations {
   }
   return {
     async search(name, query, options) {
-      checkOptions('search()', options, [...QUERY_OPTIONS, 'vectorField'])
+      checkOptions('search()', options, [...QUERY_OPTIONS, 'vectorField', 'ef'])
       return run('Search', name, options, (schema) => searchRequest(schema, query, options))
     },
     async hybridSearch(name, queries, options) {
@@ -84,6 +84,7 @@ function searchRequest(
       anns_field: field.name,
       topk: options.limit ?? SEARCH_LIMIT,
       offset: options.offset,
+      ef: options.ef,
     }),
     placeholder_group: { placeholders: [placeholderOf(field, query)] },
   }
