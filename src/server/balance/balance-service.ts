@@ -24,13 +24,15 @@ import { deleteMovedReplicas } from './moved-replicas.ts'
 
 /** What the control leader said counts for so long, which covers an election. */
 const REQUEST_TTL_MS = 5_000
+/** The control leader repeats a request that has had no response for this long. */
+const RESPONSE_TIMEOUT_MS = 3_000
 
 export class BalanceService {
   readonly #node: NodeContext
   readonly #space: SpaceService
   readonly #options: BalanceOptions
-  /** The peers whose report is outstanding. */
-  readonly #asked = new Set<ReplicaId>()
+  /** When each outstanding report was requested. */
+  readonly #askedMs = new Map<ReplicaId, number>()
   #heard: { readonly request: BalanceRequest; readonly atMs: number } | null = null
   #balancer: Balancer | null = null
   #task: Timer | null = null
@@ -102,14 +104,16 @@ export class BalanceService {
   #lead(balancer: Balancer, catalog: Catalog): void {
     const { transport, world } = this.#node
     const self = this.#node.self as ReplicaId
-    balancer.observer.record(self, this.#report(), world.clock.monotonicMs())
-    const request = balancer.runRound(catalog, world.clock.monotonicMs())
+    const nowMs = world.clock.monotonicMs()
+    balancer.observer.record(self, this.#report(), nowMs)
+    const request = balancer.runRound(catalog, nowMs)
     this.#obey(request)
     for (const { replicaId: peer } of catalog.nodes) {
-      if (peer === self || this.#asked.has(peer) || !transport.isConnected(peer)) continue
-      this.#asked.add(peer)
+      const isWaiting = nowMs - (this.#askedMs.get(peer) ?? Number.NEGATIVE_INFINITY) < RESPONSE_TIMEOUT_MS
+      if (peer === self || isWaiting || !transport.isConnected(peer)) continue
+      this.#askedMs.set(peer, nowMs)
       requestReport(transport, peer, request, (report) => {
-        this.#asked.delete(peer)
+        this.#askedMs.delete(peer)
         if (report !== null) balancer.observer.record(peer, report, world.clock.monotonicMs())
       })
     }

@@ -220,3 +220,20 @@ test('a stuck replica move is shown by doctor, the dashboard and an alert, until
   assert.ok(statuses().every(({ replicaMoves }) => replicaMoves?.length === 0))
   await until(cluster, 'the alert clears', () => !fires())
 })
+
+test('the control leader repeats a request for a report that was lost on an open connection', async () => {
+  const cluster = await begin(11, 1)
+  const nodes = cluster.nodes.slice(0, 3)
+  await expectBalance(cluster, nodes)
+  for (let round = 0; round < 20; round++) {
+    for (const { frames } of nodes) frames.setFaults({ drop: 0.3, duplicate: 0, overtake: 0, replay: 0 })
+    await cluster.run(100)
+    for (const { frames } of nodes) frames.setFaults(null)
+    await cluster.run(70)
+  }
+  await cluster.run(6_000)
+  assert.deepEqual(
+    nodes.map(({ running }) => running?.status().balancing?.state),
+    ['balanced', 'balanced', 'balanced'],
+  )
+})
