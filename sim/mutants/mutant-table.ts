@@ -10,6 +10,7 @@
  *   splits, merges  a read before the split served after it (tikv#1682)
  *   hibernation     an idle group that loses its leader and does not notice (tikv#14547)
  */
+import { ACCESS_MUTANTS } from './access.ts'
 import { CLOCK_MUTANTS } from './clocks.ts'
 import { COLLECTION_SNAPSHOT_MUTANTS } from './collection-snapshots.ts'
 import { COLLECTION_MUTANTS } from './collections.ts'
@@ -47,4 +48,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...UPGRADE_MUTANTS,
   ...CLOCK_MUTANTS,
   ...SECOND_LOSS_MUTANTS,
+  ...ACCESS_MUTANTS,
 ]
