@@ -1,6 +1,6 @@
 /**
- * What a change does to the processor time of a request: one node of another checkout and one of this, loaded
- * in turn.
+ * Compares the CPU time per request, rate and p99 latency of two nodes, loaded in turn: one from another checkout
+ * and one from this one.
  *
  *   git worktree add ../before main        # with node_modules of its own
  *   node bench/compare.ts ../before [--rounds 5] [--seconds 2] [--loads get:1,get:16,set:1,set:16]
@@ -37,4 +37,5 @@ await withLoad((client) =>
 printPairs(loads, [
   { title: 'CPU µs', of: ({ cpuUsPerRequest }) => cpuUsPerRequest },
   { title: 'RATE', of: ({ requestsPerSecond }) => requestsPerSecond },
+  { title: 'P99 ms', of: ({ p99Ms }) => p99Ms },
 ])

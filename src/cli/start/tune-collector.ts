@@ -1,22 +1,26 @@
-/** How V8 collects garbage in the process of a node: for this process, from the next collection on. */
+/** V8's garbage collector settings for a node's process. They apply from the next collection on. */
 import { setFlagsFromString } from 'node:v8'
 
 /**
- * Young objects are collected by the main thread alone. They are few megabytes each time, and the helpers
- * that V8 would wake compete with the engine's and the log's threads: where processors are short the main
- * thread stood and waited for them, for tens of milliseconds. Old objects are still marked by helpers beside it.
+ * Scavenge on one thread. V8's helper threads compete with the engine and the WAL for CPU time, and the event loop
+ * would wait for them. Marking of the old generation stays concurrent.
  */
-const YOUNG_BY_MAIN_THREAD = '--no-parallel-scavenge'
+const SERIAL_SCAVENGE = '--no-parallel-scavenge'
 
 /**
- * Left alone V8 waits with the old until the heap is several times what is in use: on a large machine that is
- * hundreds of megabytes, and every buffer that is only waiting to be collected comes on top. What a node has in
- * its heap is small (values lie outside of it), so that collecting more often costs little
- * (docs/performance.md). Beyond what was in use after the last collection, in percent.
+ * Requests that wait for the WAL survive a scavenge, so V8 would start to allocate them in the old generation. There a
+ * finished request keeps everything it refers to alive until a full collection, and every scavenge has to copy that.
+ */
+const NO_PRETENURING = '--no-allocation-site-pretenuring'
+
+/**
+ * Growth of the old generation between full collections, in percent of its live size. V8's default retains hundreds of
+ * megabytes of garbage on a large host. Values are stored off-heap, so collecting more often costs little.
  */
 const OLD_GROWTH = '--heap-growing-percent=200'
 
 export function tuneCollector(): void {
-  setFlagsFromString(YOUNG_BY_MAIN_THREAD)
+  setFlagsFromString(SERIAL_SCAVENGE)
+  setFlagsFromString(NO_PRETENURING)
   setFlagsFromString(OLD_GROWTH)
 }
