@@ -3,6 +3,7 @@ import { test } from 'node:test'
 import fc from 'fast-check'
 import { hashOf } from './location-index.ts'
 import { type Layer, Overlay } from './overlay.ts'
+import { RecordTable } from './record-table.ts'
 
 const SEED = 20260102
 const KEYS = ['\x00m1', '\x00m2', 'a', 'aa', 'ab', 'b', 'ba', 'c', 'd']
@@ -133,4 +134,19 @@ test('counts what it holds, so that its owner can bound it', () => {
   assert.equal(overlay.activeRecords, 0)
   assert.equal(overlay.activeBytes, 0)
   assert.equal(overlay.isFlushing, true)
+})
+
+test('a range read visits as many records in a large overlay as in a small one', (t) => {
+  const valueAt = t.mock.method(RecordTable.prototype, 'valueAt')
+  const visits = [100, 4_000].map((size) => {
+    const overlay = new Overlay()
+    for (let at = 0; at < size; at++) {
+      if (at === size / 2) overlay.beginFlush()
+      overlay.set(`k${at % (size / 2)}`, `v${at}`)
+    }
+    valueAt.mock.resetCalls()
+    assert.equal(overlay.merge({ from: 'k', to: 'l', limit: 10 }, [], true)?.length, 10)
+    return valueAt.mock.callCount()
+  })
+  assert.equal(visits[1], visits[0])
 })

@@ -17,6 +17,9 @@ const META_CODE = META_PREFIX.charCodeAt(0)
 
 export type Layer = { data: RecordTable; readonly meta: RecordTable; bytes: number }
 
+/** The records of a table with ranks in [rank, end). */
+type Cursor = { readonly table: RecordTable; rank: number; readonly end: number }
+
 export class Overlay {
   #active: Layer = makeLayer()
   #flushing: Layer | null = null
@@ -107,8 +110,8 @@ export class Overlay {
   }
 
   /**
-   * Lays the overlay over engine records of the same range. `exhausted`: the engine had no more.
-   * Undefined when deletions left fewer than `range.limit` and the engine may have more.
+   * Merges the overlay with the engine's records of the same range, visiting only the result and the tombstones within it.
+   * `exhausted`: the engine had no more. Undefined when tombstones left fewer than `range.limit` and the engine may have more.
    */
   merge(
     range: KeyRange,
@@ -116,23 +119,11 @@ export class Overlay {
     exhausted: boolean,
   ): readonly KeyValue[] | undefined {
     const to = exhausted ? range.to : `${fromEngine.at(-1)?.key ?? range.from}\x00`
-    const changed = this.#changesIn(range.from, to)
-    if (changed.size === 0) return cut(fromEngine, range.limit, exhausted)
-    const merged: KeyValue[] = []
-    for (const record of fromEngine) if (!changed.has(record.key)) merged.push(record)
-    for (const [key, value] of changed) if (value !== null) merged.push({ key, value })
-    merged.sort((left, right) => (left.key < right.key ? -1 : 1))
-    return cut(merged, range.limit, exhausted)
-  }
-
-  #changesIn(from: ByteString, to: ByteString): Map<ByteString, ByteString | null> {
-    const changed = new Map<ByteString, ByteString | null>()
-    for (const records of this.#layersFor(from)) {
-      const end = records.rankOf(to)
-      for (let rank = records.rankOf(from); rank < end; rank++)
-        changed.set(records.keyAt(rank), records.valueAt(rank))
-    }
-    return changed
+    const changes = this.#layersFor(range.from)
+      .map((table) => ({ table, rank: table.rankOf(range.from), end: table.rankOf(to) }))
+      .filter(({ rank, end }) => rank < end)
+    if (changes.length === 0) return cut(fromEngine, range.limit, exhausted)
+    return cut(mergeSorted(fromEngine, changes, range.limit), range.limit, exhausted)
   }
 
   /** Oldest first, so that newer layers overwrite. */
@@ -149,6 +140,29 @@ export function isMetaKey(key: ByteString): boolean {
 
 function makeLayer(): Layer {
   return { data: new RecordTable(), meta: new RecordTable(), bytes: 0 }
+}
+
+/** The first `limit` live records. `changes` is ordered oldest first, and the newest version of a key wins. */
+function mergeSorted(fromEngine: readonly KeyValue[], changes: readonly Cursor[], limit: number): KeyValue[] {
+  const merged: KeyValue[] = []
+  let engineAt = 0
+  while (merged.length < limit) {
+    const stored = fromEngine[engineAt]
+    let key = stored?.key
+    let value = stored?.value ?? null
+    for (const { table, rank, end } of changes) {
+      if (rank === end || (key !== undefined && table.keyAt(rank) > key)) continue
+      key = table.keyAt(rank)
+      value = table.valueAt(rank)
+    }
+    if (key === undefined) break
+    if (value !== null) merged.push({ key, value })
+    if (stored?.key === key) engineAt += 1
+    for (const cursor of changes) {
+      if (cursor.rank < cursor.end && cursor.table.keyAt(cursor.rank) === key) cursor.rank += 1
+    }
+  }
+  return merged
 }
 
 function cut(
