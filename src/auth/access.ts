@@ -37,6 +37,9 @@ export type Login =
   /** Not checked, and worth a retry: `tooManyLogins` or `usersUnavailable`. */
   | { readonly kind: 'unavailable'; readonly error: StorageError }
 
+/** Logged in place of a name that matches no user, which may be a password typed into the wrong field. */
+export const UNKNOWN_USER = '(unknown user)'
+
 /** `action` names a command, RPC or route. `target` names its object. Neither may contain secrets or other arguments. */
 export type AuditEvent = {
   readonly user: string
@@ -69,7 +72,8 @@ export interface Access {
   read(): Promise<AccessState>
   /**
    * Applies the edits that `plan` derives from the current state, atomically and at most once, and audits the outcome.
-   * `plan` runs again if another change commits first, and may throw. The caller checks the principal's permission.
+   * `plan` runs again if another change commits first, and may throw. The caller checks the principal's permission
+   * immediately before the call; the change is rejected if the user is revoked or loses the admin role while it waits.
    * Resolves with a state that includes the change. Rejects with `AccessRefused`, a `StorageError` or what `plan` threw.
    */
   change(request: ChangeRequest, plan: (state: AccessState) => readonly AccessEdit[]): Promise<AccessState>

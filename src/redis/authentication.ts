@@ -1,5 +1,5 @@
 /** Who a connection acts as, and the login behind AUTH and HELLO. */
-import type { Login, Origin, Principal } from '../auth/access.ts'
+import { type Login, type Origin, type Principal, UNKNOWN_USER } from '../auth/access.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { redisErrorLine } from '../base/error-edges.ts'
 import { error, type Reply } from '../kv/reply.ts'
@@ -37,8 +37,7 @@ export function logIn(
       return onSuccess()
     }
     const client = clientLine(session, server.monotonicMs()).trimEnd()
-    // A name that matches no user may be a password in the wrong place.
-    const name = server.access.permissionsOf(user) === null ? '(unknown user)' : user
+    const name = server.access.permissionsOf(user) === null ? UNKNOWN_USER : user
     server.aclLog.add({
       reason: 'auth',
       context: 'toplevel',

@@ -6,7 +6,6 @@
  */
 
 import { resolve } from 'node:path'
-import { utf8ToBytes } from '../base/bytes.ts'
 import type { HttpHandler, HttpListener } from '../env/http.ts'
 import type { Logger } from '../env/logger.ts'
 import { createEventLoopMonitor } from '../env-node/event-loop-monitor.ts'
@@ -215,7 +214,7 @@ function routesOf(
     state: () => node()?.dashboard.state() ?? null,
     assets: makeAssetLoader(),
   }
-  const login = { access: () => node()?.access ?? null, initialPassword: utf8ToBytes(initialPassword ?? '') }
+  const login = { access: () => node()?.access ?? null, hasPassword: (initialPassword ?? '') !== '' }
   return makeHttpRoutes({ node, processMetrics, dashboard, login })
 }
 

@@ -260,5 +260,15 @@ test('users, roles and grants', async (t) => {
     node.process.err(),
     /"user":"anna".*"action":"Insert","outcome":"denied","target":"default.docs"/,
   )
+  for (const [outcome, target] of [
+    ['allowed', 'secret'],
+    ['denied', 'docs'],
+  ])
+    assert.match(
+      node.process.err(),
+      new RegExp(
+        `"user":"owner".*"action":"RenameCollection","outcome":"${outcome}","target":"default.${target}"`,
+      ),
+    )
   assert.doesNotMatch(node.process.err(), /-secret|pässwort/)
 })

@@ -2,7 +2,7 @@
  * Applies a user's permissions to a connection: to each command, again at EXEC, and to subscriptions and blocked
  * commands when the users change. The admin role allows everything.
  */
-import { cachedPerPermissions, type Principal } from '../../auth/access.ts'
+import { type AuditEvent, cachedPerPermissions, type Principal } from '../../auth/access.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { redisErrorLine } from '../../base/error-edges.ts'
 import { storageError } from '../../base/errors.ts'
@@ -43,28 +43,52 @@ export function authorize(
     if (status !== 'active') return status === 'revoked' ? AUTHENTICATION_REQUIRED : usersUnavailable()
     session.confirmedAtMs = readMs
   }
-  // The connection authorises the wrapped command.
+  // The connection authorizes the wrapped command.
   const denial = entry.run === 'once' ? null : check(principal, entry.info, args)
   if (denial !== null) {
     recordDenial(session, server, entry.info, denial, session.transaction.isOpen)
     return deniedCommand(principal.name, denial)
   }
-  if (entry.isAudited) audit(session, server, entry.info, 'allowed')
+  if (entry.isAudited && !session.transaction.isOpen) audit(session, server, entry.info, 'allowed')
   return null
 }
 
-/** Replaces each command that lost its permission since it was queued with one that replies with an error. */
+/**
+ * Replaces each command that lost its permission since it was queued with one that replies with an error. The commands
+ * that the connection answers run later, after the data commands and after any AUTH or ACL change in the queue, so each
+ * is checked when it runs. SELECT is the exception, because it chooses the database of the data commands.
+ */
 export function authorizeQueue(session: RedisSession, server: ServerFacts, queue: Queue): Queue {
-  const principal = principalOf(session, server) as Principal
-  if (principal.permissions.isAdmin) return queue
   return queue.map((command) => {
-    const denial = check(principal, command.entry.info, command.args)
-    if (denial === null) return command
-    recordDenial(session, server, command.entry.info, denial, true)
+    const { entry, args } = command
+    const { run, info } = entry
+    if (typeof run === 'function' && info.name !== 'select') {
+      const checked = (): ReturnType<typeof run> =>
+        authorizeQueued(session, server, command) ?? run(session, args, server)
+      return { args, entry: { ...entry, run: checked } }
+    }
+    const refusal = authorizeQueued(session, server, command)
+    if (refusal === null) return command
     // The name changes, so that a denied SELECT does not choose the database of the following commands.
-    const info = { ...command.entry.info, name: 'denied' }
-    return { ...command, entry: { ...command.entry, info, run: () => deniedAtExec(denial) } }
+    return { args, entry: { ...entry, info: { ...info, name: 'denied' }, run: () => refusal } }
   })
+}
+
+function authorizeQueued(
+  session: RedisSession,
+  server: ServerFacts,
+  { entry, args }: Queue[number],
+): ErrorReply | null {
+  if (entry.allowedBeforeAuth) return null
+  const principal = principalOf(session, server)
+  if (principal === null) return AUTHENTICATION_REQUIRED
+  const denial = check(principal, entry.info, args)
+  if (denial !== null) {
+    recordDenial(session, server, entry.info, denial, true)
+    return deniedAtExec(denial)
+  }
+  if (entry.isAudited) audit(session, server, entry.info, 'allowed')
+  return null
 }
 
 /** Adds the user's rules to a request with a script, so that the leader can check the script's commands. */
@@ -145,13 +169,16 @@ function recordDenial(
   audit(session, server, info, 'denied')
 }
 
-function audit(
+/** `target` must not contain secrets. */
+export function audit(
   session: RedisSession,
   server: ServerFacts,
   info: CommandInfo,
-  outcome: 'allowed' | 'denied',
+  outcome: AuditEvent['outcome'],
+  target?: string,
 ): void {
-  server.access.audit({ user: userOf(session), origin: originOf(session), action: actionOf(info), outcome })
+  const event = { user: userOf(session), origin: originOf(session), action: actionOf(info), outcome }
+  server.access.audit(target === undefined ? event : { ...event, target })
 }
 
 /** As the audit log names a command: `CONFIG SET`. */

@@ -68,7 +68,7 @@ const DECLARATIONS: readonly (readonly [Privilege, ...names: string[]])[] = [
     { kind: 'command' },
     'asking command dbsize discard echo exec flushall flushdb info keys lolwut multi ping punsubscribe randomkey',
     'readonly readwrite scan select sunsubscribe swapdb time unsubscribe unwatch wait waitaof',
-    // The connection authorises the wrapped command instead.
+    // The connection authorizes the wrapped command instead.
     'holdfast.once',
     'holdfast.backup|help holdfast.diagnostics|help holdfast.placement|help holdfast.snapshot|help',
     'holdfast.upgrade|help memory|help memory|stats object|help xgroup|help xinfo|help',
@@ -133,9 +133,16 @@ export const PRIVILEGES: ReadonlyMap<string, Privilege> = new Map(
   ),
 )
 
-/** Administrative actions for the audit log. Status queries are left out, and a change of users records itself. */
+/** They affect all users, whatever the key patterns of the caller. */
+const AUDITED: ReadonlySet<string> = new Set(
+  `client|kill client|pause flushall flushdb script|flush swapdb ${subcommands('function', 'delete flush load restore')}`.split(
+    ' ',
+  ),
+)
+
+/** Administrative actions for the audit log, without status queries. ACL changes and CONFIG SET record themselves. */
 export function isAudited(name: string): boolean {
   if (PRIVILEGES.get(name)?.kind === 'adminRole')
     return !/^acl\||\|(describe|jobs?|list|show|status)$/.test(name)
-  return ['client|kill', 'client|pause', 'config|set', 'flushall', 'flushdb'].includes(name)
+  return AUDITED.has(name)
 }

@@ -81,13 +81,16 @@ class SelectorCheck {
     const { privilege, allowed, soleKey } = this.#last
     if (soleKey !== null)
       return this.#selector.hasAllKeys ? null : this.#checkKey(args[1] as ByteString, soleKey, 0)
+    // No rule would help, so the error names the role. The ACL subcommands keep the error of Redis.
+    if (privilege.kind === 'adminRole' && (allowed === true || !info.name.startsWith('acl|')))
+      return { reason: 'role', object: info.name, position: 0 }
     if (allowed !== true && (allowed === false || !allowed.has(lowerCase(args[1] ?? ''))))
       return { reason: 'command', object: info.name, position: 0 }
     if (privilege.kind === 'keys')
       return this.#selector.hasAllKeys ? null : this.#checkKeys(privilege, info, args)
     if (privilege.kind === 'channels')
       return this.#selector.hasAllChannels ? null : this.#checkChannels(privilege, args)
-    return privilege.kind === 'adminRole' ? { reason: 'role', object: info.name, position: 0 } : null
+    return null
   }
 
   #addVerdict(info: CommandInfo): Verdict {

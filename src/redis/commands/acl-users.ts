@@ -15,6 +15,10 @@ import type { RedisSession } from '../redis-session.ts'
 import type { ServerFacts } from '../server-facts.ts'
 
 const BAD_NAME = error("ERR Usernames can't contain spaces or null characters")
+/** The argument is probably a password, which must not become a name in ACL LIST and the audit log. */
+const MISSING_NAME = error(
+  "ERR ACL SETUSER needs a user name before the password; a name cannot start with '>'",
+)
 const NO_SUCH_PASSWORD = 'The password you are trying to remove from the user does not exist'
 /** Parsing runs on the event loop. Twice the stored limits leaves space for modifiers that are not stored. */
 const MODIFIERS_MAX = 2 * ACCESS_LIMITS.rulesPerUser
@@ -77,6 +81,7 @@ export const dryRun: RedisCommandHandler = (_session, [, , name = '', ...words],
 
 export const setUser: RedisCommandHandler = (session, [, , name = '', ...words], server) => {
   if (hasSeparator(name)) return BAD_NAME
+  if (name.startsWith('>')) return MISSING_NAME
   if (isBuiltInUser(name))
     return error(
       `ERR The '${name}' user is built in and cannot be changed: it has all permissions, and the 'password' option sets its password`,

@@ -4,7 +4,7 @@ import type { CommandFlag } from '../../kv/command-info.ts'
 import { SYNTAX_ERROR, wrongArity } from '../../kv/errors.ts'
 import { matchesGlob } from '../../kv/glob.ts'
 import { error, OK, type Reply } from '../../kv/reply.ts'
-import { isAdmin, requireAdminRole } from '../acl/authorization.ts'
+import { audit, isAdmin, requireAdminRole } from '../acl/authorization.ts'
 import { lowerCase } from '../lower-case.ts'
 import { describeCommand, helpReply, type RedisCommandSpec } from '../redis-command-spec.ts'
 import type { ServerFacts } from '../server-facts.ts'
@@ -71,6 +71,11 @@ const CONFIG_SET: RedisCommandSpec = {
     const denied = setsPassword ? requireAdminRole(session, server, CONFIG_SET.info) : null
     if (denied !== null) return denied
     const fault = server.configuration.set(changes)
+    // An unknown name may be a misplaced password.
+    const names = changes
+      .map(([name]) => lowerCase(name))
+      .filter((name) => server.configuration.get(name) !== null)
+    audit(session, server, CONFIG_SET.info, fault === null ? 'allowed' : 'failed', names.join(' '))
     if (fault === null) {
       if (changes.some(([name]) => lowerCase(name) === 'notify-keyspace-events'))
         server.pubsub.shareNotificationFlags()

@@ -236,6 +236,22 @@ test('changes through two nodes all apply, and a revoked administrator changes n
   assert.deepEqual((await rig.access.read()).users[0]?.redisRules.toSorted(), ['1', '1', '2', '2', '3', '3'])
 })
 
+test('a change that waits behind the demotion of its author is denied', async () => {
+  const rig = new Rig()
+  await rig.change([withPassword('boss', 'pw'), { kind: 'putUser', name: 'boss', roles: ['admin'] }])
+  const principal = await rig.logIn('boss', 'pw')
+  const demotion = rig.change([{ kind: 'putUser', name: 'boss', roles: [] }])
+  const promotion = rig.access.change({ principal, origin: HERE, action: 'TEST' }, () => [
+    { kind: 'putUser', name: 'boss', roles: ['admin'] },
+  ])
+  await assert.rejects(promotion, { name: 'authenticationFailed' })
+  assert.deepEqual(await rig.access.read(), await demotion)
+  assert.partialDeepStrictEqual(
+    rig.log.lines.map(({ fields }) => fields),
+    [{ detail: '+role:admin' }, { detail: '-role:admin' }, { user: 'boss', outcome: 'denied' }],
+  )
+})
+
 test('the audit log has no secrets, counts repeats, and records changes during a flood', async () => {
   const rig = new Rig()
   for (let at = 0; at < AUDIT_EVENTS_MAX + 7; at++)
@@ -249,7 +265,15 @@ test('the audit log has no secrets, counts repeats, and records changes during a
   assert.deepEqual(
     rig.log.lines.slice(AUDIT_EVENTS_MAX).map(({ fields }) => fields),
     [
-      { ...login, category: 'change', user: 'root', action: 'TEST', target: 'putUser ann', revision: 1 },
+      {
+        ...login,
+        category: 'change',
+        user: 'root',
+        action: 'TEST',
+        target: 'putUser ann',
+        revision: 1,
+        detail: 'on password',
+      },
       login,
       { category: 'failedLogin', dropped: 7 },
       { ...login, repeats: 2 },

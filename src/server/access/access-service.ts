@@ -1,13 +1,14 @@
 /** A node's implementation of `Access` (docs/internals/design/access-control.md). */
 import assert from 'node:assert/strict'
-import type {
-  Access,
-  AuditEvent,
-  ChangeRequest,
-  Login,
-  Origin,
-  Permissions,
-  Principal,
+import {
+  type Access,
+  type AuditEvent,
+  type ChangeRequest,
+  type Login,
+  type Origin,
+  type Permissions,
+  type Principal,
+  UNKNOWN_USER,
 } from '../../auth/access.ts'
 import { encodeAccess } from '../../auth/access-machine.ts'
 import { type AccessEdit, AccessRefused } from '../../auth/edits.ts'
@@ -16,7 +17,8 @@ import type { ByteString } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors.ts'
 import type { PasswordHasher } from '../../env/password-hasher.ts'
 import { type Random, randomHex } from '../../env/random.ts'
-import { AuditLog } from './audit-log.ts'
+import { PermissionDenied } from '../../milvus/status.ts'
+import { AuditLog, targetOf } from './audit-log.ts'
 import { Authenticator, DEFAULT_PRINCIPAL, ROOT_PRINCIPAL } from './authenticator.ts'
 import { HashQueue } from './hash-queue.ts'
 import { EditResolver } from './resolve-edits.ts'
@@ -25,8 +27,6 @@ import { type DirectorySources, UserDirectory } from './user-directory.ts'
 export const PENDING_CHANGES_MAX = 256
 const CONFLICTS_MAX = 32
 const REQUEST_ID_BYTES = 8
-/** A name that matches no user may be a password typed into the wrong field, so the log omits it. */
-const UNKNOWN_USER = '(unknown user)'
 
 export type AccessSources = DirectorySources & {
   readonly random: Random
@@ -37,6 +37,8 @@ export type AccessSources = DirectorySources & {
 }
 
 type Plan = (state: AccessState) => readonly AccessEdit[]
+/** `revision` is the one that the change produced from `before`. `latest` may include later changes. */
+type Commit = { readonly before: AccessState; readonly revision: number; readonly latest: AccessState }
 
 export class AccessService implements Access {
   readonly system = ROOT_PRINCIPAL
@@ -74,7 +76,7 @@ export class AccessService implements Access {
     return this.#sources.clusterVersion() >= ACCESS_VERSION
   }
 
-  /** A node without a password or users has nobody to hold accountable. */
+  /** Without a password or users, every client is `default`, so events would identify no one. */
   get #isAudited(): boolean {
     return this.anonymous === null || this.state.revision > 0
   }
@@ -93,22 +95,27 @@ export class AccessService implements Access {
     return this.#hasStoredUsers ? this.#directory.read() : Promise.resolve(this.state)
   }
 
-  async change(request: ChangeRequest, plan: Plan): Promise<AccessState> {
-    const event = { user: request.principal.name, origin: request.origin, action: request.action }
-    let targets: readonly string[] = []
-    const recordingPlan: Plan = (state) => {
-      const edits = plan(state)
-      targets = [...new Set(edits.map(({ kind, name }) => `${kind} ${name}`))]
+  async change({ principal, origin, action }: ChangeRequest, plan: Plan): Promise<AccessState> {
+    const event = { user: principal.name, origin, action }
+    const wasAdmin = principal.permissions.isAdmin
+    let isRevoked = false
+    let edits: readonly AccessEdit[] = []
+    // Runs on the revision that the change is proposed for, so no change commits after its author's revocation.
+    const checkedPlan: Plan = (state) => {
+      isRevoked = principal.status === 'revoked' || (wasAdmin && !principal.permissions.isAdmin)
+      if (isRevoked)
+        throw storageError('authenticationFailed', { message: `the access of ${principal.name} was revoked` })
+      edits = plan(state)
       return edits
     }
     try {
-      const { state, revision } = await this.#inOrder(() => this.#commit(request.principal, recordingPlan))
-      if (revision !== null)
-        for (const target of targets)
-          this.#audit.recordChange({ ...event, target, outcome: 'allowed' }, revision)
-      return state
+      const { before, revision, latest } = await this.#inOrder(() => this.#commit(checkedPlan))
+      for (const edit of edits)
+        this.#audit.recordChange({ ...event, outcome: 'allowed' }, { edit, before, revision })
+      return latest
     } catch (error) {
-      this.audit({ ...event, target: targets.join(', '), outcome: 'failed' })
+      const outcome = isRevoked || error instanceof PermissionDenied ? 'denied' : 'failed'
+      this.audit({ ...event, target: edits.map(targetOf).join(', '), outcome })
       throw error
     }
   }
@@ -157,18 +164,13 @@ export class AccessService implements Access {
     return result
   }
 
-  /** `revision` is the one that the change produced, or null if the plan had no edits. */
-  async #commit(principal: Principal, plan: Plan): Promise<{ state: AccessState; revision: number | null }> {
+  async #commit(plan: Plan): Promise<Commit> {
     const resolver = new EditResolver(this.#hashes)
-    const wasAdmin = principal.permissions.isAdmin
     await this.#directory.read()
     for (let conflicts = 0; conflicts <= CONFLICTS_MAX; conflicts++) {
       const { state } = this
-      // The caller checked the principal against an older revision, perhaps the last before its revocation.
-      if (principal.status === 'revoked' || (wasAdmin && !principal.permissions.isAdmin))
-        throw storageError('authenticationFailed', { message: `the access of ${principal.name} was revoked` })
       const { edits, next } = await resolver.resolve(state, plan(state))
-      if (edits.length === 0) return { state, revision: null }
+      if (edits.length === 0) return { before: state, revision: state.revision, latest: state }
       // Refuses an oversized record before it reaches the WAL.
       encodeAccess(next)
       const request = randomHex(this.#sources.random, REQUEST_ID_BYTES)
@@ -182,7 +184,7 @@ export class AccessService implements Access {
       assert(reply.kind === 'accessChanged')
       this.learn(reply.state)
       if (reply.outcome === 'unknown') throw storageError('outcomeUnknown')
-      if (reply.outcome === 'applied') return { state: reply.state, revision: next.revision }
+      if (reply.outcome === 'applied') return { before: state, revision: next.revision, latest: reply.state }
     }
     throw storageError('overloaded', {
       message: 'other nodes keep changing the users; this change was not applied',

@@ -5,6 +5,8 @@
  * of failed logins cannot hide an administrator's actions. Committed changes of users are always written.
  */
 import type { AuditEvent } from '../../auth/access.ts'
+import type { AccessEdit, UserEdit } from '../../auth/edits.ts'
+import { type AccessState, findNamed, type User } from '../../auth/model.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { LogFields, Logger } from '../../env/logger.ts'
 
@@ -14,6 +16,7 @@ const FIELD_LENGTH_MAX = 256
 
 export type AuditCategory = 'login' | 'failedLogin' | 'denial' | 'action'
 
+type Change = { readonly edit: AccessEdit; readonly before: AccessState; readonly revision: number }
 type Window = { readonly events: Map<string, { fields: LogFields; repeats: number }>; dropped: number }
 
 export class AuditLog {
@@ -43,8 +46,10 @@ export class AuditLog {
     }
   }
 
-  recordChange(event: AuditEvent, revision: number): void {
-    this.#logger.info('audit', { ...fieldsOf('change', event), revision })
+  recordChange(event: AuditEvent, { edit, before, revision }: Change): void {
+    const fields = { ...fieldsOf('change', { ...event, target: targetOf(edit) }), revision }
+    const detail = edit.kind === 'putUser' ? detailOf(edit, findNamed(before.users, edit.name)) : ''
+    this.#logger.info('audit', detail === '' ? fields : { ...fields, detail })
   }
 
   stop(): void {
@@ -73,6 +78,23 @@ export class AuditLog {
     }
     this.#windows.clear()
   }
+}
+
+export function targetOf({ kind, name }: AccessEdit): string {
+  return `${kind} ${name}`
+}
+
+/** What an edit changes of a user. Omits passwords and rules, which may contain secrets and key names. */
+function detailOf(edit: UserEdit, before: User | undefined): string {
+  const { isEnabled: wasEnabled = false, roles: oldRoles = [], redisRules: oldRules = [] } = before ?? {}
+  const { isEnabled = wasEnabled, roles = oldRoles, redisRules = oldRules, passwords = [] } = edit
+  return [
+    ...roles.filter((role) => !oldRoles.includes(role)).map((role) => `+role:${role}`),
+    ...oldRoles.filter((role) => !roles.includes(role)).map((role) => `-role:${role}`),
+    ...(isEnabled === wasEnabled ? [] : [isEnabled ? 'on' : 'off']),
+    ...(passwords.length === 0 ? [] : [passwords.at(-1)?.kind === 'nopass' ? 'nopass' : 'password']),
+    ...(redisRules.join(' ') === oldRules.join(' ') ? [] : ['redisRules']),
+  ].join(' ')
 }
 
 function fieldsOf(category: string, { user, origin, action, target, outcome }: AuditEvent): LogFields {

@@ -2,9 +2,7 @@
  * HTTP Basic authentication for the dashboard. It shows the whole cluster and every collection's name, so a user needs the
  * privileges to list those. The node's password works with any user name.
  */
-import { timingSafeEqual } from 'node:crypto'
 import type { Access } from '../../auth/access.ts'
-import { passwordDigest } from '../../auth/edits.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError } from '../../base/errors.ts'
 import { type HttpRequest, type HttpResponse, problemResponse } from '../../env/http.ts'
@@ -14,8 +12,8 @@ import { rightsOf } from '../../milvus/rbac/rights.ts'
 export type LoginOptions = {
   /** Null while the node starts. */
   readonly access: () => Access | null
-  /** The `password` option, which is all that a starting node knows. Empty if there is none. */
-  readonly initialPassword: ByteString
+  /** Whether the `password` option is set. */
+  readonly hasPassword: boolean
 }
 
 /** Null if the request may proceed. `privileges` must be granted on all databases. */
@@ -26,7 +24,7 @@ export async function findRefusal(
 ): Promise<HttpResponse | null> {
   const given = credentialsOf(headers.get('authorization') ?? '')
   const access = options.access()
-  if (access === null) return isInitialPassword(options, given?.password ?? '') ? null : challenge()
+  if (access === null) return options.hasPassword ? starting() : null
   if (given === null) return access.anonymous === null ? challenge() : null
   const origin = { protocol: 'http', address } as const
   const login = await access.authenticate(given.user, given.password, origin)
@@ -49,10 +47,10 @@ function credentialsOf(header: string): { readonly user: ByteString; readonly pa
   return colon < 0 ? null : { user: text.slice(0, colon), password: text.slice(colon + 1) }
 }
 
-/** Compares digests, so that the time taken reveals neither the password nor its length. */
-function isInitialPassword({ initialPassword }: LoginOptions, password: ByteString): boolean {
-  if (initialPassword === '') return true
-  return timingSafeEqual(Buffer.from(passwordDigest(password)), Buffer.from(passwordDigest(initialPassword)))
+/** A starting node can neither limit nor audit logins, so it checks no password. Browsers follow the `refresh` header. */
+function starting(): HttpResponse {
+  const refused = problemResponse(503, 'Service Unavailable', 'the node is starting')
+  return { ...refused, headers: { ...refused.headers, refresh: '2' } }
 }
 
 function challenge(): HttpResponse {

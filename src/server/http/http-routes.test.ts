@@ -28,7 +28,7 @@ function ask(path: string, status: NodeStatus | null, asking: Asking = {}): Prom
   const { method = 'GET', query = new Map(), headers = new Map(), change } = asking
   const node = status === null ? null : nodeWith(status, change)
   const access = () => (status === null ? null : createMemoryAccess({ password: () => PASSWORD }))
-  const login = { access, initialPassword: PASSWORD }
+  const login = { access, hasPassword: true }
   const routes = makeHttpRoutes({ node: () => node, processMetrics: () => [], dashboard: DASHBOARD, login })
   const request: HttpRequest = { method, path, query, headers, address: '127.0.0.1' }
   return routes(request)
@@ -190,7 +190,7 @@ test('every dashboard path needs the password, and no other route does', async (
     assert.deepEqual(await statuses(basic(`${user}:pä:ss`)), [302, 200, 503, 404])
   const whileStarting = async (text: string): Promise<number> =>
     (await ask('/dashboard/', null, { headers: new Map([['authorization', basic(text)]]) })).status
-  assert.deepEqual([await whileStarting(':pä:ss'), await whileStarting('root:wrong')], [200, 401])
+  assert.deepEqual([await whileStarting(':pä:ss'), await whileStarting('root:wrong')], [503, 503])
   const open = ['/', '/livez', '/readyz', '/healthz', '/status', '/metrics']
   assert.deepEqual(await statuses('', open), [200, 200, 200, 200, 200, 200])
   assert.equal((await ask('/dashboard/state', STATUS, { method: 'POST' })).status, 405)

@@ -17,16 +17,16 @@ import {
   isDashboardPath,
 } from './dashboard-routes.ts'
 
-/** Committed entries a replica may have still to apply and count as caught up. */
+/** A replica with more unapplied committed entries than this is not ready. */
 export const READY_APPLY_LAG_MAX = 1_000
 
 /** Orchestrators and load balancers request these, often without TLS. */
 export const PROBE_PATHS: readonly string[] = ['/livez', '/readyz', '/healthz']
 
 export type HttpRoutesOptions = {
-  /** null while the node starts: recovery may take long, and probes want an answer. */
+  /** Null while the node starts. Probes are answered during recovery, which may take long. */
   readonly node: () => NodeStatusSource | null
-  /** For as long as there is no node to ask. */
+  /** Served until the node has started. */
   readonly processMetrics: () => readonly Metric[]
   readonly dashboard: DashboardRoutesOptions
   readonly login: LoginOptions
@@ -108,7 +108,7 @@ function probe({ node }: HttpRoutesOptions, find: (status: NodeStatus) => readon
   return reasons.length === 0 ? text(200, 'ok\n') : text(503, `${reasons.join('\n')}\n`)
 }
 
-/** Reasons, in words; none when the node is ready. */
+/** The reasons why the node is not ready; empty if it is. */
 export function findNotReady(status: NodeStatus): readonly string[] {
   const reasons: string[] = []
   const self = status.nodes.find(({ id }) => id === status.nodeId)

@@ -15,6 +15,7 @@ import { DEFAULT_DATABASE } from '../../vector/catalog/collections.ts'
 import { ChangeRefused } from '../collections/collection-catalog.ts'
 import type { Call, CallContext, CollectionParts, Metadata, Method } from './call.ts'
 import { METHODS } from './method-table.ts'
+import { auditCall } from './rbac/audit-calls.ts'
 import { authorized, logIn } from './rbac/authorize.ts'
 import { EXTENSION_METHODS } from './row-ids.ts'
 
@@ -90,6 +91,7 @@ export function createMilvusService(
       request,
     )
     observe(name, outcome, context.signal)
+    auditCall(call, name, request, outcome)
     return outcome
   }
   return {

@@ -4,7 +4,7 @@ import { DataType, type Field, fieldNamed } from '../schema.ts'
 import { type Refusal, refuse } from './change.ts'
 import type { Collection, Properties } from './collections.ts'
 
-const LIFE_PROPERTY = 'collection.ttl.seconds'
+export const LIFE_PROPERTY = 'collection.ttl.seconds'
 export const EXPIRY_FIELD_PROPERTY = 'ttl_field'
 /** A hundred years. */
 const LIFE_SECONDS_MAX = 3_155_760_000

@@ -2,12 +2,13 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createMemoryAccess } from '../../../../sim/access/memory-access.ts'
 import type { Grant } from '../../../auth/model.ts'
-import { COLLECTION_PRIVILEGES } from '../../../milvus/rbac/privileges.ts'
+import { BUILT_IN_GROUPS, COLLECTION_PRIVILEGES } from '../../../milvus/rbac/privileges.ts'
 import { Rights } from '../../../milvus/rbac/rights.ts'
 import { PermissionDenied } from '../../../milvus/status.ts'
 import { type Collections, NO_COLLECTIONS } from '../../../vector/catalog/collections.ts'
 import { type Call, describedCollection, type Method } from '../call.ts'
 import { METHODS } from '../method-table.ts'
+import { AUDITED_METHODS } from './audit-calls.ts'
 import { authorized } from './authorize.ts'
 import { METHOD_PRIVILEGES } from './method-privileges.ts'
 
@@ -112,6 +113,36 @@ test('a restore may not copy rows to a name where the user has more privileges',
   await restore(...needed)
   for (const one of needed) await assert.rejects(restore(one), PermissionDenied)
   await assert.rejects(restore(...needed, grant('Query', 'copy')), PermissionDenied)
+})
+
+test('setting a TTL needs a privilege that deletes rows', async () => {
+  const alter = (key: string, ...grants: Grant[]): Promise<object> =>
+    authorized('AlterCollection', echo)(callWith([grant('CreateCollection', '*'), ...grants]), {
+      ...ALIASED,
+      properties: [{ key, value: '1' }],
+    })
+  await alter('mmap.enabled')
+  for (const key of ['collection.ttl.seconds', 'ttl_field']) {
+    await assert.rejects(alter(key, grant('Delete', 'theirs')), PermissionDenied)
+    await alter(key, grant('Delete'))
+    await alter(key, grant('DropCollection', '*'))
+  }
+})
+
+test('the denial of a cluster privilege says how to grant it', async () => {
+  await assert.rejects(
+    authorized('CreateDatabase', echo)(callWith([]), { db_name: 'new' }),
+    /must be granted on all databases/,
+  )
+})
+
+test('every method that needs more than read access to a database is audited', () => {
+  const privilegesOf = (group: string): readonly string[] =>
+    BUILT_IN_GROUPS.find(({ name }) => name === group)?.privileges ?? assert.fail(group)
+  for (const [name, { privilege }] of METHOD_PRIVILEGES)
+    if (privilegesOf('DatabaseAdmin').includes(privilege))
+      assert.equal(AUDITED_METHODS.has(name), !privilegesOf('DatabaseReadOnly').includes(privilege), name)
+  for (const name of AUDITED_METHODS) assert(METHODS.has(name), name)
 })
 
 test('snapshots and restore jobs of other collections are hidden', async () => {

@@ -6,10 +6,12 @@
  */
 import { Buffer } from 'node:buffer'
 import type { Access, Login, Origin } from '../../../auth/access.ts'
+import { levelOf } from '../../../milvus/rbac/privileges.ts'
 import { rightsOf } from '../../../milvus/rbac/rights.ts'
 import { PermissionDenied } from '../../../milvus/status.ts'
 import { type Collections, collectionNamed } from '../../../vector/catalog/collections.ts'
 import { type Call, databaseOf, type Method, type OfCollection } from '../call.ts'
+import { objectOf } from './audit-calls.ts'
 import { ADMIN, METHOD_PRIVILEGES, type Requirement } from './method-privileges.ts'
 
 /** `authorization` is base64 of `user:password`. */
@@ -103,22 +105,19 @@ function denial(
   request: unknown,
 ): PermissionDenied {
   const { access, principal, origin } = call
-  const { db_name, collection_name } = request as Partial<Record<keyof OfCollection, unknown>>
-  const database = shorten(db_name) || shorten(call.database)
-  const target = [database, shorten(collection_name)].filter(Boolean).join('.')
+  const { database, target } = objectOf(call, request)
   access.audit({ user: principal.name, origin, action, target, outcome: 'denied' })
   if (privilege === 'admin')
     return new PermissionDenied(
       `Privilege${action}: permission deny to ${principal.name}; it requires the admin role`,
     )
   const missing = privilege === 'login' ? action : privilege
-  const advice = note === undefined ? '' : `; see ${action} in docs/reference/privileges.md`
+  const scope =
+    privilege !== 'login' && levelOf(privilege) === 'Cluster'
+      ? '; it must be granted on all databases (*)'
+      : ''
+  const advice = note === undefined ? scope : `; see ${action} in docs/reference/privileges.md`
   return new PermissionDenied(
     `Privilege${missing}: permission deny to ${principal.name} in the \`${database}\` database${advice}`,
   )
-}
-
-/** The message travels in a gRPC trailer, whose size is limited. */
-function shorten(name: unknown): string {
-  return typeof name === 'string' ? name.slice(0, 255).toWellFormed() : ''
 }

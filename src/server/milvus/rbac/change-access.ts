@@ -1,16 +1,24 @@
-/** What the RBAC methods share: proposing a change, and the rule that a user cannot hand out or take away more than they hold. */
+/** Shared by the RBAC methods: proposing a change, and the rule that users grant and revoke only privileges that they hold. */
 import type { AccessEdit } from '../../../auth/edits.ts'
 import { type AccessState, ADMIN_ROLE, findNamed, type Grant, type Role } from '../../../auth/model.ts'
 import { Rights, rightsOf } from '../../../milvus/rbac/rights.ts'
 import { type FailureKind, MilvusError, PermissionDenied } from '../../../milvus/status.ts'
 import { type Call, OK } from '../call.ts'
 
+/** The call was authorized on an earlier revision, so the change is denied if the user has lost a privilege since. */
 export async function changeAccess(
   { access, principal, origin }: Call,
   action: string,
   plan: (state: AccessState) => readonly AccessEdit[],
 ): Promise<object> {
-  await access.change({ principal, origin, action }, plan)
+  const authorized = rightsOf(principal.permissions)
+  await access.change({ principal, origin, action }, (state) => {
+    if (!rightsOf(principal.permissions).covers(authorized))
+      throw new PermissionDenied(
+        `permission deny to ${principal.name}; a privilege was revoked during the call`,
+      )
+    return plan(state)
+  })
   return OK
 }
 

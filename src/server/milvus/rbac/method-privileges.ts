@@ -1,10 +1,12 @@
 /** The privilege that each method requires. A method without an entry is refused to all but administrators, and fails a test. */
 import type { Principal } from '../../../auth/access.ts'
 import { PUBLIC_ROLE } from '../../../auth/model.ts'
+import type { KeyValue } from '../../../milvus/messages.ts'
 import { type Entity, type GrantEntity, nameIn } from '../../../milvus/rbac/grant-codec.ts'
 import { ANY, type Privilege } from '../../../milvus/rbac/privileges.ts'
 import type { QualifiedName, Rights } from '../../../milvus/rbac/rights.ts'
 import { type Collections, collectionNamed, collectionWithId } from '../../../vector/catalog/collections.ts'
+import { EXPIRY_FIELD_PROPERTY, LIFE_PROPERTY } from '../../../vector/catalog/row-life.ts'
 
 export type Subject = {
   readonly principal: Principal
@@ -112,6 +114,21 @@ function mayPointAlias(subject: Subject, { db_name, collection_name, alias }: Of
   )
 }
 
+/** A TTL deletes rows. */
+function mayAlter(
+  subject: Subject,
+  { db_name, collection_name, properties }: OfCollection & { readonly properties: readonly KeyValue[] },
+): boolean {
+  const { rights } = subject
+  const { database, collection } = resolve(subject, db_name, collection_name)
+  return (
+    rights.allows('CreateCollection', database) &&
+    (properties.every(({ key }) => key !== LIFE_PROPERTY && key !== EXPIRY_FIELD_PROPERTY) ||
+      rights.allows('Delete', database, collection) ||
+      rights.allows('DropCollection', database))
+  )
+}
+
 function mayRename(
   subject: Subject,
   request: OfDatabase & { readonly oldName: string; readonly newName: string; readonly newDBName: string },
@@ -170,7 +187,10 @@ const ENTRIES: Readonly<Record<string, Requirement>> = {
   DropDatabase: onCluster('DropDatabase'),
   AlterDatabase: onDatabase('AlterDatabase'),
   DescribeDatabase: onDatabase('DescribeDatabase'),
-  'CreateCollection AlterCollection AlterCollectionField': onDatabase('CreateCollection'),
+  'CreateCollection AlterCollectionField': onDatabase('CreateCollection'),
+  AlterCollection: forwarding(
+    custom('CreateCollection', mayAlter, 'To set a TTL, also `Delete` or `DropCollection`'),
+  ),
   'DropCollection TruncateCollection': onDatabase('DropCollection'),
   RenameCollection: custom('RenameCollection', mayRename, 'In both databases'),
   ShowCollections: custom<OfDatabase & { readonly collection_names: readonly string[] }>(

@@ -1,6 +1,6 @@
 /** Milvus' methods for users. `root` is built in: it has the admin role and the node's password. */
 import { Buffer } from 'node:buffer'
-import { type PasswordEdit, passwordDigest } from '../../../auth/edits.ts'
+import { AccessRefused, type PasswordEdit, passwordDigest } from '../../../auth/edits.ts'
 import {
   type AccessState,
   ADMIN_ROLE,
@@ -46,12 +46,20 @@ export const updateCredential: Method<
   const keepsPassword = newPassword === '' && 'description' in described
   const passwords = keepsPassword ? [] : replacing(newPassword)
   const isReset = oldPassword === '' && call.principal.permissions.isAdmin
-  if (!keepsPassword && !isReset) await checkOldPassword(call, name, decodePassword(oldPassword))
-  return changeAccess(call, 'UpdateCredential', ({ users }) => {
-    if (findNamed(users, name) === undefined)
-      throw new MilvusError('updateUserFailed', `user not found: ${name}`)
-    return [{ kind: 'putUser', name, passwords, ...described }]
-  })
+  const old = keepsPassword || isReset ? null : decodePassword(oldPassword)
+  if (old !== null) await checkOldPassword(call, name, old)
+  try {
+    return await changeAccess(call, 'UpdateCredential', ({ users }) => {
+      const user = findNamed(users, name)
+      if (user === undefined) throw new MilvusError('updateUserFailed', `user not found: ${name}`)
+      // The removal fails if the old password was replaced after the check, so a waiting change cannot undo a reset.
+      const removal =
+        old === null || user.isPasswordless ? [] : [{ kind: 'remove', sha256: passwordDigest(old) } as const]
+      return [{ kind: 'putUser', name, passwords: [...removal, ...passwords], ...described }]
+    })
+  } catch (error) {
+    throw error instanceof AccessRefused && error.kind === 'passwordNotFound' ? wrongOldPassword(name) : error
+  }
 }
 
 export const deleteCredential: Method<OfUser> = async (call, { username: name }) => {
@@ -96,8 +104,11 @@ function rightsNeededFor(state: AccessState, { roles, redisRules }: User): Right
 async function checkOldPassword({ access, origin }: Call, name: string, password: ByteString): Promise<void> {
   const login = await access.authenticate(name, password, origin)
   if (login.kind === 'unavailable') throw login.error
-  if (login.kind === 'denied')
-    throw new MilvusError('notAuthenticated', `old password not correct for ${name}`)
+  if (login.kind === 'denied') throw wrongOldPassword(name)
+}
+
+function wrongOldPassword(name: string): MilvusError {
+  return new MilvusError('notAuthenticated', `old password not correct for ${name}`)
 }
 
 function refuseBuiltIn(name: string): void {
