@@ -95,6 +95,8 @@ const SCENARIOS = [
   'test/integration/release-fixtures.test.ts',
   'test/integration/storage-heals.test.ts',
   'test/integration/storage-rots.test.ts',
+  'test/integration/users-recovery.test.ts',
+  'test/integration/users-secrets.test.ts',
   'test/integration/wiped-node.test.ts',
 ]
 

@@ -5,6 +5,8 @@ import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
+import { withClients } from '../fixtures/clients.ts'
+import { APP, checkUsers, writeBaseUsers, writeTailUsers } from '../fixtures/users.ts'
 import { connectResp } from '../nemesis/resp-connection.ts'
 import {
   type HoldfastProcess,
@@ -71,10 +73,13 @@ test(
     const { data, store, start } = await prepare(t)
     let node = await start()
     await call(data, 'SET', 'k', 'in the intact backup')
+    await withClients(data, writeBaseUsers)
+    await withClients(data, writeTailUsers)
     await backUp(t, data)
     const objects = (): readonly string[] => globSync(join(store, '**', 'runs', '*', '*'))
     const intact = objects()
     await call(data, 'SET', 'k', 'in the corrupt backup')
+    await call(data, 'ACL', 'DELUSER', APP.username)
     await backUp(t, data)
     for (const path of objects()) if (!intact.includes(path)) await writeFile(path, 'garbage')
     await corruptWal(data, node)
@@ -83,6 +88,7 @@ test(
     await untilServingAfter(node, data, RESTORED)
     assert.match(node.err(), /the backup is corrupt; trying an older one/)
     assert.equal(await call(data, 'GET', 'k'), 'in the intact backup')
+    await checkUsers(data)
     assert.equal((await readEndpointsJson(data)).nodeId, 'solo')
     const { out } = await runHoldfast(t, ['quarantine', 'list', data])
     t.diagnostic(out)

@@ -9,11 +9,13 @@ import { withClients } from '../fixtures/clients.ts'
 import { checkCollections } from '../fixtures/collections.ts'
 import { checkFormat3 } from '../fixtures/format-3-data.ts'
 import { checkKeys, WAL_TAIL_MARKER } from '../fixtures/keys.ts'
+import { checkUsers, USERS_TAIL_MARKER } from '../fixtures/users.ts'
 import { runHoldfast, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
 
 const FIXTURES = join(import.meta.dirname, '../fixtures')
 const FORMATS = globSync('format-+([0-9])', { cwd: FIXTURES })
 assert(['format-1', 'format-2', 'format-3'].every((format) => FORMATS.includes(format)))
+const USERS = 'users-1'
 
 async function extract(t: TestContext, format: string, name: string): Promise<string> {
   const directory = await temporaryDirectory(t)
@@ -21,14 +23,15 @@ async function extract(t: TestContext, format: string, name: string): Promise<st
   return join(directory, name)
 }
 
-function containsTail(directory: string): boolean {
+function containsTail(directory: string, marker: string): boolean {
   return readdirSync(directory, { recursive: true, withFileTypes: true }).some(
-    (entry) => entry.isFile() && readFileSync(join(entry.parentPath, entry.name)).includes(WAL_TAIL_MARKER),
+    (entry) => entry.isFile() && readFileSync(join(entry.parentPath, entry.name)).includes(marker),
   )
 }
 
 async function startAndCheck(t: TestContext, format: string, directory: string): Promise<void> {
   await startNodeProcess(t, directory)
+  if (format === USERS) return checkUsers(directory)
   await withClients(directory, async (redis, milvus) => {
     await checkKeys(redis)
     await checkCollections(milvus)
@@ -37,11 +40,12 @@ async function startAndCheck(t: TestContext, format: string, directory: string):
   })
 }
 
-for (const format of FORMATS) {
+for (const format of [...FORMATS, USERS]) {
   test(`${format}: the data directory opens and its WAL tail is replayed`, async (t) => {
     const data = await extract(t, format, 'data')
-    assert(containsTail(join(data, 'log')))
-    assert(!containsTail(join(data, 'engines')))
+    const marker = format === USERS ? USERS_TAIL_MARKER : WAL_TAIL_MARKER
+    assert(containsTail(join(data, 'log'), marker))
+    assert(!containsTail(join(data, 'engines'), marker))
     await startAndCheck(t, format, data)
   })
 
