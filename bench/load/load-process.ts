@@ -21,10 +21,12 @@ function answer(message: LoadAnswer): void {
 
 async function carryOut(task: LoadTask): Promise<LoadFigures> {
   const cpuUs = { begin: 0, end: 0 }
-  const { host, port, clients, pipeline, extent, pids } = task
+  const { host, port, user, password = null, clients, pipeline, extent, pids } = task
   const outcome = await startLoad({
     host,
     port,
+    user,
+    password,
     clients,
     pipeline,
     extent,

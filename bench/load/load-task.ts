@@ -8,6 +8,9 @@ export type LoadTask = {
   readonly protocol: 'redis' | 'etcd'
   readonly host: string
   readonly port: number
+  /** Redis only. */
+  readonly user?: string
+  readonly password?: string
   /** A test by name, or the words of a command (Redis only). */
   readonly test: LoadTest | readonly string[]
   readonly clients: number
