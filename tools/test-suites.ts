@@ -43,6 +43,7 @@ const SWEEPS = [
   'src/env-node/engine/rocksdb-damage.test.ts',
   'src/kv/types/collection/collections.test.ts',
   'src/kv/types/collection/tree.test.ts',
+  'src/server/access/password-stories.test.ts',
   'src/server/balance/balance-stories.test.ts',
   'src/server/monitoring/node-metrics.test.ts',
   'src/server/redis/acl-stories.test.ts',

@@ -13,6 +13,7 @@ import { storageError } from '../../base/errors.ts'
 import type { AccessService, AccessSources } from './access-service.ts'
 import { AUDIT_EVENTS_MAX, AUDIT_WINDOW_MS } from './audit-log.ts'
 import { PENDING_LOGINS_MAX, PENDING_LOGINS_PER_ADDRESS_MAX } from './authenticator.ts'
+import { PENDING_CHANGES_MAX } from './change-queue.ts'
 import { ADDRESSES_MAX, FAILURE_BURST, FAILURE_INTERVAL_MS, LoginLimiter } from './login-limiter.ts'
 
 const from = (address: string, protocol: Protocol = 'redis'): Origin => ({ protocol, address })
@@ -250,6 +251,19 @@ test('a change that waits behind the demotion of its author is denied', async ()
     rig.log.lines.map(({ fields }) => fields),
     [{ detail: '+role:admin' }, { detail: '-role:admin' }, { user: 'boss', outcome: 'denied' }],
   )
+})
+
+test('a user who fills the queue of changes does not delay their own deletion', async () => {
+  const rig = new Rig()
+  await rig.change([withPassword('ann', 'pw')])
+  const request = { principal: await rig.logIn('ann', 'pw'), origin: HERE, action: 'TEST' }
+  const describe = (): Promise<AccessState> =>
+    rig.access.change(request, () => [{ kind: 'putUser', name: 'ann', description: 'new' }])
+  const flood = Promise.allSettled(Array.from({ length: PENDING_CHANGES_MAX }, describe))
+  const excess = assert.rejects(describe(), { name: 'overloaded' })
+  assert.deepEqual((await rig.change([{ kind: 'deleteUser', name: 'ann' }])).users, [])
+  assert((await flood).filter(({ status }) => status === 'fulfilled').length <= 1)
+  await excess
 })
 
 test('the audit log has no secrets, counts repeats, and records changes during a flood', async () => {

@@ -20,11 +20,11 @@ import { type Random, randomHex } from '../../env/random.ts'
 import { PermissionDenied } from '../../milvus/status.ts'
 import { AuditLog, targetOf } from './audit-log.ts'
 import { Authenticator, DEFAULT_PRINCIPAL, ROOT_PRINCIPAL } from './authenticator.ts'
+import { ChangeQueue } from './change-queue.ts'
 import { HashQueue } from './hash-queue.ts'
 import { EditResolver } from './resolve-edits.ts'
 import { type DirectorySources, UserDirectory } from './user-directory.ts'
 
-export const PENDING_CHANGES_MAX = 256
 const CONFLICTS_MAX = 32
 const REQUEST_ID_BYTES = 8
 
@@ -48,8 +48,9 @@ export class AccessService implements Access {
   readonly #authenticator: Authenticator
   readonly #audit: AuditLog
   /** The changes of one node run in order, so that only other nodes cause conflicts. */
-  #lastChange: Promise<unknown> = Promise.resolve()
-  #pendingChanges = 0
+  readonly #changes = new ChangeQueue()
+  /** Changes by users without the admin role wait here first, so that they cannot delay their own revocation. */
+  readonly #userChanges = new ChangeQueue()
 
   constructor(sources: AccessSources) {
     this.#sources = sources
@@ -108,8 +109,9 @@ export class AccessService implements Access {
       edits = plan(state)
       return edits
     }
+    const commit = (): Promise<Commit> => this.#changes.run(() => this.#commit(checkedPlan))
     try {
-      const { before, revision, latest } = await this.#inOrder(() => this.#commit(checkedPlan))
+      const { before, revision, latest } = await (wasAdmin ? commit() : this.#userChanges.run(commit))
       for (const edit of edits)
         this.#audit.recordChange({ ...event, outcome: 'allowed' }, { edit, before, revision })
       return latest
@@ -148,20 +150,6 @@ export class AccessService implements Access {
     const outcome = login.kind === 'denied' ? 'denied' : 'failed'
     this.#audit.record('failedLogin', { user, origin, action: 'login', outcome })
     return login
-  }
-
-  #inOrder<Result>(job: () => Promise<Result>): Promise<Result> {
-    if (this.#pendingChanges >= PENDING_CHANGES_MAX)
-      throw storageError('overloaded', {
-        message: `the limit is ${PENDING_CHANGES_MAX} waiting changes of users`,
-      })
-    this.#pendingChanges += 1
-    const result = this.#lastChange.then(job)
-    const release = (): void => {
-      this.#pendingChanges -= 1
-    }
-    this.#lastChange = result.then(release, release)
-    return result
   }
 
   async #commit(plan: Plan): Promise<Commit> {

@@ -8,6 +8,7 @@ import { PermissionDenied } from '../../../milvus/status.ts'
 import { type Collections, NO_COLLECTIONS } from '../../../vector/catalog/collections.ts'
 import { type Call, describedCollection, type Method } from '../call.ts'
 import { METHODS } from '../method-table.ts'
+import { EXTENSION_METHODS } from '../row-ids.ts'
 import { AUDITED_METHODS } from './audit-calls.ts'
 import { authorized } from './authorize.ts'
 import { METHOD_PRIVILEGES } from './method-privileges.ts'
@@ -46,6 +47,13 @@ function callWith(
 }
 
 const echo: Method<unknown> = async (_call, request) => request as object
+
+test('every method declares its privilege', () => {
+  assert.deepEqual(
+    [...METHOD_PRIVILEGES.keys()].sort(),
+    [...METHODS.keys(), ...EXTENSION_METHODS.keys()].sort(),
+  )
+})
 
 test('the check follows an alias that this node has not seen move', async () => {
   const resolve = authorized('Search', (call) => describedCollection(call, ALIASED))
