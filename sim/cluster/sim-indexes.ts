@@ -14,7 +14,7 @@ import type { SimRandom } from '../world/random.ts'
 
 const LOOK_MS = 250
 const BATCH_MS_MAX = 500
-const PAYS = { restNumbersMin: 40, scannedNumbersMax: 60 }
+const PAYS = { restNumbersMin: 40, stepRows: 50, searchCostOf: () => 600 }
 
 type Stored = { readonly shape: IndexShape; readonly batches: readonly VectorBatch[] }
 
@@ -65,7 +65,7 @@ export class SimIndexes {
             await sleep(clock, random.next() * BATCH_MS_MAX)
             const batch = next()
             if (batch === null) break
-            if (batch.isKnown !== true) batches.push(batch)
+            if (batch.isSample !== true) batches.push(batch)
           }
           const count = batches.reduce((sum, { rows }) => sum + rows.length, 0)
           if (count !== shape.count) throw new Error(`an index of ${shape.count} vectors got ${count}`)

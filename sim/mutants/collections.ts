@@ -125,8 +125,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/vector/view/search-segment.ts',
-        '  if (covered === count) return near\n',
-        '  if (covered <= count) return near\n',
+        '  if (covered === segment.count) return near\n',
+        '  if (covered <= segment.count) return near\n',
       ),
     ],
   },

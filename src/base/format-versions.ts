@@ -42,7 +42,7 @@ export const FORMAT_VERSIONS = {
   /** First byte of a shard's head record. Replicated. */
   shardRecord: 1,
   /** Vector index files. Derived data: a node rebuilds a file that it cannot read. */
-  vectorIndex: 1,
+  vectorIndex: 2,
   /** The control group's record of collection snapshots and restore jobs. Replicated, from cluster version 2. */
   snapshotCatalog: 1,
   /** A collection snapshot's root manifest. It also records `shardRecord`; its chunks are those of backups. */

@@ -23,18 +23,29 @@ export type IndexSettings = {
   readonly connectivity: number
   /** Candidates that are looked at for them. */
   readonly expansionAdd: number
-  /** How the index keeps numbers; the bits of HAMMING stay bits. */
+  /** How an index without 8-bit codes stores components; the bits of HAMMING stay bits. */
   readonly quantization: 'bf16' | 'f16' | 'f32'
 }
 
-export const INDEX_SETTINGS: IndexSettings = { connectivity: 32, expansionAdd: 200, quantization: 'bf16' }
+export const INDEX_SETTINGS: IndexSettings = { connectivity: 16, expansionAdd: 100, quantization: 'bf16' }
+
+export type BuildOptions = {
+  readonly base?: IndexBase | null
+  readonly settings?: IndexSettings
+  /** Stores one byte per component where the metric and dimension allow it. Ignored with a `base`, whose encoding is kept. */
+  readonly isQuantized?: boolean
+  readonly threads?: number
+}
 
 export type VectorBatch = {
   /** The numbers by which a search returns the vectors; each may come once. */
   readonly rows: Uint32Array
   readonly vectors: Float32Array
-  /** Are in the base of the index already: a sample of it, to see whether it is still searched well with more beside it. */
-  readonly isKnown?: boolean
+  /**
+   * Not to be added, and only in the first batch. A sample of the base, which checks that it is still searched well, or without a
+   * base a sample of all vectors, which trains the quantiser.
+   */
+  readonly isSample?: boolean
 }
 
 /** An index that another one begins with: only what it lacks has to be added. Its rows keep their numbers. */
@@ -44,6 +55,8 @@ export type BuildReport = {
   readonly sizeBytes: number
   /** Share of a sample of the vectors that a search for themselves finds. */
   readonly selfRecall: number
+  /** The 8-bit codes represent these vectors too poorly. The caller should discard the file. */
+  readonly isDistorted?: boolean
 }
 
 /** Below it the graph has parts that searches do not reach: scan the segment instead. */
@@ -57,24 +70,22 @@ export interface NearestIndexes {
    * Durable under its name when it returns; when it throws there is none. `batches` of a few thousand vectors keep memory
    * low; a vector with a number that is none is refused (`invalidFormat`). `shape`: with all that is in `base`.
    */
-  build(
-    path: string,
-    shape: IndexShape,
-    batches: Iterable<VectorBatch>,
-    options?: { readonly base?: IndexBase | null; readonly settings?: IndexSettings },
-  ): BuildReport
+  build(path: string, shape: IndexShape, batches: Iterable<VectorBatch>, options?: BuildOptions): BuildReport
   /** Reads and checks every byte first. Throws a corruption for a file that is damaged or of another shape. */
   open(path: string, shape: IndexShape): NearestIndex
 }
 
 export interface NearestIndex {
-  /** Looks at `expansion` candidates, more for a better recall, and returns the best `limit` of them. */
+  /**
+   * Examines `expansion` candidates, more for a better recall, and returns the best `limit` of them. Returns none for a query that
+   * its codes cannot represent; the caller must scan then.
+   */
   search(query: Float32Array, limit: number, expansion: number): Candidates
   /** Lets go of the file. No search may follow. */
   close(): void
 }
 
-/** Builds in a thread of its own, one index after the other, while the caller's goes on. */
+/** Builds one index at a time on background threads. */
 export interface IndexBuilder {
   /** As `NearestIndexes.build`. `next`: called again and again, whenever the last batch is in; null: that was all. */
   build(
@@ -82,6 +93,7 @@ export interface IndexBuilder {
     shape: IndexShape,
     next: () => VectorBatch | null,
     base: IndexBase | null,
+    isQuantized?: boolean,
   ): Promise<BuildReport>
   /** What is being built is given up. */
   close(): Promise<void>

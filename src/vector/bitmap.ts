@@ -28,7 +28,10 @@ export function hasBit(bits: Uint8Array, row: number): boolean {
 /** Rows that are in both, of `count`. */
 export function intersect(left: Uint8Array, right: Uint8Array, count: number): Uint8Array {
   const both = new Uint8Array(Math.ceil(count / 8))
-  for (let at = 0; at < both.length; at++) both[at] = (left[at] as number) & (right[at] as number)
+  const [leftWords, rightWords, words] = [wordsOf(left, count), wordsOf(right, count), wordsOf(both, count)]
+  const wordCount = Math.min(leftWords.length, rightWords.length)
+  for (let at = 0; at < wordCount; at++) words[at] = (leftWords[at] as number) & (rightWords[at] as number)
+  for (let at = wordCount * 4; at < both.length; at++) both[at] = (left[at] as number) & (right[at] as number)
   return both
 }
 
@@ -36,7 +39,9 @@ export function intersect(left: Uint8Array, right: Uint8Array, count: number): U
 export function countBits(bits: Uint8Array, count: number): number {
   let found = 0
   const whole = count >>> 3
-  for (let at = 0; at < whole; at++) found += ONES[bits[at] as number] as number
+  const words = wordsOf(bits, count)
+  for (let at = 0; at < words.length; at++) found += onesOf(words[at] as number)
+  for (let at = words.length * 4; at < whole; at++) found += ONES[bits[at] as number] as number
   const rest = count & 7
   return rest === 0 ? found : found + (ONES[(bits[whole] as number) & ((1 << rest) - 1)] as number)
 }
@@ -52,6 +57,22 @@ export function rowsOfBits(bits: Uint8Array, count: number): Uint32Array {
     }
   }
   return rows
+}
+
+const NO_WORDS = new Int32Array(0)
+/** A view of a smaller bitmap costs more than it saves. */
+const WORD_VIEW_ROWS_MIN = 1_024
+
+/** The whole 32-bit words of the first `count` rows, in place. Empty for a small or unaligned bitmap. */
+function wordsOf(bits: Uint8Array, count: number): Int32Array {
+  if (count < WORD_VIEW_ROWS_MIN || bits.byteOffset % 4 !== 0) return NO_WORDS
+  return new Int32Array(bits.buffer, bits.byteOffset, Math.min(count >>> 5, bits.length >>> 2))
+}
+
+function onesOf(word: number): number {
+  const pairs = (word - ((word >>> 1) & 0x5555_5555)) | 0
+  const nibbles = (pairs & 0x3333_3333) + ((pairs >>> 2) & 0x3333_3333)
+  return Math.imul((nibbles + (nibbles >>> 4)) & 0x0f0f_0f0f, 0x0101_0101) >>> 24
 }
 
 const ONES = Uint8Array.from({ length: 256 }, (_, byte) => {

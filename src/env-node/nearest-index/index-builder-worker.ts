@@ -1,21 +1,45 @@
 /** The thread that builds one index and ends: its memory goes with it. See index-builder.ts. */
 import assert from 'node:assert/strict'
+import { availableParallelism, constants, getPriority, setPriority } from 'node:os'
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads'
 import type { VectorBatch } from '../../env/nearest-index.ts'
 import type { BuildOrder, FromBuilder, ToBuilder } from './index-builder.ts'
 import { createUsearchIndexes } from './usearch-index.ts'
 
+/** More threads gain little on one batch. */
+const THREADS_MAX = 16
+/** Leaves a build about a tenth of a contended core, so that it still finishes under constant load. */
+const NICE_INCREMENT = 10
+
 assert(parentPort !== null, 'a thread of another one')
 const port = parentPort
-const { path, shape, base, signal } = workerData as BuildOrder
+const { path, shape, base, isQuantized, signal } = workerData as BuildOrder
 const arrivals = new Int32Array(signal)
 
 try {
-  tell({ kind: 'built', report: createUsearchIndexes().build(path, shape, batches(), { base }) })
+  lowerPriority()
+  const options = { base, isQuantized, threads: threadCount() }
+  tell({ kind: 'built', report: createUsearchIndexes().build(path, shape, batches(), options) })
 } catch (error) {
   tell({ kind: 'failed', error })
 }
 port.close()
+
+/** Only Linux has a nice value per thread, which the threads of usearch inherit. Elsewhere the call would slow the whole process. */
+function lowerPriority(): void {
+  if (process.platform !== 'linux') return
+  try {
+    setPriority(Math.min(getPriority() + NICE_INCREMENT, constants.priority.PRIORITY_LOW))
+  } catch {
+    // A sandbox may forbid the call. The build then runs at normal priority.
+  }
+}
+
+/** At normal priority, a build leaves half of the cores to requests. */
+function threadCount(): number {
+  const cores = availableParallelism()
+  return Math.min(THREADS_MAX, process.platform === 'linux' ? cores : Math.ceil(cores / 2))
+}
 
 function* batches(): Iterable<VectorBatch> {
   for (let seen = 0; ; seen++) {

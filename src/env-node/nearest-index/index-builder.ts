@@ -1,5 +1,5 @@
 /**
- * Builds indexes in a thread of its own: one of a million vectors takes minutes.
+ * Builds indexes in a worker thread, which inserts each batch on all cores at low priority.
  *
  * The thread asks for a batch and sleeps until it is there, because the library takes vectors from a loop; so whoever has the
  * vectors never holds more than one batch twice.
@@ -23,6 +23,7 @@ export type BuildOrder = {
   readonly path: string
   readonly shape: IndexShape
   readonly base: IndexBase | null
+  readonly isQuantized: boolean
   readonly signal: SharedArrayBuffer
 }
 export type FromBuilder =
@@ -71,8 +72,10 @@ export function createIndexBuilder(
       })
     })
   return {
-    build: (path, shape, next, base) => {
-      const building = last.then(() => run({ path, shape, base, signal: new SharedArrayBuffer(4) }, next))
+    build: (path, shape, next, base, isQuantized = false) => {
+      const building = last.then(() =>
+        run({ path, shape, base, isQuantized, signal: new SharedArrayBuffer(4) }, next),
+      )
       last = building.catch(() => undefined)
       return building
     },
@@ -85,8 +88,8 @@ export function createIndexBuilder(
 
 function checkSpace({ metric, dimension, count }: IndexShape, availableBytes: number): StorageError | null {
   const vectorBytes = metric === 'HAMMING' ? Math.ceil(dimension / 8) : 2 * dimension
-  // Twice `connectivity` links of 4 bytes in the base layer; the key and the upper layers fit into the rest.
-  const fileBytes = count * (vectorBytes + 9 * INDEX_SETTINGS.connectivity)
+  // An upper bound for 8-bit codes. Twice `connectivity` links of 4 bytes in the base layer; the key and the upper layers fit into the rest.
+  const fileBytes = count * (vectorBytes + 10 * INDEX_SETTINGS.connectivity)
   if (fileBytes <= availableBytes) return null
   return storageError('diskFull', {
     message: `a vector index needs ${fileBytes} bytes of disk space, and ${availableBytes} are available`,

@@ -3,8 +3,9 @@
  * when a search meets damage, so ours is a footer, and every byte is checked before the library sees the file.
  *
  *   graph        as usearch saves it
+ *   quantiser    see scalar-quantizer.ts; absent if the graph has no 8-bit codes, and in version 1
  *   magic        8 bytes   'HFNEARBY'
- *   version      u32       1
+ *   version      u32       2
  *   metric       u32       0 L2, 1 IP, 2 COSINE, 3 HAMMING
  *   dimension    u32
  *   count        u32       vectors in the graph
@@ -21,15 +22,21 @@ import path from 'node:path'
 import { type StorageError, storageError } from '../../base/errors.ts'
 import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 import { INDEX_METRICS, type IndexShape } from '../../env/nearest-index.ts'
+import { quantizerBytes } from './scalar-quantizer.ts'
 
 const MAGIC = 'HFNEARBY'
 const VERSION = FORMAT_VERSIONS.vectorIndex
+const VERSION_MIN = 1
 const CHECKSUM_AT = 32
 const FOOTER_BYTES = 64
 const PIECE_BYTES = 1024 * 1024
 
-/** Ends a file that has only its graph, and makes it durable. Returns its size. */
-export function sealIndexFile(file: string, { metric, dimension, count }: IndexShape): number {
+/** Appends the quantiser and the footer to a saved graph, and syncs the file. Returns its size. */
+export function sealIndexFile(
+  file: string,
+  { metric, dimension, count }: IndexShape,
+  quantizer: Uint8Array,
+): number {
   const descriptor = openSync(file, 'r+')
   try {
     const graphBytes = fstatSync(descriptor).size
@@ -41,43 +48,51 @@ export function sealIndexFile(file: string, { metric, dimension, count }: IndexS
     footer.writeUInt32LE(count, 20)
     footer.writeBigUInt64LE(BigInt(graphBytes), 24)
     const hash = hashFile(descriptor, file, graphBytes)
-    hash.update(footer.subarray(0, CHECKSUM_AT)).digest().copy(footer, CHECKSUM_AT)
-    for (let done = 0; done < FOOTER_BYTES; )
-      done += writeSync(descriptor, footer, done, FOOTER_BYTES - done, graphBytes + done)
+    hash.update(quantizer).update(footer.subarray(0, CHECKSUM_AT)).digest().copy(footer, CHECKSUM_AT)
+    const tail = Buffer.concat([quantizer, footer])
+    for (let done = 0; done < tail.length; )
+      done += writeSync(descriptor, tail, done, tail.length - done, graphBytes + done)
     fsyncSync(descriptor)
-    return graphBytes + FOOTER_BYTES
+    return graphBytes + tail.length
   } finally {
     closeSync(descriptor)
   }
 }
 
-/** Throws unless the file is whole, undamaged and of this shape. */
-export function checkIndexFile(file: string, shape: IndexShape): void {
+/** Throws unless the file is complete, intact and of this shape. Returns the bytes of its quantiser. */
+export function checkIndexFile(file: string, shape: IndexShape): Uint8Array {
   const descriptor = openSync(file, 'r')
   try {
-    const graphBytes = fstatSync(descriptor).size - FOOTER_BYTES
-    if (graphBytes < 0) throw damaged('truncatedData', file, 'shorter than any index')
+    const bodyBytes = fstatSync(descriptor).size - FOOTER_BYTES
+    if (bodyBytes < 0) throw damaged('truncatedData', file, 'shorter than any index')
     const footer = Buffer.alloc(FOOTER_BYTES)
-    readWhole(descriptor, file, footer, graphBytes)
+    readWhole(descriptor, file, footer, bodyBytes)
     if (footer.toString('latin1', 0, 8) !== MAGIC)
       throw damaged('invalidHeader', file, 'invalid trailer: truncated or not an index')
-    const hash = hashFile(descriptor, file, graphBytes)
+    const hash = hashFile(descriptor, file, bodyBytes)
     const sum = hash.update(footer.subarray(0, CHECKSUM_AT)).digest()
     if (!sum.equals(footer.subarray(CHECKSUM_AT)))
       throw damaged('checksumMismatch', file, 'checksum mismatch')
-    checkFooter(file, footer, graphBytes, shape)
+    checkFooter(file, footer, shape)
+    const graphBytes = Number(footer.readBigUInt64LE(24))
+    if (graphBytes !== bodyBytes && graphBytes !== bodyBytes - quantizerBytes(shape.dimension))
+      throw damaged('invalidHeader', file, `a graph of ${graphBytes} bytes in a body of ${bodyBytes}`)
+    const quantizer = Buffer.alloc(bodyBytes - graphBytes)
+    readWhole(descriptor, file, quantizer, graphBytes)
+    return quantizer
   } finally {
     closeSync(descriptor)
   }
 }
 
-/** Of a footer whose checksum is right: what differs was written so. */
-function checkFooter(file: string, footer: Buffer, graphBytes: number, shape: IndexShape): void {
+/** The checksum is valid, so any difference was written that way. */
+function checkFooter(file: string, footer: Buffer, shape: IndexShape): void {
   const version = footer.readUInt32LE(8)
-  if (version !== VERSION) throw damaged('invalidHeader', file, `of version ${version}, not ${VERSION}`)
+  if (version < VERSION_MIN || version > VERSION)
+    throw damaged('invalidHeader', file, `unsupported version ${version}`)
   const found = [INDEX_METRICS[footer.readUInt32LE(12)], footer.readUInt32LE(16), footer.readUInt32LE(20)]
   const expected = [shape.metric, shape.dimension, shape.count]
-  if (found.join() !== expected.join() || footer.readBigUInt64LE(24) !== BigInt(graphBytes))
+  if (found.join() !== expected.join())
     throw damaged('invalidHeader', file, `an index of ${found.join(', ')}, not of ${expected.join(', ')}`)
 }
 

@@ -3,6 +3,7 @@
  * reaches, above all in small collections of many tight clusters; they would be missing from answers forever.
  */
 import type { IndexMetric, IndexShape, NearestIndex } from '../../env/nearest-index.ts'
+import type { ScalarQuantizer } from './scalar-quantizer.ts'
 
 const SAMPLE_VECTORS_MAX = 1000
 const SAMPLE_NUMBERS_MAX = 4_000_000
@@ -10,7 +11,10 @@ const SAMPLE_NUMBERS_MAX = 4_000_000
 const EXPANSION = 200
 /** Of a vector's cosine with itself, and of products, after numbers were cut to 8 bits. */
 const COSINE_ROUNDING = 1e-6
-const PRODUCT_ROUNDING = 2 ** -7
+const PRODUCT_ROUNDING = 2 ** -6
+/** The codes must tell a vector from this many neighbours, for all but this share of the sample. */
+const NEIGHBOURS = 10
+const BLURRED_SHARE_MAX = 0.1
 
 export class SelfSearch {
   readonly #metric: IndexMetric
@@ -41,14 +45,23 @@ export class SelfSearch {
       this.#vectors.push(vectors.slice(at, at + this.#dimension))
   }
 
-  /** 1 for an empty index. */
-  recall(index: NearestIndex): number {
-    if (this.#vectors.length === 0) return 1
-    const found = this.#vectors.filter((vector) => {
-      const { scores } = index.search(vector, 1, EXPANSION)
-      return scores[0] !== undefined && this.#isAsNear(vector, scores[0])
-    })
-    return found.length / this.#vectors.length
+  /** The recall of an empty index is 1. `isBlurred`: the codes are too coarse to order the neighbours of many vectors. */
+  measure(
+    index: NearestIndex,
+    quantizer: ScalarQuantizer | null,
+  ): { readonly recall: number; readonly isBlurred: boolean } {
+    let missed = 0
+    let blurred = 0
+    for (const vector of this.#vectors) {
+      const { scores } = index.search(vector, 1 + NEIGHBOURS, EXPANSION)
+      const [best] = scores
+      // The index declined the query, and a scan finds every vector.
+      if (best === undefined) continue
+      if (!this.#isAsNear(vector, best)) missed += 1
+      if (quantizer?.resolves(vector, Math.abs(best - (scores.at(-1) as number))) === false) blurred += 1
+    }
+    const count = Math.max(1, this.#vectors.length)
+    return { recall: 1 - missed / count, isBlurred: blurred > count * BLURRED_SHARE_MAX }
   }
 
   /** Not by its row: others may be equal to it, and a longer vector has a larger product. */

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { createHash } from 'node:crypto'
 import {
   appendFileSync,
   fstatSync,
@@ -113,7 +114,7 @@ describe('an index', () => {
     indexes.build(base.path, base.shape, batches.slice(0, 6), { settings: QUICK })
     const file = path.join(folder, 'extended')
     const shape = { ...base.shape, count }
-    const added = [{ ...(batches[2] as VectorBatch), isKnown: true }, ...batches.slice(6)]
+    const added = [{ ...(batches[2] as VectorBatch), isSample: true }, ...batches.slice(6)]
     const { selfRecall } = indexes.build(file, shape, added, { base, settings: QUICK })
     assert(selfRecall >= 0.98, `${selfRecall} of the vectors find themselves`)
     const index = indexes.open(file, shape)
@@ -184,6 +185,84 @@ describe('an index', () => {
   })
 })
 
+describe('a quantised index', () => {
+  const [count, dimension] = [1_000, 32]
+  const shape = { metric: 'L2', dimension, count } as const
+  const file = path.join(folder, 'quantized')
+  const build = (metric: IndexMetric, vectors: Float32Array) =>
+    indexes.build(file, { ...shape, metric }, inBatches(vectors, dimension), {
+      isQuantized: true,
+      threads: 2,
+    })
+
+  for (const metric of ['L2', 'IP', 'COSINE'] as const)
+    it(`stores a byte per component and finds the nearest rows by ${metric}`, () => {
+      // Neither centred nor of unit length, which the quantisation of usearch would need.
+      const all = makeClusters(count + 50, dimension, 20).map((number) => 10 * number + 1)
+      const vectors = all.subarray(0, count * dimension)
+      const { sizeBytes, selfRecall, isDistorted } = build(metric, vectors)
+      assert.equal(isDistorted, false)
+      assert(selfRecall >= 0.99, `${selfRecall} of the vectors find themselves`)
+      assert(sizeBytes < count * (dimension + 160), `${sizeBytes} bytes`)
+      const table = new VectorTable(new VectorArena(), DataType.floatVector, dimension)
+      table.append(new Uint8Array(all.buffer), count + 50)
+      const stored = new Uint8Array(Math.ceil(table.count / 8)).fill(0xff, 0, count / 8)
+      const index = indexes.open(file, { ...shape, metric })
+      let found = 0
+      for (let row = count; row < table.count; row++) {
+        const query = table.read(row)
+        const { rows, scores } = index.search(toNumbers(DataType.floatVector, query), 15, 64)
+        found += table.nearest(metric, query, 10, stored).rows.filter((near) => rows.includes(near)).length
+        for (const [at, score] of table.scores(metric, query, rows).entries())
+          assert(Math.abs(1 - (scores[at] as number) / score) < 0.05, `${score}, ${scores[at]}`)
+      }
+      assert(found / 500 >= 0.99, `recall of ${found / 500}`)
+      index.close()
+    })
+
+  it('declines a query far outside the trained range', () => {
+    build('L2', makeClusters(count, dimension, 20))
+    const index = indexes.open(file, shape)
+    assert.equal(index.search(new Float32Array(dimension).fill(0.5), 5, 20).rows.length, 5)
+    assert.equal(index.search(new Float32Array(dimension).fill(50), 5, 20).rows.length, 0)
+    index.close()
+  })
+
+  it('reports vectors that its codes distort', () => {
+    const changed = (change: (number: number, row: number) => number): Float32Array =>
+      makeClusters(count, dimension, 20).map((number, at) => change(number, Math.floor(at / dimension)))
+    const cases = [
+      ['tight clusters', 'L2', changed((number, row) => number + 100 * (row % 4))],
+      ['drift after the sample', 'L2', changed((number, row) => (row < 900 ? number : number + 5))],
+      ['one long vector', 'IP', changed((number, row) => (row === 900 ? 10 * number : number))],
+      ['a zero vector', 'COSINE', changed((number, row) => (row === 900 ? 0 : number))],
+    ] as const
+    for (const [name, metric, vectors] of cases) assert.equal(build(metric, vectors).isDistorted, true, name)
+  })
+
+  it('keeps the encoding of the index that it extends', () => {
+    const vectors = makeClusters(count, dimension, 20)
+    const [first, second] = [...inBatches(vectors, dimension)] as [VectorBatch, VectorBatch]
+    const base = { path: path.join(folder, 'encoded-base'), shape: { ...shape, count: first.rows.length } }
+    for (const isQuantized of [true, false]) {
+      indexes.build(base.path, base.shape, [first], { isQuantized })
+      const { sizeBytes } = indexes.build(file, shape, [second], {
+        base,
+        isQuantized: !isQuantized,
+        threads: 2,
+      })
+      assert.equal(sizeBytes < count * (dimension + 160), isQuantized)
+      const index = indexes.open(file, shape)
+      for (const row of [3, 997])
+        assert.equal(
+          index.search(vectors.subarray(row * dimension, (row + 1) * dimension), 1, 64).rows[0],
+          row,
+        )
+      index.close()
+    }
+  })
+})
+
 function buildSmall(metric: IndexMetric): { file: string; shape: IndexShape } {
   const shape = { metric, dimension: 4, count: 60 }
   const file = path.join(folder, `small-${metric}`)
@@ -221,6 +300,25 @@ describe('a damaged file', () => {
     writeFileSync(damaged, Buffer.concat([bytes.subarray(0, 500), bytes.subarray(900)]))
     isRefused(shape)
     writeFileSync(damaged, readFileSync(import.meta.filename))
+    isRefused(shape)
+  })
+
+  it('is told from a file of version 1, which opens, and refused if its version is newer', () => {
+    const { file, shape } = buildSmall('L2')
+    const bytes = readFileSync(file)
+    const writeVersion = (version: number): void => {
+      bytes.writeUInt32LE(version, bytes.length - 56)
+      createHash('sha256')
+        .update(bytes.subarray(0, -32))
+        .digest()
+        .copy(bytes, bytes.length - 32)
+      writeFileSync(damaged, bytes)
+    }
+    writeVersion(1)
+    const index = indexes.open(damaged, shape)
+    assert.equal(index.search(new Float32Array(4), 5, 20).rows.length, 5)
+    index.close()
+    writeVersion(3)
     isRefused(shape)
   })
 

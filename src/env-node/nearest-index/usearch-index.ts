@@ -7,6 +7,7 @@
  *   - It has no `close`, and V8 knows nothing of the memory behind its objects: see `unload`.
  *   - Told to open a file that it can't, it closes descriptor 0, whoever has that: it is only ever given files that are there.
  *   - It takes vectors with numbers that are none, and then the graph around them is broken: `build` refuses them.
+ *   - Its own 8-bit quantisation keeps only the direction of a vector, so scalar-quantizer.ts makes the codes: see `asCodes`.
  *   - `save` ignores errors of `fclose`, so a full disk leaves a truncated file: every saved file is loaded before it is used.
  */
 
@@ -17,6 +18,7 @@ import { threadId } from 'node:worker_threads'
 import { Index, MetricKind, ScalarKind } from 'usearch'
 import { storageError } from '../../base/errors.ts'
 import {
+  type BuildOptions,
   type BuildReport,
   type Candidates,
   INDEX_SETTINGS,
@@ -29,6 +31,7 @@ import {
   type VectorBatch,
 } from '../../env/nearest-index.ts'
 import { checkIndexFile, sealIndexFile } from './index-file.ts'
+import { canQuantize, ScalarQuantizer } from './scalar-quantizer.ts'
 import { SelfSearch } from './self-search.ts'
 
 const METRIC_KINDS = {
@@ -39,6 +42,8 @@ const METRIC_KINDS = {
 } as const satisfies Record<IndexMetric, MetricKind>
 
 const SCALAR_KINDS = { bf16: ScalarKind.BF16, f16: ScalarKind.F16, f32: ScalarKind.F32 } as const
+
+const NO_CANDIDATES: Candidates = { rows: new Uint32Array(0), scores: new Float32Array(0) }
 
 /** An index without vectors, stored beside the others: see `unload`. */
 const EMPTY = 'empty.usearch'
@@ -51,24 +56,21 @@ function build(
   file: string,
   shape: IndexShape,
   batches: Iterable<VectorBatch>,
-  {
-    base = null,
-    settings = INDEX_SETTINGS,
-  }: { readonly base?: IndexBase | null; readonly settings?: IndexSettings } = {},
+  options: BuildOptions = {},
 ): BuildReport {
   const temporary = `${file}.tmp`
   try {
     rmSync(temporary, { force: true })
     if (!loadEmpty(makeEmpty(), path.dirname(file))) saveEmpty(path.dirname(file))
-    const sample = writeGraph(temporary, shape, batches, base, settings)
-    const sizeBytes = sealIndexFile(temporary, shape)
+    const { sample, quantizer } = writeGraph(temporary, shape, batches, options)
+    const sizeBytes = sealIndexFile(temporary, shape, quantizer?.toBytes() ?? new Uint8Array())
     // Of the file and not of the graph in memory: so the file is known to open.
     const index = open(temporary, shape)
-    const selfRecall = sample.recall(index)
+    const { recall, isBlurred } = sample.measure(index, quantizer)
     index.close()
     renameSync(temporary, file)
     syncFolderOf(file)
-    return { sizeBytes, selfRecall }
+    return { sizeBytes, selfRecall: recall, isDistorted: isBlurred || quantizer?.fits(shape.count) === false }
   } catch (error) {
     rmSync(temporary, { force: true })
     throw error
@@ -79,45 +81,65 @@ function writeGraph(
   file: string,
   shape: IndexShape,
   batches: Iterable<VectorBatch>,
-  base: IndexBase | null,
-  settings: IndexSettings,
-): SelfSearch {
-  const index = makeIndex(shape, settings)
-  const folder = path.dirname(file)
+  { base = null, settings = INDEX_SETTINGS, isQuantized = false, threads = 1 }: BuildOptions,
+): { readonly sample: SelfSearch; readonly quantizer: ScalarQuantizer | null } {
+  let quantizer = base === null ? null : readQuantizer(base)
+  const hasCodes = base === null ? isQuantized && canQuantize(shape) : quantizer !== null
+  const index = makeIndex(shape, settings, hasCodes)
   const sample = new SelfSearch(shape)
   let count = base?.shape.count ?? 0
   try {
-    if (base !== null) loadBase(index, base)
-    for (const { rows, vectors, isKnown = false } of batches) {
+    if (base !== null) index.load(base.path)
+    assert.equal(index.size(), count)
+    for (const { rows, vectors, isSample = false } of batches) {
       assert.equal(vectors.length, rows.length * shape.dimension)
-      if (isKnown) {
-        sample.takeAll(vectors)
+      if (rows.length === 0) continue
+      checkFinite(vectors)
+      if (hasCodes) quantizer ??= ScalarQuantizer.train(shape, vectors)
+      if (isSample) {
+        if (base !== null) sample.takeAll(vectors)
         continue
       }
-      if (rows.length === 0) continue
-      if (!vectors.every(Number.isFinite))
-        throw storageError('invalidFormat', { message: 'a vector contains NaN or an infinite value' })
       sample.take(vectors)
-      index.add(BigUint64Array.from(rows, BigInt), vectors, 1)
+      index.add(
+        BigUint64Array.from(rows, BigInt),
+        quantizer === null ? vectors : asCodes(quantizer.encodeRows(vectors)),
+        threads,
+      )
       count += rows.length
     }
     assert.equal(count, shape.count, 'the vectors are as many as was said')
     index.save(file)
   } finally {
-    unload(index, folder)
+    unload(index, path.dirname(file))
   }
-  return sample
+  return { sample, quantizer }
 }
 
-function loadBase(index: Index, { path: file, shape }: IndexBase): void {
-  checkIndexFile(file, shape)
-  index.load(file)
-  assert.equal(index.size(), shape.count)
+function checkFinite(vectors: Float32Array): void {
+  for (let at = 0; at < vectors.length; at++)
+    if (!Number.isFinite(vectors[at]))
+      throw storageError('invalidFormat', { message: 'a vector contains NaN or an infinite value' })
+}
+
+/**
+ * The native binding stores an Int8Array unchanged, but its JavaScript wrapper first converts every array whose `constructor` is not
+ * Float32Array, and the binding then normalises the floats. The recall tests fail if a new version of usearch changes this.
+ */
+function asCodes(codes: Int8Array): Int8Array {
+  codes.constructor = Float32Array
+  return codes
+}
+
+/** Verifies the whole file. Null: the index has no 8-bit codes. */
+function readQuantizer({ path: file, shape }: IndexBase): ScalarQuantizer | null {
+  const bytes = checkIndexFile(file, shape)
+  return bytes.length === 0 ? null : ScalarQuantizer.fromBytes(shape, bytes)
 }
 
 function open(file: string, shape: IndexShape): NearestIndex {
-  checkIndexFile(file, shape)
-  const index = makeIndex(shape, INDEX_SETTINGS)
+  const quantizer = readQuantizer({ path: file, shape })
+  const index = makeIndex(shape, INDEX_SETTINGS, quantizer !== null)
   try {
     index.view(file)
   } catch (cause) {
@@ -133,7 +155,7 @@ function open(file: string, shape: IndexShape): NearestIndex {
   return {
     search: (query, limit, expansion) => {
       assert(isOpen, 'the index is closed')
-      return search(index, shape, query, limit, expansion)
+      return search(index, shape, quantizer, query, limit, expansion)
     },
     close: () => {
       isOpen = false
@@ -145,14 +167,18 @@ function open(file: string, shape: IndexShape): NearestIndex {
 function search(
   index: Index,
   { metric, dimension, count }: IndexShape,
+  quantizer: ScalarQuantizer | null,
   query: Float32Array,
   limit: number,
   expansion: number,
 ): Candidates {
   assert.equal(query.length, dimension)
   assert(limit > 0 && expansion > 0)
-  if (count === 0) return { rows: new Uint32Array(0), scores: new Float32Array(0) }
-  const { keys, distances } = index.search(query, Math.min(count, Math.max(limit, expansion)), 1)
+  if (count === 0) return NO_CANDIDATES
+  const encoded = quantizer?.encodeQuery(query) ?? null
+  const wanted = Math.min(count, Math.max(limit, expansion))
+  const { keys, distances } = index.search(encoded === null ? query : asCodes(encoded.codes), wanted, 1)
+  if (encoded?.isReliable(distances.at(-1) ?? 0) === false) return NO_CANDIDATES
   const found = Math.min(limit, keys.length)
   // Keys have 64 bits, rows are their lower halves: a bigint for each would cost more than the rest.
   const halves = new Uint32Array(keys.buffer, keys.byteOffset, found * 2)
@@ -161,16 +187,19 @@ function search(
   const isSimilarity = metric === 'IP' || metric === 'COSINE'
   for (let index = 0; index < found; index++) {
     rows[index] = halves[index * 2] as number
-    if (isSimilarity) scores[index] = 1 - (scores[index] as number)
+    const distance = scores[index] as number
+    if (encoded !== null) scores[index] = encoded.scoreOf(distance)
+    else if (isSimilarity) scores[index] = 1 - distance
   }
   return { rows, scores }
 }
 
-function makeIndex({ metric, dimension }: IndexShape, settings: IndexSettings): Index {
+function makeIndex({ metric, dimension }: IndexShape, settings: IndexSettings, hasCodes = false): Index {
+  const scalarKind = hasCodes ? ScalarKind.I8 : SCALAR_KINDS[settings.quantization]
   return new Index({
     dimensions: dimension,
-    metric: METRIC_KINDS[metric],
-    quantization: metric === 'HAMMING' ? ScalarKind.B1 : SCALAR_KINDS[settings.quantization],
+    metric: METRIC_KINDS[hasCodes && metric === 'COSINE' ? 'L2' : metric],
+    quantization: metric === 'HAMMING' ? ScalarKind.B1 : scalarKind,
     connectivity: settings.connectivity,
     expansion_add: settings.expansionAdd,
     // The least: a search then looks at as many candidates as it is asked for results.

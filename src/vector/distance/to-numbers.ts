@@ -10,19 +10,23 @@ export function toNumbers(type: DataType, values: Uint8Array): Float32Array<Arra
     case DataType.floatVector:
       return new Float32Array(bytes.buffer)
     case DataType.float16Vector:
-      return Float32Array.from(new Uint16Array(bytes.buffer), fromHalf)
+      return new Float32Array(new Uint16Array(bytes.buffer)).map(fromHalf)
     case DataType.bfloat16Vector:
-      return new Float32Array(Uint32Array.from(new Uint16Array(bytes.buffer), (bits) => bits << 16).buffer)
+      return new Float32Array(new Uint32Array(new Uint16Array(bytes.buffer)).map((bits) => bits << 16).buffer)
     case DataType.int8Vector:
-      return Float32Array.from(new Int8Array(bytes.buffer))
+      return new Float32Array(new Int8Array(bytes.buffer))
     case DataType.binaryVector:
-      return Float32Array.from(
-        { length: bytes.length * 8 },
-        (_, index) => ((bytes[index >>> 3] as number) >>> (7 - (index & 7))) & 1,
-      )
+      return fromBits(bytes)
     default:
       return assert.fail(`not a type of dense vectors: ${type}`)
   }
+}
+
+function fromBits(bytes: Uint8Array): Float32Array<ArrayBuffer> {
+  const numbers = new Float32Array(bytes.length * 8)
+  for (let at = 0; at < numbers.length; at++)
+    numbers[at] = ((bytes[at >>> 3] as number) >>> (7 - (at & 7))) & 1
+  return numbers
 }
 
 /** A Float16: one bit of sign, five of exponent, ten of fraction. */

@@ -99,7 +99,10 @@ export class VectorTable {
     return values
   }
 
-  /** `allowed`: row i may be returned when bit i % 8 of byte i / 8 is set; null: all may. `compareRows`: of equal scores. */
+  /**
+   * Scans the rows from `firstRow` on. Row i may be returned if bit i % 8 of byte i / 8 of `allowed` is set, or if `allowed` is null.
+   * `compareRows` orders equal scores.
+   */
   nearest(
     metric: Metric,
     query: Uint8Array,
@@ -107,13 +110,14 @@ export class VectorTable {
     allowed: Uint8Array | null,
     bounds: Bounds | null = null,
     compareRows?: RowOrder,
+    firstRow = 0,
   ): Hits {
     const inverse = this.#layOut(metric, query)
     const ranking = new Ranking(metric, limit, this.#count, bounds, compareRows)
     const words = allowed === null ? null : toWords(allowed, this.#count)
     for (const block of this.#blocks) {
       const { scores, picks } = block.region
-      for (let start = 0; start < block.count; start += BATCH_ROWS) {
+      for (let start = Math.max(0, firstRow - block.firstRow); start < block.count; start += BATCH_ROWS) {
         const end = Math.min(start + BATCH_ROWS, block.count)
         if (words === null) {
           this.#score(metric, inverse, block, start, end - start, false)
@@ -139,8 +143,13 @@ export class VectorTable {
     allowed: Uint8Array | null,
     compareRows?: RowOrder,
   ): Hits {
-    const candidates = allowed === null ? rows.slice() : rows.filter((row) => hasBit(allowed, row))
-    candidates.sort()
+    const kept = new Uint32Array(rows.length)
+    let count = 0
+    for (let at = 0; at < rows.length; at++) {
+      const row = rows[at] as number
+      if (allowed === null || hasBit(allowed, row)) kept[count++] = row
+    }
+    const candidates = kept.subarray(0, count).sort()
     const ranking = new Ranking(metric, limit, candidates.length, null, compareRows)
     ranking.offer(this.scores(metric, query, candidates), candidates.length, 0, candidates)
     return ranking.finish()

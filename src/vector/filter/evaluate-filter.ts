@@ -26,13 +26,26 @@ import {
   type Truths,
 } from './truth.ts'
 
-/** A bitmap as `Validity` is: a set bit is a row that passes. Bits beyond the last row are clear. */
-export function evaluateFilter(filter: Filter, rows: IndexedRows, checkCancelled?: () => void): Uint8Array {
+/** What a filter yielded for the first `count` rows. */
+export type FilterResult = { readonly bitmap: Uint8Array; readonly count: number }
+
+/**
+ * A bitmap as `Validity` is: a set bit is a row that passes. Bits beyond the last row are clear. The whole blocks of `earlier` are
+ * not evaluated again.
+ */
+export function evaluateFilter(
+  filter: Filter,
+  rows: IndexedRows,
+  checkCancelled?: () => void,
+  earlier?: FilterResult,
+): Uint8Array {
   const bitmap = new Uint8Array(Math.ceil(rows.count / 8))
+  const first = earlier === undefined ? 0 : earlier.count - (earlier.count % BLOCK_ROWS)
+  if (earlier !== undefined) bitmap.set(earlier.bitmap.subarray(0, first / 8))
   for (const field of filter.fields) {
     assert.equal(columnOf(rows, field).length, rows.count, `column ${field} has another length than the rows`)
   }
-  for (let start = 0; start < rows.count; start += BLOCK_ROWS) {
+  for (let start = first; start < rows.count; start += BLOCK_ROWS) {
     checkCancelled?.()
     const count = Math.min(BLOCK_ROWS, rows.count - start)
     const truths = evaluate(filter.condition, { rows, start, count, isSettled: null })

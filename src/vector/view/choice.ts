@@ -1,6 +1,5 @@
 /** Which rows of a segment a request is about: alive, in its partitions, and passing its filter. */
 import { countBits, intersect, rowsOfBits } from '../bitmap.ts'
-import { evaluateFilter, fieldsOf } from '../filter/evaluate-filter.ts'
 import type { Filter } from '../filter/plan.ts'
 import type { Segment } from './segment.ts'
 
@@ -15,12 +14,12 @@ export type Choice = {
   readonly checkCancelled?: () => void
 }
 
-/** A bitmap of them; null: all rows of the segment. */
+/** A bitmap of them, which the caller must not modify; null: all rows of the segment. */
 export function chosenBits(segment: Segment, choice: Choice): Uint8Array | null {
   const { filter, partitions, sinceSeconds = 0 } = choice
   const visible = segment.visible(partitions, sinceSeconds)
   if (filter === null) return visible
-  const passing = evaluateFilter(filter, segment.rowsWith(fieldsOf(filter)), choice.checkCancelled)
+  const passing = segment.passing(filter, choice.checkCancelled)
   return visible === null ? passing : intersect(passing, visible, segment.count)
 }
 

@@ -37,6 +37,13 @@ export class RowOrigins {
     return records === 0 ? 0 : (this.#ends[records - 1] as number)
   }
 
+  /** The first place from `place` on at which a record ends. There must be one. */
+  endFrom(place: number): number {
+    const at = firstWhere(this.#count, (one) => (this.#ends[one] as number) >= place)
+    assert(at < this.#count, 'a record ends at or after the place')
+    return this.#ends[at] as number
+  }
+
   /** Only these rows of a segment are left, with new numbers in the same order. */
   keep(segment: number, rows: Uint32Array): void {
     const from = firstWhere(this.#count, (at) => (this.#ends[at] as number) > placeOf(segment, 0))

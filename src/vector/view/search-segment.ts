@@ -1,11 +1,12 @@
 /**
- * The nearest rows of one segment. All of them are compared, or those that an index proposes, whichever costs less: where few rows
- * may be returned they are compared one by one, and where an index proposes too few that may, all are.
+ * Finds the nearest rows of one segment, by an exact scan or through an index, whichever is estimated to cost less.
  *
- * What an index proposes are the nearest of all rows, so those among them that may be returned are the nearest of these.
+ * An index ignores filters. It proposes the nearest of all rows, so the allowed rows among them are the nearest allowed rows. A
+ * selective filter therefore needs a larger proposal, while it makes the scan cheaper. The estimates depend only on the request and
+ * the rows, never on a clock, so the choice is deterministic.
  */
 
-import { countBits, setBits } from '../bitmap.ts'
+import { countBits } from '../bitmap.ts'
 import type { Bounds, Hits, Metric } from '../distance/metric.ts'
 import { isLargerCloser } from '../distance/metric.ts'
 import type { RowOrder } from '../distance/ranking.ts'
@@ -50,16 +51,19 @@ type Bm25Search = Bm25Parameters & {
 export type Proposal = { readonly rows: Uint32Array; readonly covered: number }
 
 export type Proposer = {
-  /** Numbers of vectors that are compared faster than an index is asked and its rows are looked up. */
-  readonly scannedNumbersMax: number
+  /** The cost of proposing and rescoring `count` rows, as the number of vector components that a scan compares in the same time. */
+  readonly costOf: (count: number, dimension: number) => number
   /** Null: the segment has no index for such a search. */
   propose(segment: number, field: Field, metric: Metric, vector: Uint8Array, count: number): Proposal | null
 }
 
-/** Of hits that are wanted: so many more are proposed, for the share of rows that may be returned. */
-const SURPLUS = 2.5
-/** A larger proposal costs more than comparing all rows. */
-const PROPOSED_SHARE_MAX = 0.1
+/** Candidates per unit of `expansion`. The surplus makes up for the sparse graph and for the order that quantisation disturbs. */
+const CANDIDATE_FACTOR = 2
+/** Under a filter, a proposal should contain this many allowed rows per hit, and this many more per unit of `expansion`. */
+const ALLOWED_PER_HIT = 2
+const ALLOWED_PER_EXPANSION = 1 / 8
+/** What a scan spends on a row besides comparing it, in vector components. */
+const ROW_COST = 20
 
 const NOTHING: Hits = { rows: new Uint32Array(0), scores: new Float32Array(0) }
 
@@ -80,53 +84,47 @@ export function searchSegment(
   proposer: Proposer | null,
 ): Hits {
   request.checkCancelled?.()
-  const { segment, number, allowed, compareRows } = searched
+  const { segment, allowed, compareRows } = searched
   const { field, metric, limit, bounds } = request
   const table = segment.vectorsOf(field.id)?.table
   if (table === undefined) return NOTHING
   // A range may hold any number of rows.
-  const wanted = bounds !== null ? null : proposalSize(segment, allowed, request, proposer)
-  const proposal = wanted === null ? null : (proposer?.propose(number, field, metric, vector, wanted) ?? null)
-  if (proposal === null) return table.nearest(metric, vector, limit, allowed, bounds, compareRows)
-  const near = table.nearestAmong(proposal.rows, metric, vector, limit, allowed, compareRows)
-  if (near.rows.length < Math.min(limit, proposal.covered))
-    return table.nearest(metric, vector, limit, allowed, null, compareRows)
-  return withRest(table, near, proposal.covered, searched, vector, request)
-}
-
-/** Null: comparing all that may be returned costs less. */
-function proposalSize(
-  segment: Segment,
-  allowed: Uint8Array | null,
-  request: SearchRequest,
-  proposer: Proposer | null,
-): number | null {
-  if (proposer === null) return null
-  const { limit, expansion, field } = request
-  const count = allowed === null ? segment.count : countBits(allowed, segment.count)
-  if (count * field.dimension <= proposer.scannedNumbersMax) return null
-  const size = Math.max(expansion, limit, Math.ceil((SURPLUS * limit * segment.count) / count))
-  if (allowed === null) return Math.max(expansion, limit)
-  return size <= segment.count * PROPOSED_SHARE_MAX ? size : null
-}
-
-/** With those that came after the index was made. */
-function withRest(
-  table: VectorTable,
-  near: Hits,
-  covered: number,
-  { segment: { count }, allowed, compareRows }: SearchedSegment,
-  vector: Uint8Array,
-  { metric, limit }: SearchRequest,
-): Hits {
-  if (covered === count) return near
-  const rest = new Uint8Array(Math.ceil(count / 8))
-  setBits(rest, covered, count)
-  if (allowed !== null)
-    for (let at = covered >>> 3; at < rest.length; at++)
-      rest[at] = (rest[at] as number) & (allowed[at] as number)
-  const late = table.nearest(metric, vector, limit, rest, null, compareRows)
+  const indexed =
+    bounds !== null || proposer === null ? null : searchIndex(table, searched, vector, request, proposer)
+  if (indexed === null) return table.nearest(metric, vector, limit, allowed, bounds, compareRows)
+  const { near, covered } = indexed
+  if (covered === segment.count) return near
+  const late = table.nearest(metric, vector, limit, allowed, null, compareRows, covered)
   return mergeTwo(near, late, metric, limit, compareRows)
+}
+
+/** The nearest of the first `covered` rows. Null: there is no index, or a scan costs less than finding enough allowed rows in it. */
+function searchIndex(
+  table: VectorTable,
+  { segment, number, allowed, compareRows }: SearchedSegment,
+  vector: Uint8Array,
+  { field, metric, limit, expansion }: SearchRequest,
+  proposer: Proposer,
+): { readonly near: Hits; readonly covered: number } | null {
+  const allowedCount = allowed === null ? segment.count : countBits(allowed, segment.count)
+  if (allowedCount === 0) return null
+  const allowedWanted = ALLOWED_PER_HIT * limit + ALLOWED_PER_EXPANSION * expansion
+  let size = CANDIDATE_FACTOR * Math.max(expansion, limit)
+  if (allowed !== null) size = Math.max(size, (allowedWanted * segment.count) / allowedCount)
+  // All attempts share one budget, so a search costs at most two scans.
+  let budget = allowedCount * (field.dimension + ROW_COST)
+  for (;;) {
+    const count = Math.ceil(size)
+    budget -= proposer.costOf(count, field.dimension)
+    const proposal = budget < 0 ? null : proposer.propose(number, field, metric, vector, count)
+    if (proposal === null) return null
+    const { rows, covered } = proposal
+    const near = table.nearestAmong(rows, metric, vector, limit, allowed, compareRows)
+    if (near.rows.length >= Math.min(limit, covered)) return { near, covered }
+    if (rows.length < count) return null
+    // Allowed rows are rarer near this query than in the segment. At least doubles the size, since fewer than `limit` were found.
+    size *= allowedWanted / Math.max(near.rows.length, 0.5)
+  }
 }
 
 function mergeTwo(left: Hits, right: Hits, metric: Metric, limit: number, compareRows: RowOrder): Hits {

@@ -10,6 +10,8 @@ import { type Column, hasValue, type Rows } from '../column.ts'
 import { ColumnBuffer } from '../column-buffer.ts'
 import type { VectorArena } from '../distance/vector-arena.ts'
 import { VectorTable } from '../distance/vector-table.ts'
+import { evaluateFilter, type FilterResult, fieldsOf } from '../filter/evaluate-filter.ts'
+import type { Filter } from '../filter/plan.ts'
 import { gatherColumn, gatherValidity } from '../gather-rows.ts'
 import { appendMissing } from '../missing-values.ts'
 import { SECONDS_FIELD } from '../piece.ts'
@@ -22,6 +24,8 @@ const COLUMN_BYTES_MAX = 1024 * 1024 * 1024
 const FIRST_ROWS = 64
 /** Of rows that are copied from one segment to another at a time. */
 const COPY_ROWS = 16_384
+/** Each takes one bit per row. */
+const FILTER_RESULTS_MAX = 32
 
 /** Dense vectors where they can be searched, and which rows have one. */
 type Vectors = { readonly table: VectorTable; present: Uint8Array | null }
@@ -43,6 +47,9 @@ export class Segment {
   #aliveCount = 0
   /** Of fields that the schema does not have yet: rows may be here before the word that their collection was changed. */
   readonly #early = new Map<number, EarlyColumn[]>()
+  /** Keyed weakly, because the plan of a filter that is used once can be large. */
+  #filterResults = new WeakMap<Filter, FilterResult>()
+  #filterResultCount = 0
 
   constructor(arena: VectorArena, schema: Schema) {
     this.#arena = arena
@@ -184,14 +191,37 @@ export class Segment {
     if (partitions === null && isAnyYoungEnough) return alive
     const inside = new Uint8Array(Math.ceil(this.#count / 8))
     let found = 0
+    // Rows of one partition come in runs, so one lookup serves many.
+    let partition = -1
+    let isInside = true
     for (let row = 0; row < this.#count; row++) {
-      if (partitions?.has(this.#partitions[row] as number) === false) continue
+      if (this.#partitions[row] !== partition) {
+        partition = this.#partitions[row] as number
+        isInside = partitions?.has(partition) ?? true
+      }
+      if (!isInside) continue
       if (!isAnyYoungEnough && (this.#seconds[row] as number) < sinceSeconds) continue
       inside[row >>> 3] = (inside[row >>> 3] as number) | (1 << (row & 7))
       found += 1
     }
     if (found === this.#count) return alive
     return alive === null ? inside : intersect(inside, alive, this.#count)
+  }
+
+  /**
+   * The rows that pass `filter`; the bits of dead rows are undefined. Rows never change, so the result is cached and a repeated
+   * filter is evaluated only on new rows. The caller must not modify the bitmap.
+   */
+  passing(filter: Filter, checkCancelled?: () => void): Uint8Array {
+    const earlier = this.#filterResults.get(filter)
+    if (earlier?.count === this.#count) return earlier.bitmap
+    const bitmap = evaluateFilter(filter, this.rowsWith(fieldsOf(filter)), checkCancelled, earlier)
+    if (earlier === undefined && ++this.#filterResultCount > FILTER_RESULTS_MAX) {
+      this.#filterResults = new WeakMap()
+      this.#filterResultCount = 1
+    }
+    this.#filterResults.set(filter, { bitmap, count: this.#count })
+    return bitmap
   }
 
   /** For filters. */

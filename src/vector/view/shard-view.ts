@@ -169,6 +169,12 @@ export class ShardView {
     return living
   }
 
+  /** Rounds a number of leading rows of a segment up to the end of a record, or down to the end of the segment. */
+  recordEndFrom(segment: number, rows: number): number {
+    const count = this.#segments[segment]?.count ?? 0
+    return rows >= count ? count : this.#origins.endFrom(placeOf(segment, rows)) - placeOf(segment, 0)
+  }
+
   /** As `RowOrigins.fingerprintOf`, and of the order of their keys: a merge sorts the rows of a record by partition. */
   fingerprintOf(segment: number, rows: number): string | null {
     const ofRecords = this.#origins.fingerprintOf(segment, rows)

@@ -9,12 +9,13 @@ import type { Field } from '../../../vector/schema.ts'
 import type { Segment } from '../../../vector/view/segment.ts'
 import type { IndexFile } from './index-file-name.ts'
 
-const BATCH_ROWS = 2_000
-/** An index with more dead rows than that is not added to: everything is built anew. */
+const BATCH_ROWS_MAX = 4_000
+/** Bounds the memory of a batch or sample, and the time for which gathering it delays searches. */
+const BATCH_NUMBERS_MAX = 1_000_000
+/** An index with more dead rows than that is rebuilt instead of extended. */
 const DEAD_SHARE_MAX = 0.2
-/** Of what an index begins with, to see that it is searched as well as before. */
-const KNOWN_ROWS_MAX = 500
-const KNOWN_NUMBERS_MAX = 2_000_000
+/** Rows sampled from the base, to check that it is still searched well. */
+const BASE_SAMPLE_ROWS_MAX = 500
 
 export type IndexContents = {
   /** Vectors in the index when it is done. */
@@ -25,16 +26,29 @@ export type IndexContents = {
   readonly next: () => VectorBatch | null
 }
 
-/** `earlier`: an index of the first rows of the same segment. Null: the field has no vectors yet. */
-export function contentsOf(segment: Segment, field: Field, earlier: IndexFile | null): IndexContents | null {
+/**
+ * The contents of an index of the first `end` rows. `earlier`: an index of fewer rows of the same segment. Null: the field has no
+ * vectors yet.
+ */
+export function contentsOf(
+  segment: Segment,
+  field: Field,
+  earlier: IndexFile | null,
+  end: number,
+): IndexContents | null {
   const vectors = segment.vectorsOf(field.id)
   if (vectors === null) return null
   const included = includedRows(segment, vectors.present)
   const living = earlier === null ? 0 : countBits(included, earlier.rows)
   const base = earlier !== null && living >= earlier.count * (1 - DEAD_SHARE_MAX) ? earlier : null
-  const rows = rowsOfBits(included, segment.count)
+  const rows = rowsOfBits(included, end)
   const known = base === null ? 0 : living
-  const batches = batchesOf(rows, known, field, (wanted) =>
+  // The quantiser is trained on the whole segment, because later builds keep it.
+  const sample =
+    known > 0
+      ? sampleOf(rows.subarray(0, known), Math.min(batchRowsOf(field), BASE_SAMPLE_ROWS_MAX))
+      : sampleOf(rowsOfBits(included, segment.count), batchRowsOf(field))
+  const batches = batchesOf(sample, rows.subarray(known), field, (wanted) =>
     toNumbers(field.type, segment.vectorsOf(field.id)?.table.gather(wanted) ?? new Uint8Array()),
   )
   return {
@@ -44,25 +58,30 @@ export function contentsOf(segment: Segment, field: Field, earlier: IndexFile | 
   }
 }
 
-/** `known`: so many of `rows` are in the base. */
+function batchRowsOf({ dimension }: Field): number {
+  return Math.min(BATCH_ROWS_MAX, Math.ceil(BATCH_NUMBERS_MAX / dimension))
+}
+
 function* batchesOf(
+  sample: Uint32Array,
   rows: Uint32Array,
-  known: number,
-  { dimension }: Field,
+  field: Field,
   vectorsOf: (rows: Uint32Array) => Float32Array,
 ): Generator<VectorBatch, null> {
-  if (known > 0) {
-    const most = Math.max(1, Math.min(KNOWN_ROWS_MAX, Math.floor(KNOWN_NUMBERS_MAX / dimension)))
-    const step = Math.ceil(known / most)
-    const sample = rows.subarray(0, known).filter((_row, at) => at % step === 0)
-    yield { rows: sample, vectors: vectorsOf(sample), isKnown: true }
-  }
-  for (let from = known; from < rows.length; from += BATCH_ROWS) {
+  const batchRows = batchRowsOf(field)
+  yield { rows: sample, vectors: vectorsOf(sample), isSample: true }
+  for (let from = 0; from < rows.length; from += batchRows) {
     // A copy: the batch goes to another thread with its buffers.
-    const batch = rows.slice(from, from + BATCH_ROWS)
+    const batch = rows.slice(from, from + batchRows)
     yield { rows: batch, vectors: vectorsOf(batch) }
   }
   return null
+}
+
+/** Evenly spaced. */
+function sampleOf(rows: Uint32Array, lengthMax: number): Uint32Array {
+  const length = Math.min(rows.length, lengthMax)
+  return Uint32Array.from({ length }, (_, at) => rows[Math.floor((at * rows.length) / length)] as number)
 }
 
 /** Those that are alive and have a vector, as a copy: rows may die while the index is built. */

@@ -15,11 +15,13 @@ const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
 const PLACE = makeField(101, 'place', DataType.floatVector, { dimension: 1 })
 const NUMBERS = Array.from({ length: 100 }, (_, row) => row)
 const EXPANSION = 200
+/** What a search asks of a healthy index at that expansion. */
+const CANDIDATES = 400
 const vectorOf = (row: number): Uint8Array => new Uint8Array(Float32Array.of(row).buffer)
 
 for (const [name, needed, expected] of [
-  ['a healthy index is used as it is', 0, EXPANSION],
-  ['an index with poor recall is searched more widely', 3_000, 16 * EXPANSION],
+  ['a healthy index is used as it is', 0, CANDIDATES],
+  ['an index with poor recall is searched more widely', 3_000, 16 * CANDIDATES],
   ['an index with unreachable rows is replaced by a scan', Number.POSITIVE_INFINITY, undefined],
 ] as const)
   test(`${name}, after its build and after a restart`, async () => {
@@ -44,7 +46,7 @@ function start(folder: IndexFolder): {
   readonly distanceToNearest: () => number | undefined
 } {
   const logger = createSimLog(createScheduler()).logger('node')
-  const indexes = new SegmentIndexes(folder, logger, { restNumbersMin: 1, scannedNumbersMax: 1 })
+  const indexes = new SegmentIndexes(folder, logger, { restNumbersMin: 1, searchCostOf: () => 1 })
   const view = new ShardView({ fields: [KEY, PLACE] }, new VectorArena())
   indexes.open(SHARD, view, [{ field: PLACE, metric: 'L2' }])
   const columns = new Map([

@@ -75,7 +75,8 @@ export class RecallCheck {
     const own = Uint32Array.of(row)
     const vector = table.gather(own)
     const { rows } = this.#index.search(toNumbers(field.type, vector), expansion, expansion)
-    if (rows.includes(row)) return true
+    // Without candidates, a search scans the segment.
+    if (rows.length === 0 || rows.includes(row)) return true
     const [ownScore = 0] = table.scores(metric, vector, own)
     return table.scores(metric, vector, rows).some((score) => !isCloser(metric, ownScore, score))
   }

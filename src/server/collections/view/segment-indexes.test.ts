@@ -10,7 +10,7 @@ import { DataType, type Schema } from '../../../vector/schema.ts'
 import { shardId } from '../../../vector/shard/shard-records.ts'
 import { ShardView } from '../../../vector/view/shard-view.ts'
 import type { Graph } from '../view-messages.ts'
-import { type IndexFolder, SegmentIndexes } from './segment-indexes.ts'
+import { type IndexFolder, type IndexThresholds, SegmentIndexes } from './segment-indexes.ts'
 
 const SHARD = shardId({ collection: 7, number: 0 })
 const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
@@ -130,6 +130,51 @@ test('an index that can not be built is tried again, after a longer pause each t
   assert.notEqual(indexes.proposerOf(SHARD, 3), null)
 })
 
+test('a large load is indexed in steps that end with a record, and each step serves searches', async () => {
+  const world = createWorld()
+  const pieces = [0, 100, 200, 300, 400].map((from) => insertion(from, from + 100))
+  const { indexes } = world.begin(pieces, { stepRows: 150 })
+  for (const covered of [200, 400, 500]) {
+    settle(indexes)
+    await world.built()
+    assert.equal(indexes.proposerOf(SHARD, 3)?.propose(0, PLACE, 'HAMMING', VECTOR, 3)?.covered, covered)
+    assert.deepEqual(indexes.pendingRows(SHARD), [{ field: PLACE.id, rows: 500 - covered }])
+    assert.notEqual(world.begin(pieces).indexes.proposerOf(SHARD, 3), null, 'it survives a restart')
+  }
+})
+
+test('no build starts while the rows of a stored index are still being loaded', async () => {
+  const world = createWorld()
+  const pieces = Array.from({ length: 100 }, (_, at) => insertion(2 * at, 2 * at + 2))
+  await world.buildOnce(pieces)
+  const { indexes, view } = world.begin([])
+  for (const [at, piece] of pieces.entries()) {
+    view.apply({ sequence: at + 1, time: 1n, piece })
+    indexes.applied(SHARD)
+    indexes.look()
+  }
+  assert.equal(world.builds, 1)
+  assert.notEqual(indexes.proposerOf(SHARD, 3), null)
+})
+
+test('distorted codes are discarded: the quantiser is retrained, and then omitted', async () => {
+  const world = createWorld()
+  const { indexes, view } = await world.buildOnce([insertion(0, ROWS)])
+  view.apply({ sequence: 2, time: 2n, piece: insertion(ROWS, ROWS + 10) })
+  world.isDistorting = true
+  for (const [added, covered] of [
+    [10, ROWS],
+    [ROWS + 10, ROWS],
+    [ROWS + 10, ROWS + 10],
+  ]) {
+    settle(indexes)
+    await world.built()
+    assert.equal(world.added, added)
+    assert.equal(indexes.proposerOf(SHARD, 3)?.propose(0, PLACE, 'HAMMING', VECTOR, 3)?.covered, covered)
+    assert.equal(world.files.size, 1)
+  }
+})
+
 /** Looks until a pause is the end of the rows: row-pace.ts. */
 function settle(indexes: SegmentIndexes): void {
   for (let look = 0; look < 100; look++) indexes.look()
@@ -165,7 +210,7 @@ function deletion(from: number, to: number): PlainPiece {
 function takeAll(next: () => VectorBatch | null): readonly number[] {
   const rows: number[] = []
   for (let batch = next(); batch !== null; batch = next())
-    if (batch.isKnown !== true) rows.push(...batch.rows)
+    if (batch.isSample !== true) rows.push(...batch.rows)
   return rows
 }
 
@@ -176,14 +221,15 @@ function createWorld() {
     openCount: 0,
     isDamaged: false,
     isDiskFull: false,
+    isDistorting: false,
     builds: 0,
     /** By the last build. */
     added: 0,
     /** Whoever asked for an index has heard of it. */
     built: () => new Promise((resolve) => setImmediate(resolve)),
     /** As after a start. */
-    begin(pieces: readonly PlainPiece[]) {
-      const indexes = new SegmentIndexes(folder, createSimLog(createScheduler()).logger('node'))
+    begin(pieces: readonly PlainPiece[], thresholds: Partial<IndexThresholds> = {}) {
+      const indexes = new SegmentIndexes(folder, createSimLog(createScheduler()).logger('node'), thresholds)
       const view = new ShardView(SCHEMA, new VectorArena(), ROWS / 2)
       indexes.open(SHARD, view, GRAPHS)
       for (const [at, piece] of pieces.entries()) {
@@ -209,6 +255,7 @@ type Circumstances = {
   openCount: number
   readonly isDamaged: boolean
   readonly isDiskFull: boolean
+  readonly isDistorting: boolean
   builds: number
   added: number
 }
@@ -237,6 +284,7 @@ function createFolder(world: Circumstances): IndexFolder {
         { count }: IndexShape,
         next: () => VectorBatch | null,
         base: IndexBase | null,
+        isQuantized = false,
       ) => {
         world.builds += 1
         if (world.isDiskFull) return Promise.reject(new Error('no space'))
@@ -246,7 +294,11 @@ function createFolder(world: Circumstances): IndexFolder {
         files.set(path, [...known, ...added])
         assert.equal(known.length + added.length, count)
         world.files.add(path)
-        return Promise.resolve({ sizeBytes: 1, selfRecall: 1 })
+        return Promise.resolve({
+          sizeBytes: 1,
+          selfRecall: 1,
+          isDistorted: isQuantized && world.isDistorting,
+        })
       },
       close: async () => {},
     },

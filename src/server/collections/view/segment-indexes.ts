@@ -1,13 +1,12 @@
 /**
- * Indexes of the segments in memory: which there are, when another one is worth building, and what they propose to a search.
+ * Manages the indexes of the loaded segments: decides when to build one, and serves their candidates to searches.
  *
- * An index covers the first rows of a segment. Those that come later are compared one by one until that costs more than a search through
- * the index; then they are added to a copy of it, which takes its place. Rows keep their numbers for as long as the records that they
- * came with are the same, so an index serves again after a start, unless records were merged: once all that it was made of is in memory,
- * which its time tells, and where the fingerprint of those records is the same.
+ * An index covers the leading rows of a segment. Later rows are scanned until that costs more than the index search; then they are
+ * added to a copy of the index, which replaces it. An index is reused after a restart once the view has reached its time, provided
+ * that the fingerprint of its records is unchanged: compaction renumbers rows.
  *
- * Failure model: an index that can't be built or read is done without. The next one is begun after a pause, a longer one each time: to
- * build costs a processor, and writes as much as the index has.
+ * Failure model: searches scan a segment whose index cannot be built or read. Failed builds are retried with backoff, because each
+ * costs CPU time and writes the whole file.
  */
 
 import assert from 'node:assert/strict'
@@ -39,23 +38,30 @@ import {
 import { RecallCheck } from './recall-check.ts'
 import { RowPace } from './row-pace.ts'
 
-/** When indexes are worth what they cost, in numbers of vectors. */
+/** When an index pays off. The unit is the time that a scan takes for one vector component, about 0.4 ns. */
 export type IndexThresholds = {
-  /** Without an index, that are worth one. */
+  /** A segment gets its first index at this many components. */
   readonly restNumbersMin: number
-  readonly scannedNumbersMax: number
+  /** One build adds about this many rows at most, so that searches use the finished part of a large load and a restart keeps it. */
+  readonly stepRows: number
+  readonly searchCostOf: Proposer['costOf']
 }
 
-const THRESHOLDS: IndexThresholds = { restNumbersMin: 8_000_000, scannedNumbersMax: 4_000_000 }
-/** So many times fewer are worth adding to an index that is there: comparing them costs about as much as searching it. */
-const BESIDE_SHARE = 1 / 32
-/** Of rows without an index, to those with one: the whole file is written again. */
-const REST_SHARE_MIN = 0.01
-/** While rows keep coming, a larger rest is waited for: what is built now would soon be built again. */
-const BUSY_FACTOR = 8
-const BUSY_REST_SHARE_MIN = 0.25
-/** A minute: that rows come is worth waiting for when they will be worth an index of their own by then. */
-const LOOKS_AHEAD = 240
+/** The measurements are in docs/internals/design/0018-vectors-as-records-of-a-group.md. */
+const THRESHOLDS: IndexThresholds = {
+  restNumbersMin: 1_000_000,
+  stepRows: 131_072,
+  searchCostOf: (count, dimension) => (count + 16) * (4_000 + dimension),
+}
+/** Unindexed rows are added to an existing index from this share of `restNumbersMin` on, where scanning them costs as much as a search. */
+const BESIDE_SHARE = 1 / 8
+/** They must also be this share of the indexed rows, because the whole file is rewritten. */
+const REST_SHARE_MIN = 1 / 256
+/** While rows keep arriving, a build waits for five seconds' worth of them. */
+const BUSY_LOOKS_MIN = 20
+/** It also waits for a minute's worth, or for this share of the indexed rows if that is less. */
+const BUSY_LOOKS_MAX = 240
+const BUSY_REST_SHARE = 1 / 16
 /** After the first failure, ten seconds; then twice as many each time, up to some twenty minutes. */
 const PAUSE_LOOKS = 40
 const PAUSE_LOOKS_MAX = 5_000
@@ -86,6 +92,8 @@ type Tracked = {
   /** Made before the last start: their rows are not all there yet. */
   waiting: readonly IndexFile[]
   readonly pace: RowPace
+  /** How to build next where 8-bit codes distorted the vectors, by segment and field: with a new quantiser, or without codes. */
+  readonly fallbacks: Map<string, 'retrain' | 'unquantized'>
 }
 
 export class SegmentIndexes {
@@ -98,10 +106,10 @@ export class SegmentIndexes {
   #failures = 0
   #pauseLooks = 0
 
-  constructor(folder: IndexFolder, logger: Logger, thresholds: IndexThresholds = THRESHOLDS) {
+  constructor(folder: IndexFolder, logger: Logger, thresholds: Partial<IndexThresholds> = {}) {
     this.#folder = folder
     this.#logger = logger
-    this.#thresholds = thresholds
+    this.#thresholds = { ...THRESHOLDS, ...thresholds }
   }
 
   open(shard: ByteString, view: ShardView, graphs: readonly Graph[]): void {
@@ -110,7 +118,14 @@ export class SegmentIndexes {
       const file = parseIndexFile(name)
       return file?.shard === prefix ? [file] : []
     })
-    this.#shards.set(shard, { view, graphs, ready: new Map(), waiting, pace: new RowPace() })
+    this.#shards.set(shard, {
+      view,
+      graphs,
+      ready: new Map(),
+      waiting,
+      pace: new RowPace(),
+      fallbacks: new Map(),
+    })
   }
 
   change(shard: ByteString, graphs: readonly Graph[]): void {
@@ -155,7 +170,7 @@ export class SegmentIndexes {
     const tracked = this.#shards.get(shard)
     if (tracked === undefined || tracked.ready.size === 0) return null
     return {
-      scannedNumbersMax: this.#thresholds.scannedNumbersMax,
+      costOf: this.#thresholds.searchCostOf,
       propose: (segment, field, metric, vector, count) => {
         const ready = this.#readyOf(tracked, segment, field.id)
         if (ready === null || ready.file.metric !== metric) return null
@@ -188,13 +203,14 @@ export class SegmentIndexes {
     for (const [shard, tracked] of this.#shards) {
       const { segments } = tracked.view
       tracked.pace.look(segments.reduce((sum, { count }) => sum + count, 0))
-      const expected = tracked.pace.expectedWithin(LOOKS_AHEAD)
-      if (expected === 0) this.#takeWaiting(tracked, true)
+      const rowsPerLook = tracked.pace.expectedWithin(1)
+      if (rowsPerLook === 0) this.#takeWaiting(tracked, true)
       this.#letGo(tracked)
-      if (this.#isBuilding || this.#pauseLooks > 0) continue
+      const isReloading = rowsPerLook > 0 && tracked.waiting.length > 0
+      if (this.#isBuilding || this.#pauseLooks > 0 || isReloading) continue
       for (const [number, segment] of segments.entries())
         for (const graph of tracked.graphs)
-          if (!this.#isBuilding && this.#isWorthIt(shard, number, segment, graph, expected))
+          if (!this.#isBuilding && this.#isWorthIt(shard, number, segment, graph, rowsPerLook))
             this.#build(shard, tracked, number, segment, graph)
     }
   }
@@ -246,24 +262,35 @@ export class SegmentIndexes {
     return null
   }
 
-  #isWorthIt(shard: ByteString, number: number, segment: Segment, graph: Graph, expected: number): boolean {
+  #isWorthIt(
+    shard: ByteString,
+    number: number,
+    segment: Segment,
+    graph: Graph,
+    rowsPerLook: number,
+  ): boolean {
     const covered = this.#covered(shard, number, graph)
     const rest = segment.count - covered
     const numbers = rest * graph.field.dimension
     const { restNumbersMin } = this.#thresholds
-    const isBusy = expected * graph.field.dimension >= restNumbersMin
-    if (isBusy) return numbers >= restNumbersMin * BUSY_FACTOR && rest >= covered * BUSY_REST_SHARE_MIN
-    if (covered === 0) return numbers >= restNumbersMin
-    return numbers >= restNumbersMin * BESIDE_SHARE && rest >= covered * REST_SHARE_MIN
+    if (numbers < restNumbersMin * (covered === 0 ? 1 : BESIDE_SHARE)) return false
+    const busyRestMin = Math.min(rowsPerLook * BUSY_LOOKS_MAX, covered * BUSY_REST_SHARE)
+    return rest >= Math.max(covered * REST_SHARE_MIN, rowsPerLook * BUSY_LOOKS_MIN, busyRestMin)
   }
 
   #build(shard: ByteString, tracked: Tracked, number: number, segment: Segment, graph: Graph): void {
     const { field, metric } = graph
     const earlier = this.#readyOf(tracked, number, field.id)
-    const contents = contentsOf(segment, field, earlier?.file.metric === metric ? earlier.file : null)
+    const place = placeOf(number, field.id)
+    const fallback = tracked.fallbacks.get(place)
+    const rows = tracked.view.recordEndFrom(
+      number,
+      this.#covered(shard, number, graph) + this.#thresholds.stepRows,
+    )
+    const isExtended = earlier?.file.metric === metric && fallback === undefined
+    const contents = contentsOf(segment, field, isExtended ? earlier.file : null, rows)
     if (contents === null) return
     const { count, base, next } = contents
-    const rows = segment.count
     const fingerprint = tracked.view.fingerprintOf(number, rows)
     assert(fingerprint !== null, 'a segment ends with a record')
     const file: IndexFile = {
@@ -288,14 +315,16 @@ export class SegmentIndexes {
         base === null
           ? null
           : { path: this.#folder.pathOf(formatIndexFile(base)), shape: shapeOf(base, field) },
+        fallback !== 'unquantized',
       )
-      .then(({ selfRecall }) => {
+      .then(({ selfRecall, isDistorted = false }) => {
         this.#failures = 0
-        if (!isThere()) {
-          this.#folder.remove(name)
-          return
-        }
-        this.#adopt(tracked, file, selfRecall)
+        if (isDistorted) tracked.fallbacks.set(place, base === null ? 'unquantized' : 'retrain')
+        else tracked.fallbacks.delete(place)
+        // A larger index from before the restart may have been adopted during the build.
+        const isNeeded = isThere() && rows >= this.#covered(shard, number, graph)
+        if (isNeeded && !isDistorted) this.#adopt(tracked, file, selfRecall)
+        else this.#folder.remove(name)
       })
       .catch((error: unknown) => {
         if (!isThere()) return

@@ -1,0 +1,87 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { makeColumn, makeField } from '../../../test/vector/arbitrary-rows.ts'
+import { VectorArena } from '../distance/vector-arena.ts'
+import { compileFilter } from '../filter/parse-filter.ts'
+import type { Filter } from '../filter/plan.ts'
+import { DataType } from '../schema.ts'
+import type { Proposer } from './search-segment.ts'
+import { ShardView } from './shard-view.ts'
+
+const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
+const PLACE = makeField(101, 'place', DataType.floatVector, { dimension: 1 })
+const SCHEMA = { fields: [KEY, PLACE] }
+const ROWS = 5_000
+
+/** Row i has the key i and lies at i, so the rows nearest to the origin are the first ones. */
+function insert(view: ShardView, from: number, to: number): void {
+  const places = Float32Array.from({ length: to - from }, (_, at) => from + at)
+  const values = new Uint8Array(places.buffer)
+  const columns = new Map([
+    [KEY.id, makeColumn(KEY, Array.from(places, BigInt))],
+    [PLACE.id, { kind: 'vectors', length: places.length, width: 4, validity: null, values } as const],
+  ])
+  view.apply({
+    sequence: to,
+    time: 1n,
+    piece: { kind: 'rows', partition: 1, rows: { count: places.length, columns } },
+  })
+}
+
+function createView(): ShardView {
+  const view = new ShardView(SCHEMA, new VectorArena())
+  insert(view, 0, ROWS)
+  return view
+}
+
+function filterOf(expression: string): Filter {
+  return compileFilter(expression, SCHEMA, new Map())
+}
+
+/** Searches at the origin through an exact index of the first `covered` rows. A candidate costs as much as five scanned rows. */
+function search(
+  filter: Filter | null,
+  covered = ROWS,
+): { readonly hits: number[]; readonly sizes: number[] } {
+  const sizes: number[] = []
+  const proposer: Proposer = {
+    costOf: (count) => 105 * count,
+    propose: (_segment, _field, _metric, _vector, count) => {
+      sizes.push(count)
+      return { rows: Uint32Array.from({ length: Math.min(count, covered) }, (_, row) => row), covered }
+    },
+  }
+  const query = { field: PLACE, metric: 'L2', queries: new Uint8Array(4), queryCount: 1 } as const
+  const { scores } = createView().search(
+    { ...query, filter, partitions: null, limit: 3, expansion: 16, bounds: null, fields: [] },
+    proposer,
+  )
+  return { hits: Array.from(scores, Math.sqrt), sizes }
+}
+
+test('a proposal grows with the selectivity of the filter, until a scan costs less', () => {
+  assert.deepEqual(search(null), { hits: [0, 1, 2], sizes: [32] })
+  assert.deepEqual(search(filterOf('id % 5 == 1')), { hits: [1, 6, 11], sizes: [40] })
+  assert.deepEqual(search(filterOf('id % 100 == 1')), { hits: [1, 101, 201], sizes: [] })
+  assert.deepEqual(search(filterOf('id < 0')), { hits: [], sizes: [] })
+})
+
+test('a proposal with too few allowed rows is widened while that costs less than a scan', () => {
+  assert.deepEqual(search(filterOf('id >= 100')), { hits: [100, 101, 102], sizes: [32, 512] })
+  assert.deepEqual(search(filterOf('id >= 2500')), { hits: [2500, 2501, 2502], sizes: [32] })
+})
+
+test('rows after the index are scanned, and found once', () => {
+  assert.deepEqual(search(null, 2).hits, [0, 1, 2])
+})
+
+test('a repeated filter sees later inserts and deletions', () => {
+  const view = createView()
+  const choice = { filter: filterOf('id % 2 == 0'), partitions: null }
+  assert.equal(view.count(choice), ROWS / 2)
+  insert(view, ROWS, ROWS + 2_001)
+  assert.equal(view.count(choice), ROWS / 2 + 1_001)
+  const rows = { count: 3, columns: new Map([[KEY.id, makeColumn(KEY, [0n, 1n, 7_000n])]]) }
+  view.apply({ sequence: 2 * ROWS, time: 1n, piece: { kind: 'deletion', rows } })
+  assert.equal(view.count(choice), ROWS / 2 + 999)
+})
