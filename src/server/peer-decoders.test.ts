@@ -4,11 +4,14 @@ import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
 import { ByteReader, MalformedBytes } from '../base/byte-reader.ts'
 import { makeReplicaId } from '../base/ids.ts'
+import { createNodeClock } from '../env-node/node-clock.ts'
 import { readMarks } from '../replica/forwarding/proposal-mark.ts'
 import { readChunk } from '../replica/snapshot/snapshot-codec.ts'
 import type { RequestHandler, Transport } from '../replica/transport/transport.ts'
 import { readOutcome } from './backup/state-codec.ts'
 import { serveBalance } from './balance/balance-exchange.ts'
+import { WaitQueues } from './redis/blocking/wait-queues.ts'
+import type { GatewayPeers } from './redis/gateway-peers.ts'
 import { readRequestHeader } from './routing/forward-codec.ts'
 import { readProposalHeader } from './routing/proposal-codec.ts'
 
@@ -43,3 +46,14 @@ for (const [name, read, bytes] of CASES) {
     assert.throws(() => read(new ByteReader(Buffer.from(bytes, 'latin1'))), MalformedBytes)
   })
 }
+
+test('a ticket whose renewal interval no timer can hold is malformed', () => {
+  const handlers = new Map<string, Parameters<GatewayPeers['handle']>[1]>()
+  const peers = { handle: (method, handler) => void handlers.set(method, handler) } as GatewayPeers
+  const queues = new WaitQueues(createNodeClock(), peers)
+  for (const renewMs of [-5_000, 2 ** 40]) {
+    const ticket = [1, 0, 0, renewMs, 'list', 0, ['key']]
+    assert.throws(() => handlers.get('enqueue')?.(ticket, PEER), MalformedBytes)
+  }
+  assert.ok(queues.isEmpty)
+})

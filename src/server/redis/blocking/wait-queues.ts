@@ -5,6 +5,7 @@
  * A wake is only a hint to try again; the pop itself is an ordinary write. Gateways renew their tickets and then check the keys,
  * so a lost ticket or wake delays a client but never loses data.
  */
+import { MalformedBytes } from '../../../base/byte-reader.ts'
 import type { ByteString } from '../../../base/bytes.ts'
 import type { ReplicaId } from '../../../base/ids.ts'
 import type { MachineEvent } from '../../../base/machine.ts'
@@ -13,6 +14,8 @@ import { asList, asNumber, asText, type GatewayPeers } from '../gateway-peers.ts
 
 /** Beyond the time after which the gateway says that it renews. */
 const GRACE_MS = 1_000
+/** A gateway asks for about a millisecond per blocked client. */
+const RENEW_MS_MAX = 24 * 3_600_000
 const KEY_REMOVED: ReadonlySet<string> = new Set(['del', 'expired', 'rename_from', 'move_from'])
 
 type Ticket = {
@@ -38,6 +41,7 @@ export class WaitQueues {
   constructor(clock: Clock, peers: GatewayPeers) {
     this.#peers = peers
     peers.handle('enqueue', ([id, startMs, ageMs, renewMs, label, database, keys], gateway) => {
+      const lifetimeMs = asRenewMs(asNumber(renewMs)) + GRACE_MS
       const names = new Set(asList(keys).map((key) => nameOf(asNumber(database), asText(key))))
       const fresh = {
         gateway,
@@ -53,7 +57,7 @@ export class WaitQueues {
         known?.startMs === fresh.startMs ? known : this.#add({ ...fresh, isWoken: false, expiry: null })
       ticket.isWoken = false
       ticket.expiry?.cancel()
-      ticket.expiry = clock.setTimer(asNumber(renewMs) + GRACE_MS, () => this.#remove(ticket, true))
+      ticket.expiry = clock.setTimer(lifetimeMs, () => this.#remove(ticket, true))
       return 1
     })
     peers.handle('leave', ([id, mayPassOn], gateway) => {
@@ -120,6 +124,11 @@ export class WaitQueues {
       if (mayPassOn && ticket.isWoken) this.#wakeFirst(queue)
     }
   }
+}
+
+function asRenewMs(value: number): number {
+  if (!(value >= 0 && value <= RENEW_MS_MAX)) throw new MalformedBytes('renewal interval out of range')
+  return value
 }
 
 function nameOf(scope: number, name: string | number): string {
