@@ -1,21 +1,15 @@
 /**
- * Holdfast beside the stores that people would take instead, on this machine, in one run:
+ * Compares Holdfast's keys with Redis, Kvrocks and etcd; bench/README.md lists the flags.
  *
- *   npm run bench -- [--rounds 5] [--seconds 2] [--keys 100000] [--quick] [--only holdfast-1,etcd-1]
- *                    [--tests set,get] [--json FILE] [--write]
- *
- * The stores are loaded one at a time, round by round, so that a machine that grows slower grows
- * slower for all; who comes first changes with the round. Clusters of three are stopped while
- * another store is measured, single servers run on. Figures are medians with their range, ratios
- * are of figures of the same round. Any error reply, or a value that is
- * not there, ends the run: a rate of errors is not a rate.
+ * Stores take turns in rotating order, so a host that slows down affects all of them. Clusters of three are suspended
+ * while another store is measured. Ratios are computed within a round. An error reply or a missing value ends the run.
  */
 import { execFileSync } from 'node:child_process'
-import { readFileSync, writeFileSync } from 'node:fs'
-import { cpus, loadavg, release, totalmem } from 'node:os'
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import type { LoadTest } from '../src/cli/bench/resp-requests.ts'
+import { choose } from './choose.ts'
 import { type CrossCheck, crossCheck } from './cross-check.ts'
 import { type DiskRate, measureDisk } from './disk-rate.ts'
 import { etcdVersion } from './etcd-server.ts'
@@ -23,11 +17,12 @@ import { IdleClusters } from './idle-clusters.ts'
 import { LoadClient } from './load/load-client.ts'
 import type { LoadFigures } from './load/load-task.ts'
 import { cpuMicroseconds } from './process-usage.ts'
-import { placeBetweenMarkers, type Report, renderReport } from './report.ts'
+import { type KeyRun, renderReport } from './report.ts'
+import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from './results.ts'
 import { Rounds } from './rounds.ts'
 import { SUBJECT_NAMES, type Subject, type SubjectName, startSubjects } from './subjects.ts'
 
-const PAGE = new URL('../docs/performance.md', import.meta.url)
+const KVROCKS = join(import.meta.dirname, '../.programs/kvrocks/bin/kvrocks')
 const TESTS = ['set', 'get', 'incr', 'hset'] as const
 const PIPELINES = [1, 16] as const
 const CLIENTS = 50
@@ -46,12 +41,11 @@ type Settings = {
   readonly keys: number
   readonly only: readonly SubjectName[]
   readonly tests: readonly LoadTest[]
-  readonly json: string | undefined
-  readonly writes: boolean
+  readonly results: string
 }
 
 async function main(settings: Settings): Promise<void> {
-  const loadBefore = loadavg()
+  const record = startRun(settings.only.flatMap((name) => settings.tests.map((test) => `${name} ${test}`)))
   const { subjects, stop } = await startSubjects(settings.only)
   const client = new LoadClient()
   try {
@@ -69,22 +63,26 @@ async function main(settings: Settings): Promise<void> {
         ...(await crossCheck(subject, PIPELINES, rounds, { ...common, measureMs: settings.measureMs })),
       )
     }
-    const report: Report = {
-      circumstances: circumstances(settings, subjects, loadBefore),
-      subjects: subjects.map(({ name }) => name),
+    const run: KeyRun = {
+      ...record,
+      peers: peerVersions(subjects),
+      load: `${CLIENTS} connections, ${VALUE_BYTES}-byte values, ${settings.keys.toLocaleString('en-US')} keys, ${settings.rounds} rounds of ${settings.measureMs / 1_000} s`,
+      subjects: settings.only,
       loads: loadsOf(settings),
       disk,
       idleCpuMs,
       crossChecks,
+      rounds: rounds.toJSON(),
     }
-    publish(report, rounds, settings)
+    process.stdout.write(renderReport(run))
+    say(`saved in ${saveRun(settings.results, 'keys', run)}`)
   } finally {
     client.close()
     await stop()
   }
 }
 
-function loadsOf({ tests }: Settings): Report['loads'] {
+function loadsOf({ tests }: Settings): KeyRun['loads'] {
   return tests.flatMap((test) => PIPELINES.map((pipeline) => ({ test, pipeline })))
 }
 
@@ -142,7 +140,7 @@ async function measure(
   })
 }
 
-async function measureIdle(subjects: readonly Subject[]): Promise<Report['idleCpuMs']> {
+async function measureIdle(subjects: readonly Subject[]): Promise<KeyRun['idleCpuMs']> {
   say(`what each uses without load, in ${IDLE_MS / 1_000} s`)
   await sleep(SETTLE_MS)
   const before = subjects.map(({ pids }) => cpuMicroseconds(pids))
@@ -172,38 +170,15 @@ async function fill(client: LoadClient, subject: Subject, { keys }: Settings): P
   })
 }
 
-function circumstances(
-  settings: Settings,
-  subjects: readonly Subject[],
-  loadBefore: readonly number[],
-): Report['circumstances'] {
-  const [processor] = cpus()
-  const load = (values: readonly number[]): string => values.map((value) => value.toFixed(1)).join(' ')
-  const uses = (part: string): boolean => subjects.some(({ name }) => name.startsWith(part))
-  const redis = (): string =>
-    /v=(\S+)/.exec(execFileSync('redis-server', ['--version'], { encoding: 'utf8' }))?.[1] ?? ''
-  const rows: (readonly [string, string])[] = [
-    [
-      'machine',
-      `${cpus().length} × ${processor?.model.trim()}, ${Math.round(totalmem() / 2 ** 30)} GiB, Linux ${release()}`,
-    ],
-    ['load average before, after', `${load(loadBefore)}, ${load(loadavg())}`],
-    ['Node', process.version],
-    ...(uses('redis') ? [['redis-server', redis()] as const] : []),
-    ...(uses('etcd') ? [['etcd', etcdVersion() ?? ''] as const] : []),
-    [
-      'load',
-      `${CLIENTS} connections, values of ${VALUE_BYTES} bytes, ${settings.keys} keys at random, ${settings.measureMs} ms each after a warm-up of ${settings.measureMs * WARM_UP_PART} ms, ${settings.rounds} rounds`,
-    ],
+function peerVersions(subjects: readonly Subject[]): readonly string[] {
+  const uses = (prefix: string): boolean => subjects.some(({ name }) => name.startsWith(prefix))
+  const versionOf = (program: string): string =>
+    /\d+\.\d+\.\d+/.exec(execFileSync(program, ['--version'], { encoding: 'utf8' }))?.[0] ?? ''
+  return [
+    ...(uses('redis') ? [`Redis ${versionOf('redis-server')}`] : []),
+    ...(uses('kvrocks') ? [`Kvrocks ${versionOf(KVROCKS)}`] : []),
+    ...(uses('etcd') ? [`etcd ${etcdVersion() ?? ''}`] : []),
   ]
-  return rows
-}
-
-function publish(report: Report, rounds: Rounds, { json, writes }: Settings): void {
-  const text = renderReport(report, rounds)
-  process.stdout.write(text)
-  if (json !== undefined) writeFileSync(json, `${JSON.stringify({ ...report, rounds }, null, 1)}\n`)
-  if (writes) writeFileSync(PAGE, placeBetweenMarkers(readFileSync(PAGE, 'utf8'), text))
 }
 
 function say(what: string): void {
@@ -219,8 +194,7 @@ function readSettings(): Settings {
       quick: { type: 'boolean', default: false },
       only: { type: 'string', default: SUBJECT_NAMES.join(',') },
       tests: { type: 'string', default: TESTS.join(',') },
-      json: { type: 'string' },
-      write: { type: 'boolean', default: false },
+      results: { type: 'string' },
     },
   })
   const { quick } = values
@@ -228,10 +202,9 @@ function readSettings(): Settings {
     rounds: positive('rounds', values.rounds),
     measureMs: positive('seconds', values.seconds ?? (quick ? '0.5' : '2')) * 1_000,
     keys: positive('keys', values.keys ?? (quick ? '10000' : '100000')),
-    only: choose('only', values.only, SUBJECT_NAMES),
-    tests: choose('tests', values.tests, TESTS),
-    json: values.json,
-    writes: values.write,
+    only: choose('--only', values.only, SUBJECT_NAMES),
+    tests: choose('--tests', values.tests, TESTS),
+    results: values.results ?? (quick ? SMOKE_RESULTS : RESULTS),
   }
 }
 
@@ -239,17 +212,6 @@ function positive(name: string, text: string): number {
   const value = Number(text)
   if (!(value > 0)) throw new Error(`--${name} ${text}: it must be a number above 0`)
   return value
-}
-
-function choose<const Choice extends string>(
-  name: string,
-  text: string,
-  all: readonly Choice[],
-): readonly Choice[] {
-  const words = text.split(',')
-  const unknown = words.find((word) => !all.some((each) => each === word))
-  if (unknown !== undefined) throw new Error(`--${name} ${unknown}: there is only ${all.join(', ')}`)
-  return all.filter((each) => words.includes(each))
 }
 
 await main(readSettings())

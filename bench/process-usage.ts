@@ -1,6 +1,6 @@
-/** What processes have used, from Linux' /proc: processor time to 10 ms, resident memory. A process that is gone is an error. */
+/** CPU time (to 10 ms) and resident memory of processes, from Linux's /proc. A process that has exited is an error. */
 import assert from 'node:assert/strict'
-import { readFileSync } from 'node:fs'
+import { readdirSync, readFileSync } from 'node:fs'
 
 /** USER_HZ: the same on every platform that Node supports under Linux. */
 const TICKS_PER_SECOND = 100
@@ -8,14 +8,42 @@ const MICROSECONDS_PER_TICK = 1_000_000 / TICKS_PER_SECOND
 /** utime, stime, and of children that have ended: cutime, cstime; counted behind the name, which may have spaces. */
 const FIRST_TIME_FIELD = 11
 const TIME_FIELDS = 4
+const PARENT_FIELD = 1
 
 /** User and system time of all of them together. */
 export function cpuMicroseconds(pids: readonly number[]): number {
-  return pids.reduce((sum, pid) => sum + ticksOf(pid) * MICROSECONDS_PER_TICK, 0)
+  return pids.reduce((sum, pid) => sum + ticksIn(statFields(pid)) * MICROSECONDS_PER_TICK, 0)
 }
 
 export function residentMib(pids: readonly number[]): number {
   return pids.reduce((sum, pid) => sum + memoryMib(pid, 'VmRSS'), 0)
+}
+
+/** CPU time of a server with a process per connection: the parent, its children, and those that it has reaped. */
+export function familyCpuMicroseconds(parent: number): number {
+  const fields = [statFields(parent), ...readChildren(parent, statFields)]
+  return fields.reduce((sum, one) => sum + ticksIn(one) * MICROSECONDS_PER_TICK, 0)
+}
+
+/** The sum of PSS, which counts once the memory that a parent and its children share. */
+export function familyMib(parent: number): number {
+  const pssMib = (pid: number): number =>
+    Number(/^Pss:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${pid}/smaps_rollup`, 'utf8'))?.[1] ?? 0) / 1_024
+  return readChildren(parent, pssMib).reduce((sum, mib) => sum + mib, pssMib(parent))
+}
+
+/** Skips processes that exit during the scan. */
+function readChildren<Value>(parent: number, read: (pid: number) => Value): Value[] {
+  const pids = readdirSync('/proc').map(Number).filter(Number.isInteger)
+  return pids.flatMap((pid) => {
+    try {
+      return Number(statFields(pid)[PARENT_FIELD]) === parent ? [read(pid)] : []
+    } catch (error) {
+      const { code } = error as NodeJS.ErrnoException
+      if (code === 'ENOENT' || code === 'ESRCH') return []
+      throw error
+    }
+  })
 }
 
 /** The most that was ever resident. */
@@ -29,9 +57,12 @@ function memoryMib(pid: number, what: 'VmRSS' | 'VmHWM'): number {
   return Number(found[1]) / 1_024
 }
 
-function ticksOf(pid: number): number {
+function statFields(pid: number): readonly string[] {
   const text = readFileSync(`/proc/${pid}/stat`, 'utf8')
-  const fields = text.slice(text.lastIndexOf(')') + 2).split(' ')
+  return text.slice(text.lastIndexOf(')') + 2).split(' ')
+}
+
+function ticksIn(fields: readonly string[]): number {
   const times = fields.slice(FIRST_TIME_FIELD, FIRST_TIME_FIELD + TIME_FIELDS).map(Number)
   assert(times.length === TIME_FIELDS && times.every(Number.isSafeInteger))
   return times.reduce((sum, ticks) => sum + ticks, 0)

@@ -20,8 +20,9 @@ import { measureDisk } from './disk-rate.ts'
 import { runJobs, useExactTrimming } from './load/bullmq-load.ts'
 import { LoadClient } from './load/load-client.ts'
 import { CONNECTION, type LoadTask } from './load/load-task.ts'
-import { spread, table } from './report.ts'
+import { spread, table } from './markdown.ts'
 import { summarize } from './rounds.ts'
+import { startKvrocks } from './subjects.ts'
 
 const CLIENTS = 50
 const PIPELINES = [1, 16] as const
@@ -124,8 +125,7 @@ function rowOf([name, perRound]: [string, number[][]]): string[] {
 }
 
 const cluster = await startCluster({ nodes: 1 })
-// A worker blocks during a sync, so the default of 8 workers would limit group commit to 8 writes.
-const kvrocks = await startPeer('kvrocks', { 'rocksdb.write_options.sync': 'yes', workers: '64' })
+const kvrocks = await startKvrocks()
 const redis = await startPeer('redis-7.2', { appendonly: 'yes', appendfsync: 'always' })
 const client = new LoadClient()
 try {

@@ -1,56 +1,68 @@
-/** The tables of `npm run bench`, in Markdown, and their place in docs/performance.md. */
-import assert from 'node:assert/strict'
+/** The results of `npm run bench` in Markdown: every table for the terminal, and a summary for the performance page. */
 import type { LoadTest } from '../src/cli/bench/resp-requests.ts'
 import type { CrossCheck } from './cross-check.ts'
 import type { DiskRate } from './disk-rate.ts'
-import { type Cell, type Figure, type Rounds, type Summary, summarize } from './rounds.ts'
-import { SUBJECTS, type SubjectName } from './subjects.ts'
-import { TARGETS, type Target } from './targets.ts'
+import { DASH, short, spread, table } from './markdown.ts'
+import type { RunRecord } from './results.ts'
+import { type Cell, type Figure, Rounds, type SavedRounds, summarize } from './rounds.ts'
+import { SUBJECT_NAMES, SUBJECTS, type SubjectName } from './subjects.ts'
+import { keyTargets, targetTable } from './targets.ts'
 
-export type Report = {
-  /** Machine, versions, settings: each a name and what it is. */
-  readonly circumstances: readonly (readonly [name: string, value: string])[]
+export type KeyRun = RunRecord & {
+  /** Names and versions. */
+  readonly peers: readonly string[]
+  readonly load: string
   readonly subjects: readonly SubjectName[]
   readonly loads: readonly { readonly test: LoadTest; readonly pipeline: number }[]
   readonly disk: readonly DiskRate[]
-  /** Milliseconds of processor time in a second without load. */
+  /** CPU time per second without load. */
   readonly idleCpuMs: Readonly<Partial<Record<SubjectName, number>>>
   readonly crossChecks: readonly CrossCheck[]
+  readonly rounds: SavedRounds
 }
 
-const BEGIN = '<!-- bench:begin: written by npm run bench -- --write -->'
-const END = '<!-- bench:end -->'
-const DASH = '–'
-
-export function renderReport(report: Report, rounds: Rounds): string {
+export function renderReport(run: KeyRun): string {
+  const rounds = new Rounds(run.rounds)
   return [
-    table(['Environment', ''], report.circumstances),
-    diskLine(report.disk),
+    describeRun(run),
     table(
       ['store', 'durability of an acknowledged write', 'idle CPU, ms/s'],
-      report.subjects.map((name) => [name, SUBJECTS[name], report.idleCpuMs[name]?.toFixed(1) ?? DASH]),
+      run.subjects.map((name) => [name, SUBJECTS[name], run.idleCpuMs[name]?.toFixed(1) ?? DASH]),
     ),
-    ...report.loads.map((load) => loadTable(load, report.subjects, rounds)),
-    targetTable(rounds),
-    crossCheckTable(report.crossChecks, rounds),
+    ...run.loads.map((load) => loadTable(load, run.subjects, rounds)),
+    targetTable(keyTargets([rounds]).filter(({ measured }) => measured !== null)),
+    crossCheckTable(run.crossChecks, rounds),
   ]
     .filter((part) => part !== '')
     .join('\n')
 }
 
-/** The page with the text between its markers replaced. */
-export function placeBetweenMarkers(page: string, text: string): string {
-  const begin = page.indexOf(BEGIN)
-  const end = page.indexOf(END)
-  assert(begin !== -1 && end > begin, `the page needs the lines ${BEGIN} and ${END}`)
-  return `${page.slice(0, begin + BEGIN.length)}\n\n${text}\n${page.slice(end)}`
+/** SET and GET of each store, from the newest run that has the store. */
+export function renderKeySummary(runs: readonly KeyRun[]): string {
+  const columns = [
+    ['SET/s', 'set', 1, 'requestsPerSecond'],
+    ['SET/s, pipeline 16', 'set', 16, 'requestsPerSecond'],
+    ['GET/s', 'get', 1, 'requestsPerSecond'],
+    ['GET/s, pipeline 16', 'get', 16, 'requestsPerSecond'],
+    ['SET p99, ms', 'set', 1, 'p99Ms'],
+    ['SET CPU time, µs', 'set', 1, 'cpuUsPerRequest'],
+    ['RSS, MiB', 'set', 16, 'residentMib'],
+  ] as const
+  const rows = SUBJECT_NAMES.flatMap((subject) => {
+    const run = runs.findLast(({ subjects }) => subjects.includes(subject))
+    if (run === undefined) return []
+    const rounds = new Rounds(run.rounds)
+    const cells = columns.map(([, test, pipeline, figure]) =>
+      short(rounds.summary({ subject, test, pipeline }, figure)?.median ?? null),
+    )
+    return [[`\`${subject}\``, ...cells]]
+  })
+  return [table(['Store', ...columns.map(([title]) => title)], rows), ...runs.map(describeRun)].join('\n')
 }
 
-function diskLine(disk: readonly DiskRate[]): string {
-  const rate = summarize(disk.map(({ syncsPerSecond }) => syncsPerSecond))
-  const p50 = summarize(disk.map(({ p50Us }) => p50Us))
-  const p99 = summarize(disk.map(({ p99Us }) => p99Us))
-  return `Disk baseline (128-byte append and fdatasync, measured each round): ${spread(rate, 0)} syncs/s, p50 ${p50.median.toFixed(0)} µs, p99 ${p99.median.toFixed(0)} µs.\n`
+function describeRun({ peers, load, disk }: KeyRun): string {
+  const syncs = summarize(disk.map(({ syncsPerSecond }) => syncsPerSecond)).median
+  return `Measured with ${[...peers, load].join(', ')}, on a disk that sustained ${short(syncs)} syncs/s.\n`
 }
 
 function loadTable(
@@ -80,33 +92,6 @@ function loadTable(
   return rows.length === 0 ? '' : heading + table(headings, rows)
 }
 
-function targetTable(rounds: Rounds): string {
-  const rows = TARGETS.flatMap((target) => {
-    const { cell, against, figure, better, floor, stretch } = target
-    const found = against === null ? rounds.summary(cell, figure) : rounds.ratio(cell, against, figure)
-    if (found === null) return []
-    const sign = better === 'higher' ? '≥' : '≤'
-    return [
-      [
-        target.what,
-        String(cell.pipeline),
-        `${sign} ${floor}`,
-        `${sign} ${stretch}`,
-        spread(found, 2),
-        verdict(target, found.median),
-      ],
-    ]
-  })
-  if (rows.length === 0) return ''
-  const headings = ['target', 'pipeline', 'floor', 'stretch', 'measured', '']
-  return `### Targets\n\n${table(headings, rows)}`
-}
-
-function verdict({ better, floor, stretch }: Target, value: number): string {
-  const reaches = (limit: number): boolean => (better === 'higher' ? value >= limit : value <= limit)
-  return reaches(stretch) ? 'stretch met' : reaches(floor) ? 'met' : '**missed**'
-}
-
 function crossCheckTable(checks: readonly CrossCheck[], rounds: Rounds): string {
   if (checks.length === 0) return ''
   const rows = checks.map(({ cell, client, requestsPerSecond, p50Ms, p99Ms, cpuUsPerRequest }) => {
@@ -133,15 +118,4 @@ function crossCheckTable(checks: readonly CrossCheck[], rounds: Rounds): string 
     'server CPU, µs/request',
   ]
   return `### Cross-check with the Redis and etcd benchmark clients\n\n${table(headings, rows)}`
-}
-
-export function spread(summary: Summary | null, digits: number): string {
-  if (summary === null) return DASH
-  const show = (value: number): string => value.toFixed(digits)
-  return `${show(summary.median)} (${show(summary.min)}–${show(summary.max)})`
-}
-
-export function table(headings: readonly string[], rows: readonly (readonly string[])[]): string {
-  const line = (cells: readonly string[]): string => `| ${cells.join(' | ')} |\n`
-  return line(headings) + `|${'---|'.repeat(headings.length)}\n` + rows.map(line).join('')
 }

@@ -8,15 +8,23 @@ export type Cell = { readonly subject: SubjectName; readonly test: LoadTest; rea
 export type Figure = 'requestsPerSecond' | 'p50Ms' | 'p99Ms' | 'maxMs' | 'cpuUsPerRequest' | 'residentMib'
 export type Summary = { readonly median: number; readonly min: number; readonly max: number }
 
+export type RoundFigures = Pick<LoadFigures, Figure>
+export type SavedRounds = Readonly<Record<string, readonly RoundFigures[]>>
+
 export class Rounds {
-  readonly #figures = new Map<string, LoadFigures[]>()
+  readonly #figures: Map<string, readonly RoundFigures[]>
+
+  constructor(saved: SavedRounds = {}) {
+    this.#figures = new Map(Object.entries(saved))
+  }
 
   /** Rounds come in their order, each cell once in each. */
-  add(cell: Cell, figures: LoadFigures): void {
-    const key = keyOf(cell)
-    const known = this.#figures.get(key)
-    if (known === undefined) this.#figures.set(key, [figures])
-    else known.push(figures)
+  add(
+    cell: Cell,
+    { requestsPerSecond, p50Ms, p99Ms, maxMs, cpuUsPerRequest, residentMib }: RoundFigures,
+  ): void {
+    const figures = { requestsPerSecond, p50Ms, p99Ms, maxMs, cpuUsPerRequest, residentMib }
+    this.#figures.set(keyOf(cell), [...(this.#figures.get(keyOf(cell)) ?? []), figures])
   }
 
   /** Null when the cell was not measured. */
@@ -31,7 +39,7 @@ export class Rounds {
     const theirs = this.#figures.get(keyOf({ ...cell, subject: against }))
     if (ours === undefined || theirs === undefined) return null
     assert.equal(ours.length, theirs.length)
-    return summarize(ours.map((figures, round) => figures[figure] / (theirs[round] as LoadFigures)[figure]))
+    return summarize(ours.map((figures, round) => figures[figure] / (theirs[round] as RoundFigures)[figure]))
   }
 
   /** The longest latency of all rounds. */
@@ -40,7 +48,7 @@ export class Rounds {
     return found === undefined ? null : Math.max(...found.map(({ maxMs }) => maxMs))
   }
 
-  toJSON(): Readonly<Record<string, readonly LoadFigures[]>> {
+  toJSON(): SavedRounds {
     return Object.fromEntries(this.#figures)
   }
 }

@@ -3,8 +3,9 @@ import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Fence, LoadTest } from '../src/cli/bench/resp-requests.ts'
-import { redisServerMissing, startRedisServer } from '../test/differential/redis-server.ts'
+import { type RunningRedis, redisServerMissing, startRedisServer } from '../test/differential/redis-server.ts'
 import { startCluster } from '../test/nemesis/real-cluster.ts'
+import { startPeer } from '../test/redis-libraries/peer-servers.ts'
 import { etcdMissing, startEtcd } from './etcd-server.ts'
 
 type Address = { readonly host: string; readonly port: number }
@@ -29,6 +30,7 @@ export const SUBJECTS = {
   'redis-always': 'redis-server, `appendfsync always`: on one disk',
   'redis-wait-1':
     'redis-server with two replicas, all `appendfsync always`, `WAIT 1` after each batch of writes: on one disk and in memory on a replica; a failover may still lose it',
+  kvrocks: 'Kvrocks with a synced WAL and 64 workers: on one disk',
   'etcd-1': 'etcd, one member, default settings: on one disk; reads are linearizable',
   'etcd-3': 'etcd, three members, through the leader: on two of three disks; reads are linearizable',
   'holdfast-1': 'Holdfast, one node: on one disk; reads are linearizable',
@@ -52,9 +54,13 @@ type Started = { readonly subjects: readonly Subject[]; readonly stop: () => Pro
 type Starter = { readonly names: readonly SubjectName[]; readonly start: () => Promise<Started> }
 
 const STARTERS: readonly Starter[] = [
-  { names: ['redis-memory'], start: () => startRedis('redis-memory', []) },
-  { names: ['redis-always'], start: () => startRedis('redis-always', DURABLE) },
+  { names: ['redis-memory'], start: async () => singleServer('redis-memory', await startRedisServer()) },
+  {
+    names: ['redis-always'],
+    start: async () => singleServer('redis-always', await startRedisServer(DURABLE)),
+  },
   { names: ['redis-wait-1'], start: startReplicatedRedis },
+  { names: ['kvrocks'], start: async () => singleServer('kvrocks', await startKvrocks()) },
   { names: ['etcd-1'], start: () => startOneEtcd('etcd-1', 1) },
   { names: ['etcd-3'], start: () => startOneEtcd('etcd-3', 3) },
   { names: ['holdfast-1'], start: startOneNode },
@@ -85,8 +91,12 @@ export async function startSubjects(wanted: readonly SubjectName[]): Promise<Sta
   return { subjects, stop }
 }
 
-async function startRedis(name: SubjectName, flags: readonly string[]): Promise<Started> {
-  const server = await startRedisServer(flags)
+/** A worker blocks during a sync, so the default of 8 workers would limit group commit to 8 writes. */
+export function startKvrocks(): Promise<RunningRedis> {
+  return startPeer('kvrocks', { 'rocksdb.write_options.sync': 'yes', workers: '64' })
+}
+
+function singleServer(name: SubjectName, server: RunningRedis): Started {
   const subject: Subject = {
     name,
     protocol: 'redis',

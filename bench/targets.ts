@@ -1,95 +1,71 @@
-/** What Holdfast is to reach beside the others, fixed before it was built; printed with what was measured, met or not. */
-import type { Cell, Figure } from './rounds.ts'
+/** The targets for keys, and the table that gives the verdict on any target. */
+import { short, table } from './markdown.ts'
+import type { Cell, Figure, Rounds } from './rounds.ts'
 import type { SubjectName } from './subjects.ts'
+
+export type Bound = readonly ['≥' | '≤', number]
 
 export type Target = {
   readonly what: string
-  readonly cell: Cell
-  /** The figure is divided by that of the other; null: the figure itself counts. */
-  readonly against: SubjectName | null
-  readonly figure: Figure
-  readonly better: 'higher' | 'lower'
-  readonly floor: number
-  readonly stretch: number
+  readonly bound: Bound
+  readonly measured: number | null
+  /** Why there is no measurement, if that is Holdfast's fault. The target then counts as missed. */
+  readonly failure?: string
 }
 
-const one = (test: 'set' | 'get', pipeline: number): Cell => ({ subject: 'holdfast-1', test, pipeline })
-const three = (test: 'set' | 'get', pipeline: number): Cell => ({ subject: 'holdfast-3', test, pipeline })
-const faster = { figure: 'requestsPerSecond', better: 'higher' } as const
-
-export const TARGETS: readonly Target[] = [
-  {
-    ...faster,
-    what: 'SET, rate, one node / redis-always',
-    cell: one('set', 1),
-    against: 'redis-always',
-    floor: 0.45,
-    stretch: 0.7,
-  },
-  {
-    ...faster,
-    what: 'SET, rate, one node / redis-always',
-    cell: one('set', 16),
-    against: 'redis-always',
-    floor: 0.5,
-    stretch: 0.8,
-  },
-  {
-    ...faster,
-    what: 'SET, rate, three nodes / etcd-3',
-    cell: three('set', 1),
-    against: 'etcd-3',
-    floor: 2,
-    stretch: 3,
-  },
-  {
-    ...faster,
-    what: 'SET, rate, three nodes / etcd-3',
-    cell: three('set', 16),
-    against: 'etcd-3',
-    floor: 10,
-    stretch: 17,
-  },
-  {
-    ...faster,
-    what: 'SET, rate, three nodes / redis-wait-1',
-    cell: three('set', 1),
-    against: 'redis-wait-1',
-    floor: 0.6,
-    stretch: 0.9,
-  },
-  {
-    what: 'SET, server CPU, three nodes / etcd-3',
-    cell: three('set', 1),
-    against: 'etcd-3',
-    figure: 'cpuUsPerRequest',
-    better: 'lower',
-    floor: 0.7,
-    stretch: 0.45,
-  },
-  {
-    what: 'SET, p99 in ms, three nodes',
-    cell: three('set', 1),
-    against: null,
-    figure: 'p99Ms',
-    better: 'lower',
-    floor: 15,
-    stretch: 6,
-  },
-  {
-    ...faster,
-    what: 'GET, rate, one node / redis-memory',
-    cell: one('get', 1),
-    against: 'redis-memory',
-    floor: 0.7,
-    stretch: 0.9,
-  },
-  {
-    ...faster,
-    what: 'GET, rate, one node / redis-memory',
-    cell: one('get', 16),
-    against: 'redis-memory',
-    floor: 0.5,
-    stretch: 0.7,
-  },
+type KeyTarget = readonly [
+  what: string,
+  cell: Cell,
+  against: SubjectName | null,
+  figure: Figure,
+  bound: Bound,
 ]
+
+const one = (test: 'set' | 'get', pipeline: number): Cell => ({ subject: 'holdfast-1', test, pipeline })
+const three = (pipeline: number): Cell => ({ subject: 'holdfast-3', test: 'set', pipeline })
+const RATE = 'requestsPerSecond'
+
+const KEY_TARGETS: readonly KeyTarget[] = [
+  ['SET/s ÷ Kvrocks', one('set', 1), 'kvrocks', RATE, ['≥', 2]],
+  ['SET/s ÷ Kvrocks', one('set', 16), 'kvrocks', RATE, ['≥', 2]],
+  ['GET/s ÷ Kvrocks', one('get', 1), 'kvrocks', RATE, ['≥', 1.2]],
+  ['GET/s ÷ Kvrocks', one('get', 16), 'kvrocks', RATE, ['≥', 1.2]],
+  ['SET/s ÷ Redis `always`', one('set', 1), 'redis-always', RATE, ['≥', 0.6]],
+  ['SET/s ÷ Redis `always`', one('set', 16), 'redis-always', RATE, ['≥', 0.6]],
+  ['GET/s ÷ Redis in memory', one('get', 1), 'redis-memory', RATE, ['≥', 0.7]],
+  ['GET/s ÷ Redis in memory', one('get', 16), 'redis-memory', RATE, ['≥', 0.5]],
+  ['Three nodes: SET/s ÷ etcd', three(1), 'etcd-3', RATE, ['≥', 2]],
+  ['Three nodes: SET/s ÷ etcd', three(16), 'etcd-3', RATE, ['≥', 10]],
+  ['Three nodes: SET/s ÷ Redis with `WAIT 1`', three(1), 'redis-wait-1', RATE, ['≥', 0.6]],
+  ['Three nodes: CPU time per SET ÷ etcd', three(1), 'etcd-3', 'cpuUsPerRequest', ['≤', 0.7]],
+  ['Three nodes: SET p99, ms', three(1), null, 'p99Ms', ['≤', 15]],
+]
+
+/** Each target is judged by the newest run that measured it. */
+export function keyTargets(runs: readonly Rounds[]): readonly Target[] {
+  return KEY_TARGETS.map(([what, cell, against, figure, bound]) => {
+    const found = runs.map((run) =>
+      against === null ? run.summary(cell, figure) : run.ratio(cell, against, figure),
+    )
+    return {
+      what: cell.pipeline === 1 ? what : `${what}, pipeline ${cell.pipeline}`,
+      bound,
+      measured: found.findLast((summary) => summary !== null)?.median ?? null,
+    }
+  })
+}
+
+export function targetTable(targets: readonly Target[]): string {
+  const rows = targets.map((target) => [
+    target.what,
+    target.bound.join(' '),
+    target.failure ?? short(target.measured),
+    verdict(target),
+  ])
+  return table(['Measure', 'Target', 'Measured', 'Verdict'], rows)
+}
+
+function verdict({ bound: [sign, limit], measured, failure }: Target): string {
+  if (measured === null) return failure === undefined ? 'not measured' : '**missed**'
+  return (sign === '≥' ? measured >= limit : measured <= limit) ? 'met' : '**missed**'
+}

@@ -7,6 +7,7 @@ cd "$(dirname "$0")/.."
 declare -A specs=(
   [helm]='kubernetes-helm'
   [kvrocks]='kvrocks'
+  [pgvector]='postgresql=18 pgvector=0.8.1'
   [redis-6.2]='redis-server=6.2'
   [redis-7.2]='redis-server=7.2'
   [redis-8]='redis-server=8'
@@ -21,6 +22,7 @@ for name in "$@"; do
   prefix="$PWD/.programs/$name"
   [ ! -e "$prefix/.installed" ] || continue
   echo "setup: installing ${specs[$name]}"
-  micromamba create --yes --quiet --prefix "$prefix" --override-channels --channel conda-forge "${specs[$name]}" >/dev/null
+  read -ra packages <<<"${specs[$name]}"
+  micromamba create --yes --quiet --prefix "$prefix" --override-channels --channel conda-forge "${packages[@]}" >/dev/null
   touch "$prefix/.installed"
 done

@@ -1,4 +1,4 @@
-/** The node of Holdfast that takes part: filled like the other stores, then started again, so that its memory is that of a node with these rows. */
+/** A single Holdfast node on free ports, which can be restarted on the same directory. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { readEndpoints } from '../../src/runtime/endpoints-file.ts'

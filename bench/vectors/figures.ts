@@ -1,67 +1,113 @@
-/** What a run has measured of the stores, round by round. */
+/** The results of a vector run, and the ratios between its stores. A ratio never combines two runs or two recall targets. */
+import type { RunRecord } from '../results.ts'
 import { summarize } from '../rounds.ts'
-import type { FilterName } from './data-set.ts'
-import type { BuildFigures } from './store.ts'
+import type { DataSetName } from './data-set.ts'
+import type { SearchCost } from './store-task.ts'
 import type { StoreName } from './stores.ts'
 
-/** Searches of one kind: whatever the store, the same question. */
-export type SearchKind = {
-  readonly filter: FilterName
-  /** The least share of the right rows that is asked for. */
-  readonly recall: number
-  /** At one time. */
-  readonly lanes: number
+const RECALL_TARGETS = [0.99, 0.98, 0.95, 0.9, 0.8, 0] as const
+
+export type BuildFigures = {
+  /** From the first insert until the store reports every row as indexed. */
+  readonly seconds: number
+  readonly cpuSeconds: number
+  /** How long the store stayed busy after the build and after its restart. */
+  readonly backgroundSeconds: number
+  /** A server's memory after the build, before the restart. */
+  readonly builtMib: number | null
 }
 
-export type SearchRound = {
-  readonly perSecond: number
-  readonly p50Ms: number
-  readonly p99Ms: number
-  /** Of the process that has the store in it, for each search. */
-  readonly cpuUs: number
-}
+export type SweepPoint = SearchCost & { readonly effort: number; readonly recall: number }
 
 export type SearchFigures = {
-  readonly store: StoreName
-  readonly kind: SearchKind
-  /** What the store looks at, the least with which it reaches the recall, and which recall that is. */
-  readonly effort: number
-  readonly recall: number
-  readonly rounds: SearchRound[]
+  /** With one client, by rising effort. */
+  readonly sweep: readonly SweepPoint[]
+  /** The recall target at which the rounds ran, with the lowest effort of the sweep that reaches it. */
+  readonly target: number
+  readonly rounds: { readonly one: SearchCost; readonly eight: SearchCost }[]
 }
 
-export class RunFigures {
-  readonly builds = new Map<StoreName, BuildFigures>()
-  readonly residentMib = new Map<StoreName, number>()
-  readonly searches: SearchFigures[] = []
+export type StoreFigures = {
+  readonly build: BuildFigures
+  memoryMib: number
+  readonly all: SearchFigures
+  readonly filtered?: SearchFigures
+}
 
-  find(store: StoreName, { filter, recall, lanes }: SearchKind): SearchFigures | null {
-    const isWanted = ({ store: name, kind }: SearchFigures): boolean =>
-      name === store && kind.filter === filter && kind.recall === recall && kind.lanes === lanes
-    return this.searches.find(isWanted) ?? null
-  }
+export type StoreOutcome = StoreFigures | { readonly failure: 'timeout' | 'error' }
 
-  /** Of the rounds; null: it was not measured. */
-  median(store: StoreName, kind: SearchKind, figure: keyof SearchRound): number | null {
-    const found = this.find(store, kind)
-    return found === null ? null : summarize(found.rounds.map((round) => round[figure])).median
-  }
+export type VectorRun = RunRecord & {
+  readonly rows: number
+  readonly timeoutSeconds: number
+  readonly stores: Partial<Record<StoreName, StoreOutcome>>
+}
 
-  /** Of figures of the same round. */
-  ratio(store: StoreName, against: StoreName, kind: SearchKind, figure: keyof SearchRound): number | null {
-    const ours = this.find(store, kind)
-    const theirs = this.find(against, kind)
-    if (ours === null || theirs === null) return null
-    return summarize(
-      ours.rounds.map((round, at) => round[figure] / (theirs.rounds[at] as SearchRound)[figure]),
-    ).median
-  }
+export type VectorResults = Readonly<Record<DataSetName, readonly VectorRun[]>>
 
-  toJSON(): object {
-    return {
-      builds: Object.fromEntries(this.builds),
-      residentMib: Object.fromEntries(this.residentMib),
-      searches: this.searches,
-    }
-  }
+export type Scope = 'all' | 'filtered'
+export type Measure = 'rateOne' | 'rateEight' | 'cpuUs' | 'buildSeconds' | 'memoryMib'
+
+/** The highest target that every sweep reaches. */
+export function commonTarget(sweeps: readonly (readonly SweepPoint[])[]): number {
+  return (
+    RECALL_TARGETS.find((target) => sweeps.every((sweep) => sweep.some(({ recall }) => recall >= target))) ??
+    0
+  )
+}
+
+/** The newest run that has all of these stores. */
+export function runWith(runs: readonly VectorRun[], ...stores: readonly StoreName[]): VectorRun | undefined {
+  return runs.findLast((run) => stores.every((store) => store in run.stores))
+}
+
+export function figuresOf(run: VectorRun | undefined, store: StoreName): StoreFigures | undefined {
+  const outcome = run?.stores[store]
+  return outcome === undefined || 'failure' in outcome ? undefined : outcome
+}
+
+export function targetOf(run: VectorRun | undefined, store: StoreName, scope: Scope): number | null {
+  return figuresOf(run, store)?.[scope]?.target ?? null
+}
+
+/** Why the newest run of a store has no figures; null if it has them, or if there is no such run. */
+export function failureOf(runs: readonly VectorRun[], store: StoreName): string | null {
+  const run = runWith(runs, store)
+  const outcome = run?.stores[store]
+  if (run === undefined || outcome === undefined || !('failure' in outcome)) return null
+  return outcome.failure === 'timeout' ? `timeout (${run.timeoutSeconds} s)` : 'failed'
+}
+
+/** The median of the rounds, or null if it was not measured. */
+export function medianOf(
+  runs: readonly VectorRun[],
+  store: StoreName,
+  scope: Scope,
+  measure: Measure,
+): number | null {
+  const values = samples(figuresOf(runWith(runs, store), store), scope, measure)
+  return values.length === 0 ? null : summarize(values).median
+}
+
+/** The median of the ratios within each round. */
+export function ratioOf(
+  runs: readonly VectorRun[],
+  store: StoreName,
+  peer: StoreName,
+  scope: Scope,
+  measure: Measure,
+): number | null {
+  const run = runWith(runs, store, peer)
+  const ours = samples(figuresOf(run, store), scope, measure)
+  const theirs = samples(figuresOf(run, peer), scope, measure)
+  const ratios = ours.slice(0, theirs.length).map((value, round) => value / (theirs[round] as number))
+  return ratios.length === 0 ? null : summarize(ratios).median
+}
+
+function samples(figures: StoreFigures | undefined, scope: Scope, measure: Measure): readonly number[] {
+  if (figures === undefined) return []
+  if (measure === 'buildSeconds') return scope === 'all' ? [figures.build.seconds] : []
+  if (measure === 'memoryMib') return scope === 'all' ? [figures.memoryMib] : []
+  return (figures[scope]?.rounds ?? []).map(
+    ({ one, eight }) => ({ rateOne: one.perSecond, rateEight: eight.perSecond, cpuUs: one.cpuUs })[measure],
+  )
 }

@@ -1,237 +1,183 @@
 /**
- * Holdfast's collections beside the vector stores that people would take instead, on this machine, in one run:
+ * Compares Holdfast with other vector stores on one data set; bench/README.md lists the flags.
  *
- *   npm run bench:vectors -- [--quick] [--peers DIRECTORY] [--only holdfast-encoded,lancedb] [--rows 60000] [--rounds 3]
- *                            [--seconds 2] [--profile DIRECTORY] [--json FILE] [--write]
- *
- * Every store is filled with the same pictures and asked the same questions. For each kind of search it looks at as little as
- * gives it the wanted recall; then the stores are loaded in turn, round by round. Holdfast is a process that is asked over gRPC;
- * the others are libraries within the process that asks them, as they are meant to be used.
+ * Each store builds its index alone and is swept for recall. The stores then take turns, round by round, at the highest
+ * recall target that all servers, or all libraries, reach. Results are saved after every round. A store that fails or
+ * misses the build timeout is recorded as such, and the others continue.
  */
 import assert from 'node:assert/strict'
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { loadavg, tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { numberOption } from '../../tools/number-option.ts'
-import { cpuMicroseconds, residentMib } from '../process-usage.ts'
-import { BenchNode } from './bench-node.ts'
-import { type DataSet, readDataSet, readTruth, recallOf, type Truth } from './data-set.ts'
-import { RunFigures, type SearchKind } from './figures.ts'
-import { placeInPage, renderFigures } from './report.ts'
-import type { Place } from './store.ts'
-import { StoreClient } from './store-client.ts'
-import { untilReady } from './stores/holdfast.ts'
-import { STORE_NAMES, type StoreName, storeNamed } from './stores.ts'
-import { SEARCH_KINDS } from './targets.ts'
+import { choose } from '../choose.ts'
+import { RESULTS, SMOKE_RESULTS, saveRun, startRun } from '../results.ts'
+import {
+  DATA_SET_NAMES,
+  DATA_SETS,
+  type DataSet,
+  type DataSetName,
+  prepareVectors,
+  QUERIES,
+  rawMib,
+} from './data-set.ts'
+import {
+  type BuildFigures,
+  commonTarget,
+  figuresOf,
+  type Scope,
+  type SearchFigures,
+  type SweepPoint,
+  type VectorRun,
+} from './figures.ts'
+import { readTruth, recallOf } from './ground-truth.ts'
+import { RunningStore } from './running-store.ts'
+import { CLIENTS_MAX } from './store.ts'
+import { BuildTimeout } from './store-client.ts'
+import type { SearchCost } from './store-task.ts'
+import { isLibrary, STORE_NAMES } from './stores.ts'
 
-const PAGE = new URL('../../docs/performance-vectors.md', import.meta.url)
-const WARM_UP_PART = 0.25
+/** Steps of √2, up to pgvector's maximum. */
+const EFFORTS = [10, 14, 20, 28, 40, 56, 80, 112, 160, 224, 320, 448, 640, 1_000] as const
+const SWEEP_RECALL_MAX = 0.997
 
-type Settings = {
-  readonly rows: number
-  readonly rounds: number
-  readonly measureMs: number
-  readonly only: readonly StoreName[]
-  readonly peers: string
-  readonly profile: string | undefined
-  readonly json: string | undefined
-  readonly writes: boolean
+const { values, positionals } = parseArgs({
+  allowPositionals: true,
+  options: {
+    only: { type: 'string', default: STORE_NAMES.join(',') },
+    rounds: { type: 'string', default: '3' },
+    seconds: { type: 'string', default: '1' },
+    timeout: { type: 'string', default: '600' },
+    rows: { type: 'string' },
+    prepare: { type: 'boolean', default: false },
+    profile: { type: 'string' },
+    results: { type: 'string' },
+  },
+})
+const only = choose('--only', values.only, STORE_NAMES)
+const rounds = numberOption('--rounds', values.rounds)
+const measureMs = numberOption('--seconds', values.seconds) * 1_000
+const timeoutSeconds = numberOption('--timeout', values.timeout)
+const results = values.results ?? (values.rows === undefined ? RESULTS : SMOKE_RESULTS)
+
+type Swept = {
+  readonly store: RunningStore
+  readonly build: BuildFigures
+  readonly sweeps: Partial<Record<Scope, readonly SweepPoint[]>>
 }
-type Opened = { readonly name: StoreName; readonly client: StoreClient; readonly serverPid: number }
-type Run = {
-  readonly settings: Settings
-  readonly directory: string
-  readonly node: BenchNode
-  readonly data: DataSet
-  readonly truth: Truth
-  readonly figures: RunFigures
-}
 
-async function main(settings: Settings): Promise<void> {
-  const loadBefore = loadavg()
-  const data = readDataSet(settings.rows)
-  const directory = mkdtempSync(join(tmpdir(), 'holdfast-vector-bench-'))
-  const node = new BenchNode(directory, settings.profile)
-  const figures = new RunFigures()
-  const run: Run = { settings, directory, node, data, truth: readTruth(data), figures }
-  const opened: Opened[] = []
+async function compare(name: DataSetName, data: DataSet): Promise<void> {
+  const run: VectorRun = { ...startRun(only), rows: data.rows, timeoutSeconds, stores: {} }
+  const stores = only.map((store) => new RunningStore(store, data, values.profile))
   try {
-    const address = await buildAll(run)
-    for (const name of settings.only) opened.push(await open(run, name, address))
-    const kinds = await findEfforts(run, opened)
-    for (let round = 1; round <= settings.rounds; round++) await measureRound(run, opened, kinds, round)
-    const text = renderFigures(figures, { ...settings, loadBefore })
-    console.log(text)
-    if (settings.json !== undefined) writeFileSync(settings.json, `${JSON.stringify(figures, null, 2)}\n`)
-    if (settings.writes) writeFileSync(PAGE, placeInPage(readFileSync(PAGE, 'utf8'), text))
+    const swept: Swept[] = []
+    for (const store of stores) {
+      try {
+        swept.push(await buildAndSweep(store, data))
+      } catch (error) {
+        const isTimeout = error instanceof BuildTimeout
+        run.stores[store.name] = { failure: isTimeout ? 'timeout' : 'error' }
+        console.error(`${store.name}:`, isTimeout ? error.message : error)
+        if (!isTimeout) process.exitCode = 1
+        await store.destroy()
+      }
+    }
+    for (const { store, build } of swept) {
+      const filtered = data.hasFilter ? { filtered: planRounds(swept, store, 'filtered') } : {}
+      run.stores[store.name] = {
+        build,
+        memoryMib: store.memoryMib(),
+        all: planRounds(swept, store, 'all'),
+        ...filtered,
+      }
+    }
+    for (let round = 1; round <= rounds; round++) {
+      const order = [...swept.slice(round % swept.length), ...swept.slice(0, round % swept.length)]
+      for (const scope of scopesOf(data)) for (const { store } of order) await measureRound(run, store, scope)
+      say(`saved round ${round} in ${saveRun(results, `vectors-${name}`, run)}`)
+    }
   } finally {
-    for (const { client } of opened) await client.close()
-    await node.stop()
-    rmSync(directory, { recursive: true, force: true })
+    for (const store of stores) await store.destroy()
   }
 }
 
-/** Answers where the node is, once it has all rows in memory again. */
-async function buildAll(run: Run): Promise<string> {
-  const { settings, node, figures } = run
-  const isNodeWanted = settings.only.some(isHoldfast)
-  let address = isNodeWanted ? await node.start() : ''
-  // Both ask what the first of them has built.
-  const names = isNodeWanted ? [...new Set<StoreName>(['holdfast-encoded', ...settings.only])] : settings.only
-  for (const name of names) {
-    const client = new StoreClient()
-    const place = placeOf(run, name, address, client)
-    const built = await client.run({ kind: 'build', store: name, place, rows: settings.rows })
-    await client.close()
-    figures.builds.set(name, built.figures)
-    const { insertMs, indexMs, insertCpuMs, indexCpuMs } = built.figures
-    say(
-      `${name}: ${seconds(insertMs)} s to insert, ${seconds(indexMs)} s to index; processor time ${seconds(insertCpuMs)} and ${seconds(indexCpuMs)} s`,
-    )
+async function buildAndSweep(store: RunningStore, data: DataSet): Promise<Swept> {
+  say(`${store.name}: loading ${data.rows} rows of ${data.title}`)
+  const build = await store.build(timeoutSeconds * 1_000)
+  say(
+    `${store.name}: loaded and indexed in ${build.seconds.toFixed(1)} s, with ${build.cpuSeconds.toFixed(1)} s of CPU time`,
+  )
+  const sweeps: Swept['sweeps'] = {}
+  for (const scope of scopesOf(data)) sweeps[scope] = await sweep(store, data, scope)
+  say(`${store.name}: ${store.memoryMib().toFixed(0)} MiB for ${rawMib(data).toFixed(0)} MiB of vectors`)
+  return { store, build, sweeps }
+}
+
+async function sweep(store: RunningStore, data: DataSet, scope: Scope): Promise<readonly SweepPoint[]> {
+  const isFiltered = scope === 'filtered'
+  const truth = readTruth(data, isFiltered)
+  // Warms up the caches and the JIT compilers of client and store.
+  const warmUpMs = (isFiltered ? 1 : 4) * measureMs
+  await store.search({
+    effort: EFFORTS[0],
+    isFiltered,
+    clients: CLIENTS_MAX,
+    measureMs: warmUpMs,
+    searchesMin: 1,
+  })
+  const points: SweepPoint[] = []
+  for (const effort of EFFORTS) {
+    const { cost, answers } = await store.search({
+      effort,
+      isFiltered,
+      clients: 1,
+      measureMs: measureMs / 2,
+      searchesMin: QUERIES,
+    })
+    const recall = recallOf(truth, answers, isFiltered)
+    points.push({ effort, recall, ...cost })
+    say(`${store.name}, ${scope}, ef ${effort}: recall ${recall.toFixed(4)}, ${describe(cost)}`)
+    if (recall >= SWEEP_RECALL_MAX || points.filter((point) => point.recall >= 0.99).length > 2) break
   }
-  if (isNodeWanted) {
-    await node.stop()
-    address = await node.start()
-    await untilReady(address, settings.rows)
-  }
-  return address
+  return points
 }
 
-async function open(run: Run, name: StoreName, address: string): Promise<Opened> {
-  const client = new StoreClient()
-  const place = placeOf(run, name, address, client)
-  await client.run({ kind: 'open', store: name, place })
-  return { name, client, serverPid: place.pid }
+function planRounds(swept: readonly Swept[], { name }: RunningStore, scope: Scope): SearchFigures {
+  const group = swept.filter(({ store }) => isLibrary(store.name) === isLibrary(name))
+  const own = group.find(({ store }) => store.name === name)?.sweeps[scope] ?? assert.fail()
+  return { sweep: own, target: commonTarget(group.map(({ sweeps }) => sweeps[scope] ?? [])), rounds: [] }
 }
 
-function placeOf(
-  { directory, settings, node }: Run,
-  name: StoreName,
-  address: string,
-  client: StoreClient,
-): Place {
-  const own = join(directory, name)
-  mkdirSync(own, { recursive: true })
-  const pid = isHoldfast(name) ? node.pid : client.pid
-  return { directory: own, peers: settings.peers, address, pid }
+async function measureRound(run: VectorRun, store: RunningStore, scope: Scope): Promise<void> {
+  const figures = figuresOf(run, store.name) ?? assert.fail()
+  const { sweep: points, target, rounds: measured } = figures[scope] ?? assert.fail()
+  const { effort } = points.find(({ recall }) => recall >= target) ?? assert.fail()
+  const searches = { effort, isFiltered: scope === 'filtered', measureMs, searchesMin: 1 }
+  const one = (await store.search({ ...searches, clients: 1 })).cost
+  const eight = (await store.search({ ...searches, clients: CLIENTS_MAX })).cost
+  measured.push({ one, eight })
+  figures.memoryMib = store.memoryMib()
+  say(`${store.name}, ${scope}, recall ≥ ${target}: ${describe(one)}; eight clients: ${describe(eight)}`)
 }
 
-/** Adds what each store needs for each kind of search that it can do; answers the kinds. */
-async function findEfforts(run: Run, opened: readonly Opened[]): Promise<readonly SearchKind[]> {
-  const { data, truth, figures } = run
-  for (const { name, client, serverPid } of opened) {
-    const store = storeNamed(name)
-    const tried = new Map<string, number>()
-    const recallWith = async (filter: SearchKind['filter'], effort: number): Promise<number> => {
-      const key = `${filter} ${effort}`
-      const known = tried.get(key)
-      if (known !== undefined) return known
-      const { rows } = await client.run({ kind: 'answers', filter, effort, queries: store.queries })
-      const recall = recallOf(data, truth, filter, rows)
-      tried.set(key, recall)
-      return recall
-    }
-    for (const kind of SEARCH_KINDS) {
-      if (kind.filter !== 'none' && !store.hasFilters) continue
-      if (kind.lanes > 1 && store.isSynchronous) continue
-      const effort = await leastEffort(
-        store.efforts,
-        async (one) => (await recallWith(kind.filter, one)) >= kind.recall,
-      )
-      const recall = await recallWith(kind.filter, effort)
-      figures.searches.push({ store: name, kind, effort, recall, rounds: [] })
-      if (kind.lanes === 1) say(`${name}, ${kind.filter}, recall ${recall.toFixed(3)} with ${effort}`)
-    }
-    figures.residentMib.set(name, residentMib([serverPid]))
-  }
-  return SEARCH_KINDS
+function scopesOf({ hasFilter }: DataSet): readonly Scope[] {
+  return hasFilter ? ['all', 'filtered'] : ['all']
 }
 
-/** Where even the last is not enough, the last. */
-async function leastEffort(
-  efforts: readonly number[],
-  isEnough: (effort: number) => Promise<boolean>,
-): Promise<number> {
-  let low = 0
-  let high = efforts.length - 1
-  while (low < high) {
-    const middle = (low + high) >>> 1
-    if (await isEnough(efforts[middle] as number)) high = middle
-    else low = middle + 1
-  }
-  return efforts[low] as number
-}
-
-async function measureRound(
-  { settings: { measureMs }, figures }: Run,
-  opened: readonly Opened[],
-  kinds: readonly SearchKind[],
-  round: number,
-): Promise<void> {
-  for (const kind of kinds)
-    for (const { name, client, serverPid } of opened) {
-      const wanted = figures.find(name, kind)
-      if (wanted === null) continue
-      const load = { kind: 'load', filter: kind.filter, effort: wanted.effort, lanes: kind.lanes } as const
-      await client.run({ ...load, measureMs: measureMs * WARM_UP_PART })
-      const beforeUs = cpuMicroseconds([serverPid])
-      const { figures: found } = await client.run({ ...load, measureMs })
-      const cpuUs = (cpuMicroseconds([serverPid]) - beforeUs) / found.searches
-      const { p50Ms, p99Ms } = found
-      const perSecond = (found.searches / found.elapsedMs) * 1_000
-      wanted.rounds.push({ perSecond, p50Ms, p99Ms, cpuUs })
-      say(
-        `round ${round}, ${kind.filter}, recall ${kind.recall}, ${kind.lanes} at one time: ${name} ${perSecond.toFixed(0)}/s, ${cpuUs.toFixed(0)} µs`,
-      )
-    }
-}
-
-function isHoldfast(name: StoreName): boolean {
-  return name.startsWith('holdfast')
-}
-
-function seconds(ms: number): string {
-  return (ms / 1_000).toFixed(1)
+function describe({ perSecond, cpuUs }: SearchCost): string {
+  return `${perSecond.toFixed(0)}/s, ${cpuUs.toFixed(0)} µs of CPU time`
 }
 
 function say(text: string): void {
-  process.stderr.write(`${text}\n`)
+  console.error(`[${process.uptime().toFixed(0).padStart(4)} s] ${text}`)
 }
 
-function readSettings(): Settings {
-  const { values } = parseArgs({
-    options: {
-      quick: { type: 'boolean', default: false },
-      rows: { type: 'string' },
-      rounds: { type: 'string' },
-      seconds: { type: 'string' },
-      only: { type: 'string', default: STORE_NAMES.join(',') },
-      peers: { type: 'string', default: join(tmpdir(), 'holdfast-vector-peers') },
-      profile: { type: 'string' },
-      json: { type: 'string' },
-      write: { type: 'boolean', default: false },
-    },
-  })
-  const { quick, peers, profile, json } = values
-  const only = values.only.split(',').map((name) => {
-    const known = STORE_NAMES.find((one) => one === name)
-    return known ?? assert.fail(`--only ${name}: there is only ${STORE_NAMES.join(', ')}`)
-  })
-  assert(
-    existsSync(join(peers, 'package.json')) || !only.some((name) => storeNamed(name).isPeer),
-    `no other stores in ${peers}: bench/vectors/install-peers.sh ${peers} installs them`,
-  )
-  return {
-    rows: numberOption('--rows', values.rows ?? (quick ? '5000' : '60000')),
-    rounds: numberOption('--rounds', values.rounds ?? (quick ? '1' : '3')),
-    measureMs: numberOption('--seconds', values.seconds ?? (quick ? '0.5' : '2')) * 1_000,
-    only,
-    peers,
-    profile,
-    json,
-    writes: values.write,
+for (const name of choose('data set', positionals.join(',') || DATA_SET_NAMES.join(','), DATA_SET_NAMES)) {
+  const whole = DATA_SETS[name]
+  const data = {
+    ...whole,
+    rows: Math.min(whole.rows, numberOption('--rows', values.rows ?? String(whole.rows))),
   }
+  say(`preparing ${data.title}`)
+  await prepareVectors(data)
+  for (const scope of scopesOf(data)) readTruth(data, scope === 'filtered')
+  if (!values.prepare) await compare(name, data)
 }
-
-await main(readSettings())

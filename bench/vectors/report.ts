@@ -1,143 +1,102 @@
-/** The tables of `npm run bench:vectors`, in Markdown, and their place in docs/performance-vectors.md. */
-import assert from 'node:assert/strict'
-import { cpus, loadavg, release, totalmem } from 'node:os'
-import { FILTERS } from './data-set.ts'
-import type { RunFigures, SearchKind } from './figures.ts'
-import { STORE_NAMES, type StoreName, storeNamed } from './stores.ts'
-import { SEARCH_KINDS, TARGETS } from './targets.ts'
+/** The vector tables of the performance page: Holdfast's figures, and under each its ratio to every peer. */
+import { DASH, short, table } from '../markdown.ts'
+import { DATA_SET_NAMES, DATA_SETS, type DataSet, rawMib } from './data-set.ts'
+import {
+  failureOf,
+  figuresOf,
+  type Measure,
+  medianOf,
+  ratioOf,
+  runWith,
+  type Scope,
+  targetOf,
+  type VectorResults,
+  type VectorRun,
+} from './figures.ts'
+import { STORES, type StoreName } from './stores.ts'
 
-export type Circumstances = {
-  readonly rows: number
-  readonly rounds: number
-  readonly measureMs: number
-  readonly loadBefore: readonly number[]
+/** One data set, with or without the filter. */
+export type Column = {
+  readonly title: string
+  readonly data: DataSet
+  readonly scope: Scope
+  readonly runs: readonly VectorRun[]
+}
+type Row = readonly [title: string, cell: (column: Column) => string]
+
+const MEASURES: Readonly<Record<Measure, { readonly title: string; readonly isHigherBetter: boolean }>> = {
+  rateOne: { title: 'Searches/s, 1 client', isHigherBetter: true },
+  rateEight: { title: 'Searches/s, 8 clients', isHigherBetter: true },
+  cpuUs: { title: 'CPU time per search, µs', isHigherBetter: false },
+  buildSeconds: { title: 'Load and index, s', isHigherBetter: false },
+  memoryMib: { title: 'Memory ÷ raw vectors', isHigherBetter: false },
 }
 
-const BEGIN = '<!-- bench:begin: written by npm run bench:vectors -- --write -->'
-const END = '<!-- bench:end -->'
-const DASH = '–'
-const GIB = 1024 ** 3
-
-export function renderFigures(figures: RunFigures, circumstances: Circumstances): string {
-  const kinds = SEARCH_KINDS.filter(({ lanes }) => lanes === 1)
-  return [
-    table(['Environment', ''], describe(circumstances)),
-    '### Targets\n',
-    targetTable(figures, circumstances.rows),
-    '### Ingestion\n',
-    buildTable(figures, circumstances.rows),
-    ...kinds.flatMap((kind) => [headingOf(kind), searchTable(figures, kind)]),
-  ].join('\n')
-}
-
-/** The page with the text between its markers replaced. */
-export function placeInPage(page: string, text: string): string {
-  const begin = page.indexOf(BEGIN)
-  const end = page.indexOf(END)
-  assert(begin !== -1 && end > begin, `the page needs the lines ${BEGIN} and ${END}`)
-  return `${page.slice(0, begin + BEGIN.length)}\n\n${text}\n${page.slice(end)}`
-}
-
-function describe({ rows, rounds, measureMs, loadBefore }: Circumstances): readonly (readonly string[])[] {
-  const loads = (load: readonly number[]): string => load.map((one) => one.toFixed(1)).join(' ')
-  const [processor] = cpus()
-  return [
-    [
-      'machine',
-      `${cpus().length} × ${processor?.model ?? 'unknown'}, ${(totalmem() / GIB).toFixed(0)} GiB, Linux ${release()}`,
-    ],
-    ['load average before, after', `${loads(loadBefore)}, ${loads(loadavg())}`],
-    ['Node', process.version],
-    ['rows', `${rows} Fashion-MNIST images, 784 dimensions`],
-    ['rounds', `${rounds}, ${measureMs} ms for each figure`],
-  ]
-}
-
-function targetTable(figures: RunFigures, rows: number): string {
-  const lines = TARGETS.flatMap(({ what, bound, measure }) => {
-    const measured = measure(figures, rows)
-    if (measured === null) return []
-    const isMet = 'least' in bound ? measured >= bound.least : measured <= bound.most
-    const wanted = 'least' in bound ? `≥ ${bound.least}` : `≤ ${bound.most}`
-    return [[what, wanted, short(measured), isMet ? 'met' : '**missed**']]
+/** The measured data sets. */
+export function columnsOf(results: VectorResults): readonly Column[] {
+  return DATA_SET_NAMES.flatMap((name): Column[] => {
+    const runs = results[name]
+    const [run] = runs
+    if (run === undefined) return []
+    const data = { ...DATA_SETS[name], rows: run.rows }
+    const all = { title: data.title, data, scope: 'all', runs } as const
+    return data.hasFilter ? [all, { ...all, title: `${data.title}, 10% filter`, scope: 'filtered' }] : [all]
   })
-  return table(['target', '', 'measured', ''], lines)
 }
 
-function buildTable(figures: RunFigures, rows: number): string {
-  const lines = STORE_NAMES.flatMap((name) => {
-    const built = figures.builds.get(name)
-    if (built === undefined) return []
-    const { insertMs, indexMs, insertCpuMs, indexCpuMs } = built
-    // Some have no rows beside their index, so nothing is inserted before it is indexed.
-    const perSecond = insertMs < 1 ? DASH : ((rows / insertMs) * 1_000).toFixed(0)
-    const resident = figures.residentMib.get(name)?.toFixed(0) ?? DASH
-    return [
-      [
-        name,
-        storeNamed(name).settings,
-        perSecond,
-        seconds(insertMs),
-        seconds(indexMs),
-        seconds(insertCpuMs + indexCpuMs),
-        resident,
-      ],
-    ]
-  })
-  const headings = [
-    'store',
-    'configuration',
-    'durable rows/s',
-    'insert, s',
-    'then index, s',
-    'CPU, s',
-    'RSS, MiB',
-  ]
-  return table(headings, lines)
+export function renderServers(results: VectorResults): string {
+  const builtRatio = ({ runs, data, scope }: Column): number | null => {
+    const mib = figuresOf(runWith(runs, 'holdfast'), 'holdfast')?.build.builtMib ?? null
+    return mib === null || scope === 'filtered' ? null : mib / rawMib(data)
+  }
+  return render(results, 'Holdfast node', [
+    ...comparisonRows('holdfast', ['pgvector', 'milvus-lite']),
+    ['Memory ÷ raw vectors, before the restart', (column) => short(builtRatio(column))],
+    ownRow('HNSW_SQ: memory ÷ raw vectors', 'holdfast-sq', 'memoryMib'),
+    ownRow('HNSW_SQ: CPU time per search, µs', 'holdfast-sq', 'cpuUs'),
+  ])
 }
 
-function headingOf({ filter, recall }: SearchKind): string {
-  return `### Recall ≥ ${recall}, ${FILTERS[filter]}\n`
+export function renderLibraries(results: VectorResults): string {
+  return render(results, 'Holdfast library', comparisonRows('library', ['zvec', 'lancedb']))
 }
 
-function searchTable(figures: RunFigures, kind: SearchKind): string {
-  const several = SEARCH_KINDS.find(
-    ({ filter, recall, lanes }) => filter === kind.filter && recall === kind.recall && lanes > 1,
-  )
-  const lines = STORE_NAMES.flatMap((name) => {
-    const found = figures.find(name, kind)
-    if (found === null) return []
-    const { recall, effort } = found
-    const own = [name, recall.toFixed(3), String(effort), ...cells(figures, name, kind)]
-    return [several === undefined ? own : [...own, ...cells(figures, name, several)]]
-  })
-  const headings = (lanes: number): readonly string[] => [
-    `${lanes} concurrent: /s`,
-    'p50 ms',
-    'p99 ms',
-    'CPU, µs',
-  ]
+function render(results: VectorResults, heading: string, rows: readonly Row[]): string {
+  const columns = columnsOf(results)
   return table(
-    ['store', 'recall', 'effort', ...headings(1), ...(several === undefined ? [] : headings(several.lanes))],
-    lines,
+    [heading, ...columns.map(({ title }) => title)],
+    rows.map(([title, cell]) => [title, ...columns.map(cell)]),
   )
 }
 
-function cells(figures: RunFigures, name: StoreName, kind: SearchKind): readonly string[] {
-  const show = (figure: 'perSecond' | 'p50Ms' | 'p99Ms' | 'cpuUs', digits: number): string =>
-    figures.median(name, kind, figure)?.toFixed(digits) ?? DASH
-  return [show('perSecond', 0), show('p50Ms', 2), show('p99Ms', 2), show('cpuUs', 0)]
+function comparisonRows(store: StoreName, peers: readonly StoreName[]): readonly Row[] {
+  return [
+    ['Recall target', ({ runs, scope }) => short(targetOf(runWith(runs, store), store, scope))],
+    ...(Object.keys(MEASURES) as Measure[]).flatMap((measure) => [
+      ownRow(MEASURES[measure].title, store, measure),
+      ...peers.map(
+        (peer): Row => [`&emsp;÷ ${STORES[peer].title}`, (column) => ratioCell(column, store, peer, measure)],
+      ),
+    ]),
+  ]
 }
 
-function seconds(ms: number): string {
-  return (ms / 1_000).toFixed(1)
+function ownRow(title: string, store: StoreName, measure: Measure): Row {
+  return [
+    title,
+    ({ runs, scope, data }) => {
+      const value = medianOf(runs, store, scope, measure)
+      if (value === null) return failureOf(runs, store) ?? DASH
+      return short(measure === 'memoryMib' ? value / rawMib(data) : value)
+    },
+  ]
 }
 
-function short(value: number): string {
-  return value >= 100 ? value.toFixed(0) : value.toPrecision(3)
-}
-
-function table(headings: readonly string[], rows: readonly (readonly string[])[]): string {
-  const line = (cells: readonly string[]): string => `| ${cells.join(' | ')} |\n`
-  return line(headings) + `|${'---|'.repeat(headings.length)}\n` + rows.map(line).join('')
+/** A loss is bold. */
+function ratioCell({ runs, scope }: Column, store: StoreName, peer: StoreName, measure: Measure): string {
+  const ratio = ratioOf(runs, store, peer, scope, measure)
+  if (ratio === null)
+    return (measure === 'buildSeconds' && scope === 'all' ? failureOf(runs, peer) : null) ?? DASH
+  const isLoss = MEASURES[measure].isHigherBetter ? ratio < 1 : ratio > 1
+  return isLoss ? `**${short(ratio)}×**` : `${short(ratio)}×`
 }

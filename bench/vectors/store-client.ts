@@ -1,47 +1,48 @@
-/** The parent's side of a store's process: one task at a time, and what its processor time was meanwhile. */
+/** The parent's side of a store's process. A task that fails, crashes the process or times out throws. */
 import assert from 'node:assert/strict'
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import type { StoreAnswer, StoreTask } from './store-task.ts'
+import { endProcess } from '../../test/end-process.ts'
+import type { StoreAnswers, StoreReply, StoreTask } from './store-task.ts'
 
 const MAIN = fileURLToPath(new URL('store-process.ts', import.meta.url))
-/** An index of many rows on a slow machine; it only ends a run that hangs. */
-const TASK_MS_MAX = 1_800_000
+/** Only ends a task that hangs. */
+const TASK_MS_MAX = 300_000
 
-type Answers = {
-  readonly build: Extract<StoreAnswer, { readonly kind: 'built' }>
-  readonly open: Extract<StoreAnswer, { readonly kind: 'opened' }>
-  readonly answers: Extract<StoreAnswer, { readonly kind: 'answers' }>
-  readonly load: Extract<StoreAnswer, { readonly kind: 'loaded' }>
-}
+export class BuildTimeout extends Error {}
 
 export class StoreClient {
   readonly #child: ChildProcess = fork(MAIN)
 
   get pid(): number {
-    return this.#child.pid ?? assert.fail('the process has started')
+    return this.#child.pid ?? assert.fail('the process did not start')
   }
 
-  /** What the process could not do is an error here. */
   async run<Kind extends StoreTask['kind']>(
     task: Extract<StoreTask, { readonly kind: Kind }>,
-  ): Promise<Answers[Kind]> {
+    timeoutMs = TASK_MS_MAX,
+  ): Promise<StoreAnswers[Kind]> {
     this.#child.send(task)
     const settled = new AbortController()
-    const signal = AbortSignal.any([settled.signal, AbortSignal.timeout(TASK_MS_MAX)])
-    const ended = once(this.#child, 'exit', { signal }).then(([code, killed]: unknown[]) =>
-      assert.fail(`the process of a store ended: ${String(code ?? killed)}`),
+    const { signal } = settled
+    const exited = once(this.#child, 'exit', { signal }).then(([code, killed]: unknown[]) =>
+      assert.fail(`the store's process exited: ${String(code ?? killed)}`),
     )
-    const answered = once(this.#child, 'message', { signal })
-    const [answer] = (await Promise.race([answered, ended]).finally(() => settled.abort())) as [StoreAnswer]
-    assert(answer.kind !== 'failed', answer.kind === 'failed' ? answer.message : '')
-    return answer as Answers[Kind]
+    const timedOut = sleep(timeoutMs, undefined, { signal }).then(() => {
+      const message = `the ${task.kind} task timed out after ${timeoutMs / 1_000} s`
+      throw task.kind === 'build' ? new BuildTimeout(message) : new Error(message)
+    })
+    const replied = once(this.#child, 'message', { signal })
+    const [reply] = (await Promise.race([replied, exited, timedOut]).finally(() => settled.abort())) as [
+      StoreReply,
+    ]
+    if ('failure' in reply) throw new Error(reply.failure)
+    return reply.answer as StoreAnswers[Kind]
   }
 
-  async close(): Promise<void> {
-    const exited = once(this.#child, 'exit')
-    this.#child.disconnect()
-    await exited
+  close(): Promise<void> {
+    return endProcess(this.#child)
   }
 }

@@ -1,82 +1,75 @@
-/** A process that has one store in it, or asks one: tasks come from its parent one at a time. Ends with its parent. */
+/** The process that holds a library or is the client of a server. It runs its parent's tasks one at a time. */
 import assert from 'node:assert/strict'
-import { type FilterName, filterFor, readDataSet, readQueries } from './data-set.ts'
-import type { OpenStore, PreparedSearch } from './store.ts'
-import type { LoadFigures, StoreAnswer, StoreTask } from './store-task.ts'
-import { storeNamed } from './stores.ts'
+import { inspect } from 'node:util'
+import { readQueries } from './data-set.ts'
+import type { Configure } from './store.ts'
+import {
+  cpuUsOf,
+  type Searches,
+  type StoreAnswers,
+  type StoreReply,
+  type StoreTask,
+  type Subject,
+} from './store-task.ts'
+import { STORES } from './stores.ts'
 
-const ANSWER_LANES = 4
+type Opened = Subject & { readonly configure: Configure; readonly queries: readonly Float32Array[] }
 
-let opened: OpenStore | null = null
-const queries = readQueries()
+let opened: Opened | null = null
 
 process.on('disconnect', () => process.exit(0))
 process.on('message', (task: StoreTask) => {
-  carryOut(task).then(answer, (error: unknown) =>
-    answer({
-      kind: 'failed',
-      message: error instanceof Error ? (error.stack ?? error.message) : String(error),
-    }),
+  run(task).then(
+    (answer) => reply({ answer }),
+    (error: unknown) => reply({ failure: inspect(error) }),
   )
 })
 
-function answer(message: StoreAnswer): void {
+function reply(message: StoreReply): void {
   process.send?.(message)
 }
 
-async function carryOut(task: StoreTask): Promise<StoreAnswer> {
-  switch (task.kind) {
-    case 'build': {
-      const { driver } = storeNamed(task.store)
-      return { kind: 'built', figures: await driver.build(task.place, readDataSet(task.rows)) }
-    }
-    case 'open':
-      opened = await storeNamed(task.store).driver.open(task.place)
-      return { kind: 'opened' }
-    case 'answers':
-      return {
-        kind: 'answers',
-        rows: await answersTo(prepare(task.filter, task.effort).slice(0, task.queries)),
-      }
-    case 'load':
-      return { kind: 'loaded', figures: await load(prepare(task.filter, task.effort), task) }
+async function run(task: StoreTask): Promise<StoreAnswers[StoreTask['kind']]> {
+  if (task.kind === 'search') return search(opened ?? assert.fail('the store is not open'), task)
+  const driver = await STORES[task.store].driver()
+  if (task.kind === 'open') {
+    opened = { ...task, configure: await driver.open(task.place), queries: readQueries(task.place.data) }
+    return null
   }
+  const cost = { seconds: 0, cpuSeconds: 0 }
+  await driver.build(task.place, async (work) => {
+    const [beganUs, beganMs] = [cpuUsOf(task), performance.now()]
+    await work()
+    cost.seconds = (performance.now() - beganMs) / 1_000
+    cost.cpuSeconds = (cpuUsOf(task) - beganUs) / 1_000_000
+  })
+  return cost
 }
 
-function prepare(name: FilterName, effort: number): readonly PreparedSearch[] {
-  const store = opened ?? assert.fail('a store is opened before it is searched')
-  return queries.map((query) => store.prepare(query.vector, effort, filterFor(name, query)))
-}
-
-async function answersTo(searches: readonly PreparedSearch[]): Promise<readonly (readonly number[])[]> {
+/** A closed loop over the queries, in order. */
+async function search(
+  store: Opened,
+  { effort, isFiltered, clients, measureMs, searchesMin }: Searches,
+): Promise<StoreAnswers['search']> {
+  const { configure, queries } = store
+  const searchOne = await configure(effort, isFiltered)
   const answers: number[][] = []
-  const rest = searches.entries()
-  const run = async (lane: number): Promise<void> => {
-    for (const [at, search] of rest) answers[at] = Array.from(await search(lane))
-  }
-  await Promise.all(Array.from({ length: ANSWER_LANES }, (_, lane) => run(lane)))
-  return answers
-}
-
-async function load(
-  searches: readonly PreparedSearch[],
-  { lanes, measureMs }: Extract<StoreTask, { readonly kind: 'load' }>,
-): Promise<LoadFigures> {
   const latenciesMs: number[] = []
-  const beganMs = performance.now()
-  let next = 0
-  const run = async (lane: number): Promise<void> => {
-    for (let nowMs = beganMs; nowMs < beganMs + measureMs; ) {
-      const search = searches[next++ % searches.length] as PreparedSearch
-      await search(lane)
+  const [beganUs, beganMs] = [cpuUsOf(store), performance.now()]
+  let started = 0
+  const loop = async (client: number): Promise<void> => {
+    for (let nowMs = beganMs; nowMs < beganMs + measureMs || started < searchesMin; ) {
+      const at = started++ % queries.length
+      const rows = await searchOne(queries[at] as Float32Array, client)
+      answers[at] ??= Array.from(rows)
       const endMs = performance.now()
       latenciesMs.push(endMs - nowMs)
       nowMs = endMs
     }
   }
-  await Promise.all(Array.from({ length: lanes }, (_, lane) => run(lane)))
-  const elapsedMs = performance.now() - beganMs
-  const sorted = Float64Array.from(latenciesMs).sort()
-  const quantile = (share: number): number => sorted[Math.floor((sorted.length - 1) * share)] as number
-  return { searches: sorted.length, elapsedMs, p50Ms: quantile(0.5), p99Ms: quantile(0.99) }
+  await Promise.all(Array.from({ length: clients }, (_, client) => loop(client)))
+  const perSecond = (started / (performance.now() - beganMs)) * 1_000
+  const cpuUs = (cpuUsOf(store) - beganUs) / started
+  const p99Ms = Float64Array.from(latenciesMs).sort()[Math.floor((started - 1) * 0.99)] as number
+  return { cost: { perSecond, p99Ms, cpuUs }, answers }
 }

@@ -1,38 +1,45 @@
-/** What a store's process is told, and answers. */
-import type { FilterName } from './data-set.ts'
-import type { BuildFigures, Place } from './store.ts'
-import type { StoreName } from './stores.ts'
+/** The messages between the benchmark and a store's process, and how either reads the store's resource use. */
+import { cpuMicroseconds, familyCpuMicroseconds, familyMib, residentMib } from '../process-usage.ts'
+import type { Place } from './store.ts'
+import { STORES, type StoreName } from './stores.ts'
 
-export type StoreTask =
-  /** Takes the first `rows` pictures in. */
-  | { readonly kind: 'build'; readonly store: StoreName; readonly place: Place; readonly rows: number }
-  | { readonly kind: 'open'; readonly store: StoreName; readonly place: Place }
-  /** Each of the first `queries` once. */
-  | {
-      readonly kind: 'answers'
-      readonly filter: FilterName
-      readonly effort: number
-      readonly queries: number
-    }
-  | {
-      readonly kind: 'load'
-      readonly filter: FilterName
-      readonly effort: number
-      /** Searches at one time. */
-      readonly lanes: number
-      readonly measureMs: number
-    }
+/** `pid` is the process that holds the data: the server, or for a library the store's process itself. */
+export type Subject = { readonly store: StoreName; readonly pid: number }
 
-export type LoadFigures = {
-  readonly searches: number
-  readonly elapsedMs: number
-  readonly p50Ms: number
-  readonly p99Ms: number
+export type Searches = {
+  readonly effort: number
+  readonly isFiltered: boolean
+  readonly clients: number
+  /** Searches continue until this time has passed and `searchesMin` of them have started. */
+  readonly measureMs: number
+  readonly searchesMin: number
 }
 
-export type StoreAnswer =
-  | { readonly kind: 'built'; readonly figures: BuildFigures }
-  | { readonly kind: 'opened' }
-  | { readonly kind: 'answers'; readonly rows: readonly (readonly number[])[] }
-  | { readonly kind: 'loaded'; readonly figures: LoadFigures }
-  | { readonly kind: 'failed'; readonly message: string }
+export type StoreTask =
+  | ({ readonly kind: 'build'; readonly place: Place } & Subject)
+  | ({ readonly kind: 'open'; readonly place: Place } & Subject)
+  | ({ readonly kind: 'search' } & Searches)
+
+export type SearchCost = {
+  readonly perSecond: number
+  readonly p99Ms: number
+  /** The store's CPU time per search. */
+  readonly cpuUs: number
+}
+
+export type StoreAnswers = {
+  readonly build: { readonly seconds: number; readonly cpuSeconds: number }
+  readonly open: null
+  /** `answers` has the first answer to each query that ran. */
+  readonly search: { readonly cost: SearchCost; readonly answers: readonly (readonly number[])[] }
+}
+
+export type StoreReply = { readonly answer: StoreAnswers[StoreTask['kind']] } | { readonly failure: string }
+
+export function cpuUsOf({ store, pid }: Subject): number {
+  return STORES[store].server === 'postgres' ? familyCpuMicroseconds(pid) : cpuMicroseconds([pid])
+}
+
+export function memoryMibOf({ store, pid }: Subject): number {
+  return STORES[store].server === 'postgres' ? familyMib(pid) : residentMib([pid])
+}

@@ -1,75 +1,44 @@
-/** What a store has to do to be compared: take the rows, and find the nearest ones. Each does it as its own documentation says. */
-import { cpuMicroseconds } from '../process-usage.ts'
-import type { DataSet, RowFilter } from './data-set.ts'
+/** What the benchmark needs from a store. Each driver follows its store's documentation. */
+import { createRequire } from 'node:module'
+import type { DataSet } from './data-set.ts'
 
-/** Where a store is. */
 export type Place = {
-  /** An empty directory, or what `build` left there. */
+  readonly data: DataSet
+  /** Empty before `build`. Only libraries use it. */
   readonly directory: string
-  /** Where bench/vectors/install-peers.sh has put the others. */
-  readonly peers: string
-  /** Of Holdfast's node. */
+  /** The server's `host:port`; empty for a library. */
   readonly address: string
-  /** The process that has the store in it. */
-  readonly pid: number
 }
 
-export type BuildFigures = {
-  /** Until all rows are stored as safely as the store can. */
-  readonly insertMs: number
-  /** From then on until they are found by an index. */
-  readonly indexMs: number
-  /** Processor time of the process that has the store in it, of both parts. */
-  readonly insertCpuMs: number
-  readonly indexCpuMs: number
-}
+export const CLIENTS_MAX = 8
 
-export type Rows = ArrayLike<number>
+/** Returns the ids of the nearest rows. `client` is below `CLIENTS_MAX`, and has one search in flight at a time. */
+export type Search = (vector: Float32Array, client: number) => Promise<ArrayLike<number>>
 
-/** `lane`: which of the searches at one time. */
-export type PreparedSearch = (lane: number) => Rows | Promise<Rows>
+/** Sets the effort (`ef`, the size of the candidate list) and the filter of the searches that follow. */
+export type Configure = (effort: number, isFiltered: boolean) => Search | Promise<Search>
 
-export type OpenStore = {
-  /**
-   * Outside of the clock, like whoever has the vector in the form that the store takes fastest. `effort`: how many candidates the
-   * store looks at, more for a better recall.
-   */
-  readonly prepare: (vector: Float32Array, effort: number, filter: RowFilter | null) => PreparedSearch
-  readonly close: () => void | Promise<void>
-}
+/** Times `work`, which inserts every row and ends when all of them are indexed. */
+export type Timed = (work: () => Promise<void>) => Promise<void>
 
 export type StoreDriver = {
-  readonly build: (place: Place, data: DataSet) => Promise<BuildFigures>
-  readonly open: (place: Place) => OpenStore | Promise<OpenStore>
+  readonly build: (place: Place, timed: Timed) => Promise<void>
+  /** Runs in a new process, after a server has restarted. */
+  readonly open: (place: Place) => Configure | Promise<Configure>
 }
 
-export const BATCH_ROWS = 1_000
+/** Loads a package that setup.sh has installed. */
+export const requirePeer = createRequire(
+  new URL('../../.programs/vector-peers/package.json', import.meta.url),
+)
 
-/** Measures the two parts of a build. */
-export async function timeBuild(
-  { pid }: Place,
-  insert: () => void | Promise<void>,
-  index: () => void | Promise<void>,
-): Promise<BuildFigures> {
-  const [insertMs, insertCpuMs] = await time(pid, insert)
-  const [indexMs, indexCpuMs] = await time(pid, index)
-  return { insertMs, insertCpuMs, indexMs, indexCpuMs }
-}
-
-async function time(
-  pid: number,
-  work: () => void | Promise<void>,
-): Promise<readonly [elapsedMs: number, cpuMs: number]> {
-  const beganMs = performance.now()
-  const cpuUs = cpuMicroseconds([pid])
-  await work()
-  return [performance.now() - beganMs, (cpuMicroseconds([pid]) - cpuUs) / 1_000]
-}
-
-/** The first row of each batch. */
-export function batchesOf(rows: number): readonly { readonly from: number; readonly count: number }[] {
-  return Array.from({ length: Math.ceil(rows / BATCH_ROWS) }, (_, at) => ({
-    from: at * BATCH_ROWS,
-    count: Math.min(BATCH_ROWS, rows - at * BATCH_ROWS),
-  }))
+/** Writes the batches with four in flight. */
+export async function writeConcurrently<Item>(
+  items: Generator<Item>,
+  write: (item: Item) => Promise<unknown>,
+): Promise<void> {
+  const drain = async (): Promise<void> => {
+    for (const item of items) await write(item)
+  }
+  await Promise.all([drain(), drain(), drain(), drain()])
 }

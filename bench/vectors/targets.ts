@@ -1,80 +1,89 @@
-/** Which searches are measured, and what Holdfast is to reach: fixed before it was built, printed with what was measured. */
-import { DIMENSION } from '../../test/real-data/fashion-mnist.ts'
-import { FILTER_NAMES } from './data-set.ts'
-import type { RunFigures, SearchKind } from './figures.ts'
+/** The targets for vector search. Those against a peer apply to Fashion-MNIST and to the million rows. */
+import type { Bound, Target } from '../targets.ts'
+import { DATA_SETS, type DataSetName, rawMib } from './data-set.ts'
+import {
+  failureOf,
+  type Measure,
+  medianOf,
+  ratioOf,
+  runWith,
+  type Scope,
+  targetOf,
+  type VectorResults,
+} from './figures.ts'
+import type { StoreName } from './stores.ts'
 
-const MIB = 1024 * 1024
-const FLOAT_BYTES = 4
-const RECALLS = [0.95, 0.99] as const
-
-export const SEARCH_KINDS: readonly SearchKind[] = [
-  ...RECALLS.flatMap((recall) => [1, 8].map((lanes) => ({ filter: 'none' as const, recall, lanes }))),
-  ...FILTER_NAMES.filter((filter) => filter !== 'none').map((filter) => ({ filter, recall: 0.95, lanes: 1 })),
+type Comparison = readonly [
+  what: string,
+  store: StoreName,
+  peer: StoreName,
+  scope: Scope,
+  measure: Measure,
+  bound: Bound,
 ]
 
-export type Target = {
-  readonly what: string
-  readonly bound: { readonly least: number } | { readonly most: number }
-  /** Null: the run did without. */
-  readonly measure: (figures: RunFigures, rows: number) => number | null
+const COMPARISONS: readonly Comparison[] = [
+  ['CPU time per search ÷ pgvector', 'holdfast', 'pgvector', 'all', 'cpuUs', ['≤', 0.5]],
+  ['CPU time per filtered search ÷ pgvector', 'holdfast', 'pgvector', 'filtered', 'cpuUs', ['≤', 0.5]],
+  ['Load and index time ÷ pgvector', 'holdfast', 'pgvector', 'all', 'buildSeconds', ['≤', 1]],
+  ['Library: searches/s ÷ zvec', 'library', 'zvec', 'all', 'rateOne', ['≥', 1]],
+]
+
+export function vectorTargets(results: VectorResults): readonly Target[] {
+  return [
+    ...COMPARISONS.flatMap((comparison) =>
+      (['fashion-mnist', '1m'] as const)
+        .filter((name) => comparison[3] === 'all' || DATA_SETS[name].hasFilter)
+        .map((name) => compare(results, name, comparison)),
+    ),
+    growth(results, '10k', '100k'),
+    growth(results, '100k', '1m'),
+    memory(results, 'holdfast', 'RSS ÷ raw vectors, Clustered 1M'),
+    memory(results, 'holdfast-sq', 'RSS ÷ raw vectors, Clustered 1M, HNSW_SQ'),
+  ]
 }
 
-const NODE = 'holdfast-encoded'
-const unfiltered = (lanes: number): SearchKind => ({ filter: 'none', recall: 0.95, lanes })
+function compare(
+  results: VectorResults,
+  name: DataSetName,
+  [what, store, peer, scope, measure, bound]: Comparison,
+): Target {
+  const run = runWith(results[name], store, peer)
+  const note = measure === 'buildSeconds' ? '' : recallNote(targetOf(run, store, scope))
+  return {
+    what: `${what}, ${DATA_SETS[name].title}${note}`,
+    bound,
+    measured: ratioOf(results[name], store, peer, scope, measure),
+    ...failureIn(results, name, store),
+  }
+}
 
-export const TARGETS: readonly Target[] = [
-  ...[1, 8].map(
-    (lanes): Target => ({
-      what: `search rate / lancedb, ${lanes} concurrent`,
-      bound: { least: 6 },
-      measure: (figures) => figures.ratio(NODE, 'lancedb', unfiltered(lanes), 'perSecond'),
-    }),
-  ),
-  {
-    what: 'server CPU time per search, µs, 8 concurrent',
-    bound: { most: 200 },
-    measure: (figures) => figures.median(NODE, unfiltered(8), 'cpuUs'),
-  },
-  ...SEARCH_KINDS.filter(({ filter }) => filter !== 'none').flatMap((kind): readonly Target[] => [
-    {
-      what: `server CPU time per search, ms, filter \`${kind.filter}\``,
-      bound: { most: 3 },
-      measure: (figures) => {
-        const cpuUs = figures.median(NODE, kind, 'cpuUs')
-        return cpuUs === null ? null : cpuUs / 1_000
-      },
-    },
-    {
-      what: `recall with that filter`,
-      bound: { least: 0.95 },
-      measure: (figures) => figures.find(NODE, kind)?.recall ?? null,
-    },
-  ]),
-  {
-    what: 'insert and index time / usearch build time',
-    bound: { most: 1.15 },
-    measure: (figures) => {
-      const ours = figures.builds.get(NODE)
-      const alone = figures.builds.get('usearch')
-      return ours === undefined || alone === undefined
-        ? null
-        : (ours.insertMs + ours.indexMs) / (alone.insertMs + alone.indexMs)
-    },
-  },
-  {
-    what: 'durable rows/s, batches of 1,000',
-    bound: { least: 20_000 },
-    measure: (figures, rows) => {
-      const built = figures.builds.get(NODE)
-      return built === undefined ? null : (rows / built.insertMs) * 1_000
-    },
-  },
-  {
-    what: 'RSS / raw vector size',
-    bound: { most: 1.5 },
-    measure: (figures, rows) => {
-      const resident = figures.residentMib.get(NODE)
-      return resident === undefined ? null : (resident * MIB) / (rows * DIMENSION * FLOAT_BYTES)
-    },
-  },
-]
+/** The two sizes come from separate runs, so they are compared by CPU time, and only at the same recall target. */
+function growth(results: VectorResults, from: DataSetName, to: DataSetName): Target {
+  const cpuUs = (name: DataSetName): number | null => medianOf(results[name], 'holdfast', 'all', 'cpuUs')
+  const target = (name: DataSetName): number | null =>
+    targetOf(runWith(results[name], 'holdfast'), 'holdfast', 'all')
+  const [small, large] = [cpuUs(from), cpuUs(to)]
+  const isComparable = small !== null && large !== null && target(from) === target(to)
+  return {
+    what: `CPU time per search, ${DATA_SETS[to].title} ÷ ${DATA_SETS[from].title}${recallNote(target(to))}`,
+    bound: ['≤', 2],
+    measured: isComparable ? large / small : null,
+    ...failureIn(results, to, 'holdfast'),
+  }
+}
+
+function memory(results: VectorResults, store: StoreName, what: string): Target {
+  const mib = medianOf(results['1m'], store, 'all', 'memoryMib')
+  const measured = mib === null ? null : mib / rawMib(DATA_SETS['1m'])
+  return { what, bound: ['≤', 1.7], measured, ...failureIn(results, '1m', store) }
+}
+
+function recallNote(target: number | null): string {
+  return target === null || target >= 0.99 ? '' : ` (recall only ≥ ${target})`
+}
+
+function failureIn(results: VectorResults, name: DataSetName, store: StoreName): Pick<Target, 'failure'> {
+  const failure = failureOf(results[name], store)
+  return failure === null ? {} : { failure }
+}

@@ -1,12 +1,7 @@
-/**
- * LanceDB: HNSW with scalar quantisation in one partition, which its documentation recommends for a table of this size, distances
- * refined by the vectors themselves, scalar indexes on the columns to filter by. Rows come as Arrow tables, the fastest way in.
- */
-import { createRequire } from 'node:module'
-import { join } from 'node:path'
-import { DIMENSION } from '../../../test/real-data/fashion-mnist.ts'
-import { type DataSet, LIMIT, type RowFilter, shareOf } from '../data-set.ts'
-import { batchesOf, type Place, type StoreDriver, timeBuild } from '../store.ts'
+/** LanceDB: HNSW with scalar quantisation in one partition, exact rescoring, and a B-tree for the filter. Rows arrive as Arrow tables. */
+import assert from 'node:assert/strict'
+import { type Batch, FILTER, LIMIT, readBatches, shareOf } from '../data-set.ts'
+import { requirePeer, type StoreDriver } from '../store.ts'
 
 type Query = {
   distanceType(type: 'l2'): Query
@@ -35,10 +30,8 @@ type Library = {
   readonly Index: {
     hnswSq(options: object): object
     btree(): object
-    bitmap(): object
   }
 }
-/** Only what makes a table. */
 type Arrow = {
   readonly Field: new (name: string, type: object, isNullable: boolean) => object
   readonly FixedSizeList: new (width: number, item: object) => object
@@ -48,68 +41,50 @@ type Arrow = {
   readonly makeVector: (values: object) => object
 }
 
+const { connect, Index } = requirePeer('@lancedb/lancedb') as Library
+const arrow = requirePeer('apache-arrow') as Arrow
+
 export const lancedb: StoreDriver = {
-  build: async (place, data) => {
-    const { connect, Index } = load(place)
-    const arrow = createRequire(join(place.peers, 'package.json'))('apache-arrow') as Arrow
-    const connection = await connect(place.directory)
-    const [first, ...rest] = batchesOf(data.rows).map(({ from, count }) => tableOf(arrow, data, from, count))
-    let table: Table
-    return timeBuild(
-      place,
-      async () => {
-        table = await connection.createTable('pictures', first as object)
-        for (const batch of rest) await table.add(batch)
-      },
-      async () => {
-        await table.optimize()
-        await table.createIndex('picture', { config: Index.hnswSq({ distanceType: 'l2', numPartitions: 1 }) })
-        await table.createIndex('share', { config: Index.btree() })
-        await table.createIndex('class', { config: Index.bitmap() })
-        connection.close()
-      },
-    )
+  build: async ({ data, directory }, timed) => {
+    const connection = await connect(directory)
+    await timed(async () => {
+      const batches = readBatches(data)
+      const table = await connection.createTable('items', tableOf(batches.next().value as Batch))
+      for (const batch of batches) await table.add(tableOf(batch))
+      await table.optimize()
+      await table.createIndex('vector', { config: Index.hnswSq({ distanceType: 'l2', numPartitions: 1 }) })
+      if (data.hasFilter) await table.createIndex('share', { config: Index.btree() })
+    })
+    connection.close()
   },
-  open: async (place) => {
-    const connection = await load(place).connect(place.directory)
-    const table = await connection.openTable('pictures')
-    return {
-      prepare: (vector, effort, filter) => async () => {
-        const query = table
-          .vectorSearch(vector)
-          .column('picture')
-          .distanceType('l2')
-          .ef(effort)
-          .refineFactor(1)
-        if (filter !== null) query.where(conditionOf(filter))
-        const found = await query.select(['id', '_distance']).limit(LIMIT).toArrow()
-        return found.getChild('id')?.toArray() ?? []
-      },
-      close: () => connection.close(),
+  open: async ({ directory }) => {
+    const table = await (await connect(directory)).openTable('items')
+    return (ef, isFiltered) => async (vector) => {
+      // Rescoring more than `LIMIT` candidates recovers the recall that quantisation loses; `ef` must cover them.
+      const refineFactor = ef < 2 * LIMIT ? 1 : 2
+      const query = table
+        .vectorSearch(vector)
+        .column('vector')
+        .distanceType('l2')
+        .ef(ef)
+        .refineFactor(refineFactor)
+      if (isFiltered) query.where(FILTER)
+      const found = await query.select(['id', '_distance']).limit(LIMIT).toArrow()
+      return found.getChild('id')?.toArray() ?? assert.fail('LanceDB returned no id column')
     }
   },
 }
 
-function load({ peers }: Place): Library {
-  return createRequire(join(peers, 'package.json'))('@lancedb/lancedb') as Library
-}
-
-function tableOf(arrow: Arrow, { stored, classes }: DataSet, from: number, count: number): object {
+function tableOf({ from, vectors, matrix }: Batch): object {
   const { Field, FixedSizeList, Float32, Table, makeData, makeVector } = arrow
-  const numbers = (value: (row: number) => number): object =>
-    makeVector(Int32Array.from({ length: count }, (_, at) => value(from + at)))
+  const column = (value: (row: number) => number): object =>
+    makeVector(Int32Array.from(vectors, (_, at) => value(from + at)))
   const item = new Float32()
-  const type = new FixedSizeList(DIMENSION, new Field('item', item, true))
-  const values = stored.slice(from * DIMENSION, (from + count) * DIMENSION)
-  const child = makeData({ type: item, data: values })
+  const type = new FixedSizeList(matrix.length / vectors.length, new Field('item', item, true))
+  const child = makeData({ type: item, data: matrix })
   return new Table({
-    id: numbers((row) => row),
-    picture: makeVector(makeData({ type, length: count, nullCount: 0, child })),
-    share: numbers(shareOf),
-    class: numbers((row) => classes[row] as number),
+    id: column((row) => row),
+    vector: makeVector(makeData({ type, length: vectors.length, nullCount: 0, child })),
+    share: column(shareOf),
   })
-}
-
-function conditionOf(filter: RowFilter): string {
-  return filter.column === 'share' ? `share < ${filter.below}` : `class = ${filter.is}`
 }

@@ -1,21 +1,15 @@
-/**
- * Requests of Milvus' protocol as bytes, made once and sent often: so a measurement is of the node and not of the client that
- * makes them.
- */
-
+/** Column-based Milvus requests over plain gRPC, for bulk work where the SDK's per-row encoding would dominate. */
 import { fileURLToPath } from 'node:url'
 import { type Client, credentials, makeGenericClientConstructor, type ServiceDefinition } from '@grpc/grpc-js'
 import { loadSync } from '@grpc/proto-loader'
 import { packLongs } from '../../../src/milvus/packed.ts'
-import { DIMENSION } from '../../../test/real-data/fashion-mnist.ts'
-import { type DataSet, LIMIT, type RowFilter, shareOf } from '../data-set.ts'
+import { type Batch, shareOf } from '../data-set.ts'
 
 const PROTOCOL = fileURLToPath(new URL('../../../protocols/milvus.proto', import.meta.url))
 const SERVICE = 'milvus.proto.milvus.MilvusService'
 const INT64 = 5
 const INT32 = 4
 const FLOAT_VECTOR = 101
-const EXPRESSION = 1
 
 const service = loadSync(PROTOCOL, { keepCase: true, longs: String, defaults: true })[
   SERVICE
@@ -61,59 +55,21 @@ export function send<Reply>(
   })
 }
 
-export function insertRequest(
-  collection: string,
-  { stored, classes }: DataSet,
-  from: number,
-  count: number,
-): object {
-  const numbers = (value: (row: number) => number): BigInt64Array =>
-    BigInt64Array.from({ length: count }, (_, at) => BigInt(value(from + at)))
-  const vectors = stored.subarray(from * DIMENSION, (from + count) * DIMENSION)
-  const bytes = Buffer.from(vectors.buffer, vectors.byteOffset, vectors.byteLength)
+export function insertRequest(collection: string, { from, vectors, matrix }: Batch): object {
+  const column = (value: (row: number) => number): object => ({
+    data: packLongs(BigInt64Array.from(vectors, (_, at) => BigInt(value(from + at)))),
+  })
   return {
     collection_name: collection,
-    num_rows: count,
+    num_rows: vectors.length,
     fields_data: [
-      { type: INT64, field_name: 'id', scalars: { long_data: { data: packLongs(numbers((row) => row)) } } },
-      { type: INT32, field_name: 'share', scalars: { int_data: { data: packLongs(numbers(shareOf)) } } },
-      {
-        type: INT32,
-        field_name: 'class',
-        scalars: { int_data: { data: packLongs(numbers((row) => classes[row] as number)) } },
-      },
+      { type: INT64, field_name: 'id', scalars: { long_data: column((row) => row) } },
+      { type: INT32, field_name: 'share', scalars: { int_data: column(shareOf) } },
       {
         type: FLOAT_VECTOR,
-        field_name: 'picture',
-        vectors: { dim: DIMENSION, float_vector: { data: bytes } },
+        field_name: 'vector',
+        vectors: { dim: matrix.length / vectors.length, float_vector: { data: Buffer.from(matrix.buffer) } },
       },
     ],
   }
-}
-
-export function searchRequest(
-  collection: string,
-  vector: Float32Array,
-  effort: number,
-  filter: RowFilter | null,
-): object {
-  const bytes = Buffer.from(vector.buffer, vector.byteOffset, vector.byteLength)
-  return {
-    collection_name: collection,
-    dsl: expressionOf(filter),
-    dsl_type: EXPRESSION,
-    nq: 1,
-    use_default_consistency: true,
-    placeholder_group: { placeholders: [{ tag: '$0', type: FLOAT_VECTOR, values: [bytes] }] },
-    search_params: [
-      { key: 'anns_field', value: 'picture' },
-      { key: 'topk', value: String(LIMIT) },
-      { key: 'params', value: JSON.stringify({ ef: effort }) },
-    ],
-  }
-}
-
-export function expressionOf(filter: RowFilter | null): string {
-  if (filter === null) return ''
-  return filter.column === 'share' ? `share < ${filter.below}` : `class == ${filter.is}`
 }

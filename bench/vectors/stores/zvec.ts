@@ -1,13 +1,8 @@
-/**
- * zvec: HNSW with its defaults (M 50, efConstruction 500), columns to filter by with inverted indexes, `optimize` after the rows
- * are in, as its documentation shows.
- */
+/** zvec: HNSW with its defaults (M 50, efConstruction 500), an inverted index for the filter, and `optimize` after the inserts. */
 import assert from 'node:assert/strict'
-import { createRequire } from 'node:module'
 import { join } from 'node:path'
-import { DIMENSION } from '../../../test/real-data/fashion-mnist.ts'
-import { LIMIT, type RowFilter, shareOf } from '../data-set.ts'
-import { batchesOf, type Place, type StoreDriver, timeBuild } from '../store.ts'
+import { type DataSet, FILTER, LIMIT, readBatches, shareOf } from '../data-set.ts'
+import { requirePeer, type StoreDriver } from '../store.ts'
 
 type Collection = {
   insertSync(rows: readonly object[]): readonly { readonly ok: boolean; readonly message: string }[]
@@ -26,73 +21,52 @@ type Library = {
   ZVecOpen(path: string): Collection
 }
 
+const library = requirePeer('@zvec/zvec') as Library
+library.ZVecInitialize({ logLevel: library.ZVecLogLevel['ERROR'] })
+
 export const zvec: StoreDriver = {
-  build: (place, { rows, stored, classes }) => {
-    const library = load(place)
-    const collection = library.ZVecCreateAndOpen(join(place.directory, 'pictures'), schemaOf(library))
-    return timeBuild(
-      place,
-      () => {
-        for (const { from, count } of batchesOf(rows)) {
-          const batch = Array.from({ length: count }, (_, at) => ({
-            id: String(from + at),
-            vectors: { picture: stored.subarray((from + at) * DIMENSION, (from + at + 1) * DIMENSION) },
-            fields: { share: shareOf(from + at), class: classes[from + at] },
-          }))
-          const failed = collection.insertSync(batch).find(({ ok }) => !ok)
-          assert(failed === undefined, `a row was refused: ${failed?.message}`)
-        }
-      },
-      async () => {
-        await collection.optimize()
-        collection.closeSync()
-      },
-    )
+  build: async ({ data, directory }, timed) => {
+    const collection = library.ZVecCreateAndOpen(join(directory, 'items'), schemaOf(data))
+    await timed(async () => {
+      for (const { from, vectors } of readBatches(data)) {
+        const rows = vectors.map((vector, at) => ({
+          id: String(from + at),
+          vectors: { vector },
+          fields: { share: shareOf(from + at) },
+        }))
+        const failed = collection.insertSync(rows).find(({ ok }) => !ok)
+        assert(failed === undefined, `zvec rejected a row: ${failed?.message}`)
+      }
+      await collection.optimize()
+    })
+    collection.closeSync()
   },
-  open: (place) => {
-    const library = load(place)
-    const collection = library.ZVecOpen(join(place.directory, 'pictures'))
-    const indexType = library.ZVecIndexType['HNSW']
-    return {
-      prepare: (vector, effort, filter) => {
-        const query = {
-          fieldName: 'picture',
-          vector,
-          topk: LIMIT,
-          outputFields: [],
-          params: { indexType, ef: effort },
-          ...(filter === null ? {} : { filter: conditionOf(filter) }),
-        }
-        return async () => (await collection.query(query)).map(({ id }) => Number(id))
-      },
-      close: () => collection.closeSync(),
+  open: ({ directory }) => {
+    const collection = library.ZVecOpen(join(directory, 'items'))
+    return (ef, isFiltered) => {
+      const options = {
+        fieldName: 'vector',
+        topk: LIMIT,
+        outputFields: [],
+        params: { indexType: library.ZVecIndexType['HNSW'], ef },
+        ...(isFiltered ? { filter: FILTER } : {}),
+      }
+      return async (vector) => (await collection.query({ ...options, vector })).map(({ id }) => Number(id))
     }
   },
 }
 
-function load({ peers }: Place): Library {
-  const library = createRequire(join(peers, 'package.json'))('@zvec/zvec') as Library
-  library.ZVecInitialize({ logLevel: library.ZVecLogLevel['ERROR'] })
-  return library
-}
-
-function schemaOf({ ZVecCollectionSchema, ZVecDataType, ZVecIndexType, ZVecMetricType }: Library): object {
-  const number = { dataType: ZVecDataType['INT32'], indexParams: { indexType: ZVecIndexType['INVERT'] } }
+function schemaOf({ dimension, hasFilter }: DataSet): object {
+  const { ZVecCollectionSchema, ZVecDataType, ZVecIndexType, ZVecMetricType } = library
+  const index = hasFilter ? { indexParams: { indexType: ZVecIndexType['INVERT'] } } : {}
   return new ZVecCollectionSchema({
-    name: 'pictures',
+    name: 'items',
     vectors: {
-      name: 'picture',
+      name: 'vector',
       dataType: ZVecDataType['VECTOR_FP32'],
-      dimension: DIMENSION,
+      dimension,
       indexParams: { indexType: ZVecIndexType['HNSW'], metricType: ZVecMetricType['L2'] },
     },
-    fields: [
-      { name: 'share', ...number },
-      { name: 'class', ...number },
-    ],
+    fields: [{ name: 'share', dataType: ZVecDataType['INT32'], ...index }],
   })
-}
-
-function conditionOf(filter: RowFilter): string {
-  return filter.column === 'share' ? `share < ${filter.below}` : `class = ${filter.is}`
 }

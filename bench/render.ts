@@ -1,0 +1,49 @@
+/** Generates the tables and the plot of docs/performance.md from the saved results: `npm run bench:render`. */
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { parseArgs } from 'node:util'
+import { fillBlock } from './markdown.ts'
+import { type KeyRun, renderKeySummary } from './report.ts'
+import { RESULTS, type RunRecord, readRuns } from './results.ts'
+import { Rounds } from './rounds.ts'
+import { keyTargets, targetTable } from './targets.ts'
+import { DATA_SET_NAMES } from './vectors/data-set.ts'
+import type { VectorResults, VectorRun } from './vectors/figures.ts'
+import { renderPlot } from './vectors/plot.ts'
+import { renderLibraries, renderServers } from './vectors/report.ts'
+import { vectorTargets } from './vectors/targets.ts'
+
+const DOCS = join(import.meta.dirname, '../docs')
+
+const { values } = parseArgs({
+  options: { results: { type: 'string', default: RESULTS }, output: { type: 'string', default: DOCS } },
+})
+const keys = readRuns<KeyRun>(values.results, 'keys')
+const vectors = Object.fromEntries(
+  DATA_SET_NAMES.map((name) => [name, readRuns<VectorRun>(values.results, `vectors-${name}`)]),
+) as VectorResults
+
+function describeHosts(runs: readonly RunRecord[]): string {
+  const hosts = [...new Set(runs.map(({ environment }) => environment))].join('; ')
+  const load = Math.max(...runs.map(({ loadAverage }) => loadAverage))
+  return `Measured on ${hosts}. The load average at the start of a run was at most ${load.toFixed(1)}.\n`
+}
+
+const runs = [...keys, ...Object.values(vectors).flat()]
+if (runs.length === 0) throw new Error(`${values.results} has no results; run a benchmark first`)
+const blocks = {
+  targets: targetTable([
+    ...vectorTargets(vectors),
+    ...keyTargets(keys.map(({ rounds }) => new Rounds(rounds))),
+  ]),
+  servers: renderServers(vectors),
+  libraries: renderLibraries(vectors),
+  keys: renderKeySummary(keys),
+  host: describeHosts(runs),
+}
+let page = readFileSync(join(DOCS, 'performance.md'), 'utf8')
+for (const [name, text] of Object.entries(blocks)) page = fillBlock(page, name, text)
+mkdirSync(join(values.output, 'images'), { recursive: true })
+writeFileSync(join(values.output, 'performance.md'), page)
+writeFileSync(join(values.output, 'images/recall-throughput.svg'), renderPlot(vectors))
+console.log(blocks.targets)

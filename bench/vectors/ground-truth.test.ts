@@ -1,0 +1,38 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { type Batch, SHARE_BELOW, shareOf } from './data-set.ts'
+import { findTruth, recallOf } from './ground-truth.ts'
+
+const range = (from: number, to: number): number[] => Array.from({ length: to - from }, (_, at) => from + at)
+
+/** Row n is the point (n, n). */
+function diagonal(from: number, to: number): Batch {
+  const vectors = range(from, to).map((row) => Float32Array.of(row, row))
+  return { from, vectors, matrix: Float32Array.from(vectors.flatMap((vector) => [...vector])) }
+}
+
+describe('ground truth', () => {
+  const batches = [diagonal(0, 100), diagonal(100, 300)]
+
+  it('spans batches and keeps a tie with the tenth row', () => {
+    const truth = findTruth(batches, [Float32Array.of(100, 100)], false)
+    assert.deepEqual(
+      truth[0]?.toSorted((left, right) => left - right),
+      range(95, 106),
+    )
+    assert.equal(recallOf(truth, [range(95, 105)], false), 1)
+    assert.equal(recallOf(truth, [range(96, 106)], false), 1)
+    assert.equal(recallOf(truth, [range(103, 110)], false), 0.3)
+    assert.throws(() => recallOf(truth, [[100, 100]], false), /distinct/)
+  })
+
+  it('applies the filter, and rejects an answer that ignores it', () => {
+    const truth = findTruth(batches, [Float32Array.of(0, 0)], true)
+    assert.deepEqual(truth, [
+      range(0, 300)
+        .filter((row) => shareOf(row) < SHARE_BELOW)
+        .slice(0, 10),
+    ])
+    assert.throws(() => recallOf(truth, [range(0, 10)], true), /filter/)
+  })
+})

@@ -1,0 +1,88 @@
+/** One store during a run: its directory, its server if it has one, and the process that searches it. */
+import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { DataSet } from './data-set.ts'
+import type { BuildFigures } from './figures.ts'
+import { type Server, startServer } from './servers.ts'
+import type { Place } from './store.ts'
+import { StoreClient } from './store-client.ts'
+import { cpuUsOf, memoryMibOf, type Searches, type StoreAnswers, type Subject } from './store-task.ts'
+import { STORES, type StoreName } from './stores.ts'
+
+/** A store is idle when it uses less than a tenth of a core for this long. */
+const IDLE_MS = 500
+const IDLE_WAIT_MS_MAX = 120_000
+
+export class RunningStore {
+  readonly name: StoreName
+  readonly #data: DataSet
+  readonly #profiles: string | undefined
+  readonly #directory = mkdtempSync(join(tmpdir(), 'holdfast-vector-bench-'))
+  #server: Server | null = null
+  #client: StoreClient | null = null
+
+  constructor(name: StoreName, data: DataSet, profiles: string | undefined) {
+    this.name = name
+    this.#data = data
+    this.#profiles = profiles
+  }
+
+  /** Loads and indexes the rows, then restarts the store, so that its memory is that of the data and not of the build. */
+  async build(timeoutMs: number): Promise<BuildFigures> {
+    const builder = await this.#start()
+    const cost = await builder.run({ kind: 'build', ...this.#task() }, timeoutMs)
+    const backgroundSeconds = this.#server === null ? 0 : await this.#untilIdle()
+    const builtMib = this.#server === null ? null : this.memoryMib()
+    await this.#stop()
+    const searcher = await this.#start()
+    await searcher.run({ kind: 'open', ...this.#task() })
+    return { ...cost, backgroundSeconds: backgroundSeconds + (await this.#untilIdle()), builtMib }
+  }
+
+  search(searches: Searches): Promise<StoreAnswers['search']> {
+    return (this.#client ?? assert.fail('the store is not running')).run({ kind: 'search', ...searches })
+  }
+
+  memoryMib(): number {
+    return memoryMibOf(this.#task())
+  }
+
+  async destroy(): Promise<void> {
+    await this.#stop()
+    rmSync(this.#directory, { recursive: true, force: true })
+  }
+
+  async #start(): Promise<StoreClient> {
+    const { server } = STORES[this.name]
+    if (server !== null) this.#server = await startServer(server, this.#directory, this.#profiles)
+    this.#client = new StoreClient()
+    return this.#client
+  }
+
+  async #stop(): Promise<void> {
+    await this.#client?.close()
+    await this.#server?.stop()
+    this.#client = null
+    this.#server = null
+  }
+
+  #task(): Subject & { readonly place: Place } {
+    const { pid } = this.#server ?? this.#client ?? assert.fail('the store is not running')
+    const place = { data: this.#data, directory: this.#directory, address: this.#server?.address ?? '' }
+    return { store: this.name, pid, place }
+  }
+
+  /** Returns the seconds of background work, such as compaction, that would otherwise disturb the next measurement. */
+  async #untilIdle(): Promise<number> {
+    let waitedMs = 0
+    for (; waitedMs < IDLE_WAIT_MS_MAX; waitedMs += IDLE_MS) {
+      const beforeUs = cpuUsOf(this.#task())
+      await sleep(IDLE_MS)
+      if ((cpuUsOf(this.#task()) - beforeUs) / 1_000 < IDLE_MS / 10) break
+    }
+    return waitedMs / 1_000
+  }
+}

@@ -1,0 +1,31 @@
+#!/usr/bin/env bash
+# Installs the stores that bench/vectors compares Holdfast with, and the tools that prepare its data sets, into .programs.
+# None of them is a dependency of Holdfast. Needs Linux with glibc, micromamba and Python 3.11.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+
+bash tools/setup-conda.sh pgvector
+bash tools/setup-python.sh milvus-lite
+npm ci --prefix test/retrieval --loglevel=error
+
+mkdir -p .programs/vector-peers
+cd .programs/vector-peers
+architecture="$(node -p process.arch)"
+# Optional dependencies are omitted because LanceDB's are large, so the native packages are listed by name.
+cat > package.json <<JSON
+{
+  "private": true,
+  "dependencies": {
+    "@lancedb/lancedb": "0.40.0",
+    "@lancedb/lancedb-linux-$architecture-gnu": "0.40.0",
+    "@zvec/zvec": "0.7.0",
+    "@zvec/bindings-linux-$architecture": "0.7.0",
+    "apache-arrow": "18.1.0",
+    "pg": "8.23.1",
+    "pg-copy-streams": "7.0.0"
+  }
+}
+JSON
+npm install --omit=optional --no-audit --no-fund --loglevel=error
+cd - >/dev/null
+npm ci --prefix examples/rag --ignore-scripts --loglevel=error

@@ -1,0 +1,117 @@
+/**
+ * Servers of the Milvus protocol: a Holdfast node and Milvus Lite. Searches use the official Node.js SDK with strong
+ * consistency. Inserts are column-based gRPC requests, the counterpart of PostgreSQL's binary COPY.
+ */
+import assert from 'node:assert/strict'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { DataType, MilvusClient } from '@zilliz/milvus2-sdk-node'
+import { succeeded } from '../../../test/integration/milvus-client.ts'
+import { type DataSet, FILTER, LIMIT, readBatches } from '../data-set.ts'
+import { type Configure, type Place, type StoreDriver, writeConcurrently } from '../store.ts'
+import { connectPlainly, encode, insertRequest, send } from './milvus-messages.ts'
+
+const collection_name = 'items'
+const POLL_MS = 100
+/** The benchmark's own timeout ends a slow build, not the SDK's. */
+const SDK_TIMEOUT_MS = 3_600_000
+
+/** Holdfast indexes a loaded collection in the background while rows arrive. */
+export function holdfast(index_type: 'AUTOINDEX' | 'HNSW_SQ'): StoreDriver {
+  return {
+    build: async (place, timed) => {
+      const client = await connect(place.address)
+      await create(client, place.data)
+      await succeeded(
+        client.createIndex({ collection_name, field_name: 'vector', index_type, metric_type: 'L2' }),
+      )
+      await succeeded(client.loadCollectionSync({ collection_name }))
+      await timed(async () => {
+        await insert(place)
+        await succeeded(client.flush({ collection_names: [collection_name] }))
+        await untilIndexed(place.address, place.data.rows)
+      })
+    },
+    open: async (place) => {
+      const configure = await open(place)
+      await untilIndexed(place.address, place.data.rows)
+      return configure
+    },
+  }
+}
+
+/** Milvus Lite builds its indexes (FAISS HNSW, M 16, efConstruction 200) synchronously during the load. */
+export const milvusLite: StoreDriver = {
+  build: async (place, timed) => {
+    const client = await connect(place.address)
+    await create(client, place.data)
+    await timed(async () => {
+      await insert(place)
+      await succeeded(client.flush({ collection_names: [collection_name] }))
+      const indexes = [
+        { field_name: 'vector', index_type: 'HNSW', metric_type: 'L2' },
+        ...(place.data.hasFilter ? [{ field_name: 'share', index_type: 'INVERTED' }] : []),
+      ]
+      for (const index of indexes) await succeeded(client.createIndex({ collection_name, ...index }))
+      await succeeded(client.loadCollectionSync({ collection_name }))
+    })
+  },
+  open,
+}
+
+export async function untilIndexed(address: string, rows: number): Promise<void> {
+  const client = await connect(address)
+  for (;;) {
+    const [index] = (await succeeded(client.describeIndex({ collection_name }))).index_descriptions
+    if (Number(index?.total_rows) === rows && Number(index?.pending_index_rows) === 0) break
+    await sleep(POLL_MS)
+  }
+  await client.closeConnection()
+}
+
+async function open({ address }: Place): Promise<Configure> {
+  const client = await connect(address)
+  await succeeded(client.loadCollectionSync({ collection_name }))
+  return (ef, isFiltered) => {
+    const options = {
+      collection_name,
+      limit: LIMIT,
+      params: { ef },
+      output_fields: ['id'],
+      ...(isFiltered ? { filter: FILTER } : {}),
+    }
+    return async (vector) => {
+      const { status, results } = await client.search({ ...options, data: Array.from(vector) })
+      assert.equal(Number(status.code), 0, status.reason)
+      return results.map(({ id }) => Number(id))
+    }
+  }
+}
+
+async function connect(address: string): Promise<MilvusClient> {
+  const client = new MilvusClient({ address, timeout: SDK_TIMEOUT_MS })
+  await client.connectPromise
+  return client
+}
+
+async function create(client: MilvusClient, { dimension }: DataSet): Promise<void> {
+  const fields = [
+    { name: 'id', data_type: DataType.Int64, is_primary_key: true },
+    { name: 'vector', data_type: DataType.FloatVector, dim: dimension },
+    { name: 'share', data_type: DataType.Int32 },
+  ]
+  await succeeded(client.createCollection({ collection_name, fields, consistency_level: 'Strong' }))
+}
+
+async function insert({ address, data }: Place): Promise<void> {
+  const sender = connectPlainly(address)
+  await writeConcurrently(readBatches(data), async (batch) => {
+    const request = encode('Insert', insertRequest(collection_name, batch))
+    const { status } = await send<{ readonly status: { readonly code: number; readonly reason: string } }>(
+      sender,
+      'Insert',
+      request,
+    )
+    assert.equal(status.code, 0, status.reason)
+  })
+  sender.close()
+}

@@ -1,0 +1,92 @@
+/**
+ * PostgreSQL with pgvector through node-postgres, following pgvector's advice: binary COPY, then a parallel HNSW build
+ * with the defaults (m 16, ef_construction 64); inline vectors; prepared statements with binary parameters; and for the
+ * filter, a B-tree and iterative scans, between which the planner chooses.
+ */
+import assert from 'node:assert/strict'
+import type { Writable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import { type DataSet, FILTER, LIMIT, readBatches, shareOf } from '../data-set.ts'
+import { CLIENTS_MAX, requirePeer, type StoreDriver } from '../store.ts'
+
+type CopyStream = Writable & { readonly submit: unknown }
+type Client = {
+  connect(): Promise<void>
+  query(copy: CopyStream): CopyStream
+  query(query: string | object): Promise<{ readonly rows: readonly { readonly id: number }[] }>
+  end(): Promise<void>
+}
+
+const pg = requirePeer('pg') as { readonly Client: new (url: string) => Client }
+const copy = requirePeer('pg-copy-streams') as { readonly from: (statement: string) => CopyStream }
+
+/** The signature, then empty flags and an empty extension. */
+const COPY_HEADER = Buffer.from('PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0', 'latin1')
+const COPY_TRAILER = Buffer.from([0xff, 0xff])
+
+export const pgvector: StoreDriver = {
+  build: async ({ address, data }, timed) => {
+    const client = await connect(address)
+    await client.query('CREATE EXTENSION vector; CREATE EXTENSION pg_prewarm')
+    await client.query(
+      `CREATE TABLE items (id int, share int, vector vector(${data.dimension}) STORAGE PLAIN)`,
+    )
+    await timed(async () => {
+      await pipeline(copyData(data), client.query(copy.from('COPY items FROM STDIN (FORMAT BINARY)')))
+      await client.query('ALTER TABLE items ADD PRIMARY KEY (id)')
+      if (data.hasFilter) await client.query('CREATE INDEX ON items (share)')
+      await client.query('CREATE INDEX items_hnsw ON items USING hnsw (vector vector_l2_ops)')
+      await client.query('ANALYZE items')
+    })
+    // Otherwise autovacuum would run during the measurements.
+    await client.query('VACUUM items')
+    await client.end()
+  },
+  open: async ({ address }) => {
+    const clients = await Promise.all(Array.from({ length: CLIENTS_MAX }, () => connect(address)))
+    await clients[0]?.query("SELECT pg_prewarm('items'), pg_prewarm('items_hnsw')")
+    return async (ef, isFiltered) => {
+      // A cached plan would not reflect the cost of the new ef_search.
+      const settings = `SET hnsw.ef_search = ${ef}; SET hnsw.iterative_scan = ${isFiltered ? 'relaxed_order' : 'off'}; DISCARD PLANS`
+      for (const client of clients) await client.query(settings)
+      const name = isFiltered ? 'filtered' : 'unfiltered'
+      const text = `SELECT id FROM items ${isFiltered ? `WHERE ${FILTER}` : ''} ORDER BY vector <-> $1 LIMIT ${LIMIT}`
+      return async (vector, at) => {
+        const client = clients[at] ?? assert.fail(`no client ${at}`)
+        const { rows } = await client.query({ name, text, values: [encodeVector(vector)] })
+        return rows.map(({ id }) => id)
+      }
+    }
+  },
+}
+
+async function connect(address: string): Promise<Client> {
+  const client = new pg.Client(`postgres://bench@${address}/postgres`)
+  await client.connect()
+  return client
+}
+
+/** A tuple is a 16-bit field count, then a 32-bit length and the bytes of each field, all big-endian. */
+function* copyData(data: DataSet): Generator<Buffer> {
+  yield COPY_HEADER
+  for (const { from, vectors } of readBatches(data)) {
+    const parts = vectors.flatMap((vector, at) => {
+      const encoded = encodeVector(vector)
+      const head = Buffer.allocUnsafe(22)
+      let offset = head.writeInt16BE(3)
+      for (const word of [4, from + at, 4, shareOf(from + at), encoded.length])
+        offset = head.writeInt32BE(word, offset)
+      return [head, encoded]
+    })
+    yield Buffer.concat(parts)
+  }
+  yield COPY_TRAILER
+}
+
+/** A 16-bit dimension, 16 unused bits, and the components, all big-endian. */
+function encodeVector({ buffer, byteOffset, byteLength, length }: Float32Array): Buffer {
+  const bytes = Buffer.allocUnsafe(4 + byteLength)
+  bytes.set(new Uint8Array(buffer, byteOffset, byteLength), 4)
+  bytes.swap32().writeUInt32BE(length << 16)
+  return bytes
+}

@@ -1,0 +1,46 @@
+/** Embeds WordNet glosses (Princeton University) with the model of examples/rag. The first use downloads the model. */
+import { createRequire } from 'node:module'
+import { readWordnet } from '../../test/retrieval/wordnet.ts'
+
+export const TEXT_DIMENSION = 384
+const MODEL = 'Xenova/all-MiniLM-L6-v2'
+const BATCH_TEXTS = 32
+
+type Model = (texts: readonly string[], options: object) => Promise<{ readonly data: Float32Array }>
+type Transformers = { readonly pipeline: (task: string, model: string, options: object) => Promise<Model> }
+
+/** Rows and queries are disjoint, evenly spaced samples. Vectors have unit length, so L2 ranks them as cosine does. */
+export async function embedGlosses(
+  rows: number,
+  queries: number,
+): Promise<{ readonly stored: Float32Array; readonly queries: Float32Array }> {
+  const requireExample = createRequire(new URL('../../examples/rag/package.json', import.meta.url))
+  const { pipeline } = requireExample('@huggingface/transformers') as Transformers
+  const model = await pipeline('feature-extraction', MODEL, {
+    dtype: 'fp32',
+    session_options: { intraOpNumThreads: 1 },
+  })
+  const { documents } = readWordnet(1)
+  const sample = (count: number, offset: number): string[] =>
+    Array.from(
+      { length: count },
+      (_, at) => documents[at * Math.floor(documents.length / count) + offset] as string,
+    )
+  return { stored: await embed(model, sample(rows, 0)), queries: await embed(model, sample(queries, 5)) }
+}
+
+async function embed(model: Model, texts: readonly string[]): Promise<Float32Array> {
+  const vectors = new Float32Array(texts.length * TEXT_DIMENSION)
+  // A batch is padded to its longest text, so texts of similar length go together.
+  const sorted = [...texts.entries()].sort(([, left], [, right]) => left.length - right.length)
+  for (let from = 0; from < sorted.length; from += BATCH_TEXTS) {
+    const batch = sorted.slice(from, from + BATCH_TEXTS)
+    const { data } = await model(
+      batch.map(([, text]) => text),
+      { pooling: 'mean', normalize: true },
+    )
+    for (const [at, [row]] of batch.entries())
+      vectors.set(data.subarray(at * TEXT_DIMENSION, (at + 1) * TEXT_DIMENSION), row * TEXT_DIMENSION)
+  }
+  return vectors
+}
