@@ -6,7 +6,7 @@ import { parseUnbounded } from '../types/collection/doubles.ts'
 import { crc64 } from './crc64.ts'
 import { RDB_VERSION, RdbType } from './dump-writer.ts'
 import { readListpack } from './listpack.ts'
-import { DUMP_ELEMENTS_MAX, malformed, RdbInput } from './rdb-input.ts'
+import { DUMP_ELEMENTS_MAX, type DumpLimit, malformed, RdbInput } from './rdb-input.ts'
 import { type DumpedStream, readStream } from './stream-reader.ts'
 import { readIntegerSet, readZiplist } from './ziplist.ts'
 
@@ -52,12 +52,13 @@ export function hasFieldExpiry(payload: ByteString): boolean {
 /**
  * Decodes an intact payload. Null: an unknown type, or malformed. `tooLong`: a compressed string would exceed
  * `stringBytesMax`, or the expanded value the write limit. `tooMany`: it has more than `elementsMax` elements.
+ * `tooSimilar`: it exceeds `SIMILAR_NAMES`.
  */
 export function readDump(
   payload: ByteString,
   stringBytesMax: number,
   elementsMax: number = DUMP_ELEMENTS_MAX,
-): DumpedValue | 'tooLong' | 'tooMany' | null {
+): DumpedValue | DumpLimit | null {
   const input = new RdbInput(payload.slice(0, -FOOTER_BYTES), stringBytesMax, elementsMax)
   try {
     const value = (READERS[input.byte()] ?? malformed)(input)
@@ -71,19 +72,35 @@ export function readDump(
 const READERS: Readonly<Record<number, (input: RdbInput) => DumpedValue>> = {
   [RdbType.string]: (input) => ({ kind: 'string', value: input.string() }),
   [RdbType.list]: (input) => list(input.repeated(() => input.string())),
-  [RdbType.listZiplist]: (input) => list([...ziplist(input)]),
-  [RdbType.listZiplists]: (input) => list(input.repeated(() => [...ziplist(input)]).flat()),
-  [RdbType.listListpacks]: (input) => list(input.repeated(() => listNode(input)).flat()),
-  [RdbType.set]: (input) => set(input.repeated(() => input.string())),
-  [RdbType.integerSet]: (input) => set(input.counted(readIntegerSet(input.string()))),
-  [RdbType.setListpack]: (input) => set(listpack(input)),
-  [RdbType.hash]: (input) => hash(input.repeated(() => [input.string(), input.string()])),
-  [RdbType.hashZiplist]: (input) => hash(pairs(ziplist(input))),
-  [RdbType.hashListpack]: (input) => hash(pairs(listpack(input))),
-  [RdbType.sortedSet]: (input) => sortedSet(input.repeated(() => [input.string(), binaryScore(input)])),
-  [RdbType.sortedSetText]: (input) => sortedSet(input.repeated(() => [input.string(), textScore(input)])),
-  [RdbType.sortedSetZiplist]: (input) => packedSortedSet(ziplist(input)),
-  [RdbType.sortedSetListpack]: (input) => packedSortedSet(listpack(input)),
+  [RdbType.listZiplist]: (input) => joinNodes(input, 1, () => readZiplist(input.string())),
+  [RdbType.listZiplists]: (input) => joinNodes(input, input.length(), () => readZiplist(input.string())),
+  [RdbType.listListpacks]: (input) => joinNodes(input, input.length(), () => listNode(input)),
+  [RdbType.set]: (input) =>
+    set(
+      input,
+      input.repeated(() => input.string()),
+    ),
+  [RdbType.integerSet]: (input) => set(input, input.counted(readIntegerSet(input.string()))),
+  [RdbType.setListpack]: (input) => set(input, listpack(input)),
+  [RdbType.hash]: (input) =>
+    hash(
+      input,
+      input.repeated(() => [input.string(), input.string()]),
+    ),
+  [RdbType.hashZiplist]: (input) => hash(input, pairs(ziplist(input))),
+  [RdbType.hashListpack]: (input) => hash(input, pairs(listpack(input))),
+  [RdbType.sortedSet]: (input) =>
+    sortedSet(
+      input,
+      input.repeated(() => [input.string(), binaryScore(input)]),
+    ),
+  [RdbType.sortedSetText]: (input) =>
+    sortedSet(
+      input,
+      input.repeated(() => [input.string(), textScore(input)]),
+    ),
+  [RdbType.sortedSetZiplist]: (input) => packedSortedSet(input, ziplist(input)),
+  [RdbType.sortedSetListpack]: (input) => packedSortedSet(input, listpack(input)),
   [RdbType.stream1]: (input) => readStream(input, 1),
   [RdbType.stream2]: (input) => readStream(input, 2),
   [RdbType.stream3]: (input) => readStream(input, 3),
@@ -99,10 +116,24 @@ function ziplist(input: RdbInput): Iterable<ByteString> {
   return input.counted(readZiplist(input.string()))
 }
 
-function listNode(input: RdbInput): readonly ByteString[] {
+/** Appends to one array: spreading and flattening millions of elements takes twice as long as decoding them. */
+function joinNodes(input: RdbInput, count: number, readNode: () => Iterable<ByteString>): DumpedValue {
+  const elements: ByteString[] = []
+  for (let node = 0; node < count; node++) {
+    const { length } = elements
+    for (const element of readNode()) {
+      input.countElements(1)
+      elements.push(element)
+    }
+    if (elements.length === length) input.countElements(1)
+  }
+  return list(elements)
+}
+
+function listNode(input: RdbInput): Iterable<ByteString> {
   const container = input.length()
   if (container === PLAIN_NODE) return [input.string()]
-  return container === PACKED_NODE ? [...listpack(input)] : malformed()
+  return container === PACKED_NODE ? readListpack(input.string()) : malformed()
 }
 
 function binaryScore(input: RdbInput): number {
@@ -124,11 +155,11 @@ function* pairs(items: Iterable<ByteString>): Generator<Pair<ByteString>, void, 
 }
 
 /** Stops at the first duplicate, so that a compressed run of equal members is not expanded. */
-function uniqueMap<Value>(entries: Iterable<Pair<Value>>): ReadonlyMap<ByteString, Value> {
+function uniqueMap<Value>(input: RdbInput, entries: Iterable<Pair<Value>>): ReadonlyMap<ByteString, Value> {
   const map = new Map<ByteString, Value>()
   for (const [key, value] of entries) {
     const { size } = map
-    if (size === MAP_SIZE_MAX || map.set(key, value).size === size) malformed()
+    if (size === MAP_SIZE_MAX || map.set(input.countName(key), value).size === size) malformed()
   }
   return map.size > 0 ? map : malformed()
 }
@@ -137,22 +168,29 @@ function list(elements: readonly ByteString[]): DumpedValue {
   return elements.length > 0 ? { kind: 'list', elements } : malformed()
 }
 
-function set(members: Iterable<ByteString>): DumpedValue {
-  return { kind: 'set', members: uniqueMap(Array.from(members, (member) => [member, ''])) }
+function set(input: RdbInput, members: Iterable<ByteString>): DumpedValue {
+  return {
+    kind: 'set',
+    members: uniqueMap(
+      input,
+      Array.from(members, (member) => [member, '']),
+    ),
+  }
 }
 
-function hash(entries: Iterable<Pair<ByteString>>): DumpedValue {
-  return { kind: 'hash', members: uniqueMap(entries) }
+function hash(input: RdbInput, entries: Iterable<Pair<ByteString>>): DumpedValue {
+  return { kind: 'hash', members: uniqueMap(input, entries) }
 }
 
-function sortedSet(entries: readonly Pair<number>[]): DumpedValue {
+function sortedSet(input: RdbInput, entries: readonly Pair<number>[]): DumpedValue {
   return entries.some(([, score]) => Number.isNaN(score))
     ? malformed()
-    : { kind: 'sortedSet', scores: uniqueMap(entries) }
+    : { kind: 'sortedSet', scores: uniqueMap(input, entries) }
 }
 
-function packedSortedSet(items: Iterable<ByteString>): DumpedValue {
+function packedSortedSet(input: RdbInput, items: Iterable<ByteString>): DumpedValue {
   return sortedSet(
+    input,
     Array.from(pairs(items), ([member, score]) => [member, parseUnbounded(score) ?? malformed()]),
   )
 }

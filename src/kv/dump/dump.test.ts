@@ -149,6 +149,29 @@ test('a compressed hash stops at its first duplicate field, before the element l
   assert.equal(readDump(seal(`\x10${compressedOnes(100)}`), BYTES_MAX, 4), null)
 })
 
+test('long names with one length and prefix are limited, except in cluster versions 1 and 2', () => {
+  const encodings: Readonly<Record<string, (names: readonly string[]) => string>> = {
+    set: (names) => `\x02${rdbLength(names.length)}${names.map(rdbString).join('')}`,
+    hash: (names) => `\x10${rdbString(writeListpack(names.flatMap((name) => [name, 'v'])))}`,
+    sortedSet: (names) => `\x11${rdbString(writeListpack(names.flatMap((name) => [name, 1n])))}`,
+    groups: (names) =>
+      `\x0f\0\0\0\0${rdbLength(names.length)}${names.map((name) => `${rdbString(name)}\0\0\0\0`).join('')}`,
+  }
+  for (const [name, encode] of Object.entries(encodings)) {
+    const payload = (count: number, nameOf: (at: string) => string): string =>
+      seal(encode(Array.from({ length: count }, (_, at) => nameOf(String(at)))))
+    const similar = (at: string): string => at.padStart(16_000, 'a')
+    assert.equal(readDump(payload(33, similar), BYTES_MAX), 'tooSimilar', name)
+    assert.ok(readDump(payload(33, similar), BYTES_MAX, Number.POSITIVE_INFINITY) instanceof Object, name)
+    for (const accepted of [
+      payload(32, similar),
+      payload(33, (at) => at.padEnd(16_000, 'a')),
+      payload(33, (at) => 'a'.repeat(16_000 + Number(at))),
+    ])
+      assert.ok(readDump(accepted, BYTES_MAX) instanceof Object, name)
+  }
+})
+
 test('the shared field names of a stream count once for each entry', () => {
   const stream = (length: number): string => {
     const entries = Array.from({ length }, (_, at) => [2n, BigInt(at), 0n, '', 4n]).flat()

@@ -18,14 +18,24 @@ export function malformed(): never {
 /** Compression lets a small payload stand for more elements than a node has memory for. */
 export const DUMP_ELEMENTS_MAX = 4_000_000
 
+/**
+ * V8 hashes a long string by its length alone, so a `Map` compares it with every other key of that length. That takes
+ * quadratic time if they also share a long prefix, which is what compresses best.
+ */
+export const SIMILAR_NAMES = { countMax: 32, bytesMin: 16_000, prefixBytes: 256 } as const
+
+export type DumpLimit = 'tooLong' | 'tooMany' | 'tooSimilar'
+
 export class RdbInput {
   readonly #bytes: ByteString
   readonly #stringBytesMax: number
+  /** Long names by length and prefix. */
+  readonly #similarNames = new Map<string, number>()
   #elementsLeft: number
   #at = 0
   #expandedBytes = 0
   /** The limit at which reading stopped. */
-  exceeded: 'tooLong' | 'tooMany' | null = null
+  exceeded: DumpLimit | null = null
 
   constructor(bytes: ByteString, stringBytesMax: number, elementsMax: number = DUMP_ELEMENTS_MAX) {
     this.#bytes = bytes
@@ -36,6 +46,16 @@ export class RdbInput {
   countElements(count: number): void {
     this.#elementsLeft -= count
     if (this.#elementsLeft < 0) this.#exceed('tooMany')
+  }
+
+  /** Counts a field, member, group or consumer name before it becomes the key of a `Map`. Without an element limit there is none on these. */
+  countName(name: ByteString): ByteString {
+    if (name.length < SIMILAR_NAMES.bytesMin || this.#elementsLeft === Number.POSITIVE_INFINITY) return name
+    const key = `${name.length} ${name.slice(0, SIMILAR_NAMES.prefixBytes)}`
+    const count = (this.#similarNames.get(key) ?? 0) + 1
+    if (count > SIMILAR_NAMES.countMax) this.#exceed('tooSimilar')
+    this.#similarNames.set(key, count)
+    return name
   }
 
   /** Counts bytes of the value that the payload does not hold literally. */
@@ -107,7 +127,7 @@ export class RdbInput {
     return decompress(this.take(compressedLength), length) ?? malformed()
   }
 
-  #exceed(limit: 'tooLong' | 'tooMany'): never {
+  #exceed(limit: DumpLimit): never {
     this.exceeded = limit
     return malformed()
   }

@@ -88,7 +88,7 @@ function readBlock(input: RdbInput): Entry[] {
 }
 
 function readGroup(input: RdbInput, form: number): Group {
-  const name = input.string()
+  const name = input.countName(input.string())
   const lastId = readId(input)
   const read = form > 1 ? input.wideLength() : UNKNOWN
   const unowned = input.repeated(() => ({
@@ -98,7 +98,7 @@ function readGroup(input: RdbInput, form: number): Group {
   }))
   const owners = new Map<StreamId, ByteString>()
   const consumers = input.repeated((): Consumer => {
-    const [consumer, seenMs] = [input.string(), readTime(input) ?? 0]
+    const [consumer, seenMs] = [input.countName(input.string()), readTime(input) ?? 0]
     const activeMs = form > 2 ? readTime(input) : seenMs
     for (const id of input.repeated(() => input.take(ID_BYTES))) owners.set(id, consumer)
     return { name: consumer, seenMs, activeMs }

@@ -3,7 +3,7 @@
 import type { ByteString } from '../../../../base/bytes.ts'
 import type { KvCommandSpec } from '../../../command-spec.ts'
 import { hasFieldExpiry, isIntact, isStringOrHash, readDump } from '../../../dump/dump-reader.ts'
-import { DUMP_ELEMENTS_MAX } from '../../../dump/rdb-input.ts'
+import { DUMP_ELEMENTS_MAX, SIMILAR_NAMES } from '../../../dump/rdb-input.ts'
 import { checkValueSizes, storeValue } from '../../../dump/store-value.ts'
 import { NOT_AN_INTEGER, STRING_TOO_LONG, SYNTAX_ERROR } from '../../../errors.ts'
 import { parseInteger } from '../../../integers.ts'
@@ -21,6 +21,10 @@ const BAD_DATA = error('ERR Bad data format')
 const FIELD_EXPIRY = error('ERR Bad data format: hash fields with an expiry are not supported')
 const TOO_MANY_ELEMENTS = error(
   `ERR the payload has more than ${DUMP_ELEMENTS_MAX} elements; nothing was changed`,
+)
+const TOO_MANY_SIMILAR = error(
+  `ERR the payload has more than ${SIMILAR_NAMES.countMax} names or members of ${SIMILAR_NAMES.bytesMin} bytes or more ` +
+    `with the same length and the same first ${SIMILAR_NAMES.prefixBytes} bytes; nothing was changed`,
 )
 const FREQUENCY_MAX = 255
 
@@ -57,6 +61,7 @@ export const restoreCommand: KvCommandSpec = {
     if (value === null) return BAD_DATA
     if (value === 'tooLong') return STRING_TOO_LONG
     if (value === 'tooMany') return TOO_MANY_ELEMENTS
+    if (value === 'tooSimilar') return TOO_MANY_SIMILAR
     checkValueSizes(transaction, value)
     if (expireMs !== NO_EXPIRY && expireMs <= transaction.timeMs) {
       if (entry.live !== null) transaction.notify('g', 'del', entry)
