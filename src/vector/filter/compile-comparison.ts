@@ -195,15 +195,20 @@ export function wideMembers(
   isSingle: boolean,
 ): { readonly form: 'doubles' | 'longs'; readonly set: ReturnType<typeof makeWideSet> } {
   if (!isLong) {
-    // Adding 0 makes one zero of two, which have different bits.
-    const doubles = Float64Array.from(
-      values,
-      (value) => (isSingle ? Math.fround(Number(value)) : Number(value)) + 0,
-    )
+    // Loops, because `from` with a mapping function is several times slower on a million items.
+    const doubles = new Float64Array(values.length)
+    for (let at = 0; at < values.length; at++) {
+      const value = Number(values[at])
+      // Adding 0 makes one zero of two, which have different bits.
+      doubles[at] = (isSingle ? Math.fround(value) : value) + 0
+    }
     return { form: 'doubles', set: makeWideSet(doubles) }
   }
-  const integers = values.filter((value) => typeof value === 'bigint' || Number.isInteger(value))
-  const set = makeWideSet(BigInt64Array.from(integers, (value) => BigInt(value)))
+  const longs = new BigInt64Array(values.length)
+  let count = 0
+  for (const value of values)
+    if (typeof value === 'bigint' || Number.isInteger(value)) longs[count++] = BigInt(value)
+  const set = makeWideSet(longs.subarray(0, count))
   // No integer equals 1.5: it counts as a member that is never found, so that no array has all.
-  return { form: 'longs', set: integers.length < values.length ? { ...set, size: set.size + 1 } : set }
+  return { form: 'longs', set: count < values.length ? { ...set, size: set.size + 1 } : set }
 }

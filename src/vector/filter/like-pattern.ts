@@ -24,19 +24,24 @@ export function compilePattern(pattern: string, at: number): LikePattern {
     const what = `a pattern has ${bytes.length} bytes; the limit is ${PATTERN_BYTES_MAX}`
     throw new FilterError(what, at, 'use a shorter one')
   }
+  // The parts are views of `bytes`, which is unescaped in place, because a filter can have millions of them.
   const parts: Uint8Array[] = []
-  let part: number[] = []
+  const { buffer, byteOffset } = bytes
+  let [start, end, isPlain] = [0, 0, true]
   for (let index = 0; index < bytes.length; index++) {
     const byte = bytes[index] as number
     if (byte === 0x25) {
-      parts.push(Uint8Array.from(part))
-      part = []
-    } else if (byte === 0x5f) part.push(ANY_CHARACTER)
-    else if (byte === 0x5c && index + 1 < bytes.length) part.push(bytes[++index] as number)
-    else part.push(byte)
+      // `%%` means the same as `%`.
+      if (end > start || parts.length === 0)
+        parts.push(new Uint8Array(buffer, byteOffset + start, end - start))
+      start = end
+    } else if (byte === 0x5f) {
+      bytes[end++] = ANY_CHARACTER
+      isPlain = false
+    } else bytes[end++] = byte === 0x5c && index + 1 < bytes.length ? (bytes[++index] as number) : byte
   }
-  parts.push(Uint8Array.from(part))
-  return { parts, isPlain: parts.every((each) => !each.includes(ANY_CHARACTER)) }
+  parts.push(new Uint8Array(buffer, byteOffset + start, end - start))
+  return { parts, isPlain }
 }
 
 export function matchesPattern(pattern: LikePattern, bytes: Uint8Array, start: number, end: number): boolean {

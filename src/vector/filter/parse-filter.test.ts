@@ -237,6 +237,16 @@ describe('limits', () => {
     assert.equal(condition.kind === 'or' && condition.operands.length, 100_000)
   })
 
+  test('conditions, time literals and match texts count over the whole filter', () => {
+    for (const text of [`${'flag||flag&&'.repeat(65_536)}flag`, `1${'<1'.repeat(131_073)}`])
+      assert.throws(() => compileFilter(text, schema), /more than 131072 conditions/)
+    const times = `id in [${'ISO "2026-01-31",'.repeat(16_385)}]`
+    assert.throws(() => compileFilter(times, schema), /more than 16384 ISO literals/)
+    const matches = Array(5).fill('text_match(name, {text})').join(' or ')
+    const templates = new Map([['text', 'a'.repeat(60_000)]])
+    assert.throws(() => compileFilter(matches, schema, templates), /have more than 262144 characters/)
+  })
+
   test('length of the text, of a list, of a pattern', () => {
     compileFilter(
       `id in [${Array.from({ length: 100_000 }, (_, index) => 2n ** 62n + BigInt(index)).join(', ')}]`,

@@ -14,7 +14,15 @@ import { FilterError } from './filter-error.ts'
 import { assertFitsInt64, foldArithmetic, foldSign, makeConstant } from './fold-constants.ts'
 import { functionNamed } from './function-names.ts'
 import { addInterval, negateInterval, parseInterval } from './interval.ts'
-import { FILTER_DEPTH_MAX, FILTER_LENGTH_MAX, LIST_ITEMS_MAX, TEMPLATE_REUSE_MAX } from './limits.ts'
+import {
+  CONDITIONS_MAX,
+  FILTER_DEPTH_MAX,
+  FILTER_LENGTH_MAX,
+  LIST_ITEMS_MAX,
+  MATCH_CHARS_MAX,
+  TEMPLATE_REUSE_MAX,
+  TIME_LITERALS_MAX,
+} from './limits.ts'
 import { parseInstant } from './parse-instant.ts'
 import { TokenReader } from './read-tokens.ts'
 import type { ArithmeticOperator, ComparisonOperator, Constant, List, Name, Syntax } from './syntax.ts'
@@ -72,6 +80,9 @@ class Parser {
   readonly #usedTemplates = new Set<string>()
   #reusedSize = 0
   #depth = 0
+  #conditions = 1
+  #matchChars = 0
+  #timeLiterals = 0
 
   constructor(text: string, templates: Templates) {
     this.#token = new TokenReader(text)
@@ -109,6 +120,19 @@ class Parser {
     return result
   }
 
+  #countCondition(): void {
+    if (++this.#conditions <= CONDITIONS_MAX) return
+    throw this.#error(`the filter has more than ${CONDITIONS_MAX} conditions`, 'use `in` with a list')
+  }
+
+  #countMatchText(text: Syntax | undefined): void {
+    if (text?.kind !== 'constant' || typeof text.value !== 'string') return
+    this.#matchChars += text.value.length
+    if (this.#matchChars <= MATCH_CHARS_MAX) return
+    const what = `the texts of text_match and phrase_match have more than ${MATCH_CHARS_MAX} characters`
+    throw new FilterError(what, text.at, 'shorten them')
+  }
+
   /** All operators that bind at least as tightly as `binding`. */
   #parseExpression(binding: number): Syntax {
     let left = this.#parseOperand(binding)
@@ -142,6 +166,7 @@ class Parser {
   #parseLogical(operator: 'and' | 'or', left: Syntax, binding: number): Syntax {
     const operands = [left]
     while (this.#token.isKeyword(operator) || this.#token.isSymbol(operator === 'and' ? '&&' : '||')) {
+      this.#countCondition()
       this.#token.advance()
       operands.push(this.#parseExpression(binding))
     }
@@ -166,6 +191,7 @@ class Parser {
       } else if (steps.length > 0) {
         throw this.#error(`'${text}' cannot follow another comparison`, 'write two conditions, with and')
       }
+      if (steps.length > 0) this.#countCondition()
       this.#token.advance()
       const right = this.#parseExpression(binding + 1)
       steps.push({ kind: 'comparison', at, operator: text as ComparisonOperator, left, right })
@@ -301,6 +327,8 @@ class Parser {
     if (word.toLowerCase() !== 'iso') {
       throw new FilterError(`expected an operator after ${word}, found a string`, this.#token.at, 'write ==')
     }
+    if (++this.#timeLiterals > TIME_LITERALS_MAX)
+      throw this.#error(`the filter has more than ${TIME_LITERALS_MAX} ISO literals`, 'compare with a range')
     const microseconds = parseInstant(text, this.#templates.get(TIME_ZONE_TEMPLATE)?.toString())
     if (microseconds === null) {
       const hint = 'write ISO "2026-01-31T12:00:00Z"'
@@ -343,6 +371,7 @@ class Parser {
         this.#take(',', 'separate operands with commas, and close the parenthesis')
     }
     this.#take(')', 'close the parenthesis')
+    if (name === 'text_match' || name === 'phrase_match') this.#countMatchText(operands[1])
     return { kind: 'call', at, name, operands }
   }
 
