@@ -75,6 +75,8 @@ export async function listenHttp(
         ),
     ),
   )
+  // Closes a connection whose client stops reading its response.
+  server.setTimeout(limits.handlerTimeoutMs + KEEP_ALIVE_TIMEOUT_MS)
   routeThrough(limiter, tls?.gate, server)
   server.on('clientError', refuseMalformed)
   await bind(server, address)
@@ -186,8 +188,12 @@ function readRequest(incoming: IncomingMessage, bodyBytesMax: number): HttpReque
   const target = parseTarget(incoming.url ?? '')
   if (target === null) return problemResponse(400, 'Bad Request', 'the request target is not a path')
   if (declaredBytes(incoming) > bodyBytesMax) {
-    chargeOf(incoming).slot.report('request-size')
-    return problemResponse(413, 'Content Too Large', `a body may have at most ${bodyBytesMax} bytes`)
+    const refusal = chargeOf(incoming).slot.report('request-size')
+    return problemResponse(
+      413,
+      'Content Too Large',
+      `${refusal}; a body may have at most ${bodyBytesMax} bytes`,
+    )
   }
   const headers = new Map<string, string>()
   for (const [name, value] of Object.entries(incoming.headers)) {

@@ -156,7 +156,8 @@ export class PortLimiter {
 
   sweep(timeoutMs: number | null): void {
     for (const slot of this.#unauthenticated.keys()) {
-      if (timeoutMs !== null && slot.ageMs >= timeoutMs && slot.poll()) slot.refuse('authentication-timeout')
+      if (timeoutMs !== null && slot.isOverdue(timeoutMs) && slot.poll())
+        slot.refuse('authentication-timeout')
       else slot.check()
     }
   }

@@ -37,15 +37,16 @@ export class ConnectionSlot {
   readonly #holders = new Set<MemoryHolder>()
   #protocol: SlotProtocol | null = null
   #state: 'unauthenticated' | 'authenticated' | 'closed' = 'unauthenticated'
-  #sinceMs: number
+  readonly #acceptedMs: number
   #forgivenBytes = 0
+  #isRenewed = false
   #overheadBytes: number = OVERHEAD_BYTES.socket
 
   /** `socket`: the TCP socket, also under TLS. */
   constructor(owner: SlotOwner, socket: Socket) {
     this.#owner = owner
     this.#socket = socket
-    this.#sinceMs = owner.nowMs()
+    this.#acceptedMs = owner.nowMs()
     socket.once('close', () => this.#release())
   }
 
@@ -61,8 +62,8 @@ export class ConnectionSlot {
     return this.#owner.budget.isUnderPressure
   }
 
-  get ageMs(): number {
-    return this.#owner.nowMs() - this.#sinceMs
+  isOverdue(authenticationTimeoutMs: number): boolean {
+    return !this.#isRenewed && this.#owner.nowMs() - this.#acceptedMs >= authenticationTimeoutMs
   }
 
   attach(protocol: SlotProtocol): void {
@@ -84,10 +85,13 @@ export class ConnectionSlot {
     return true
   }
 
-  /** Restarts the limits on time and bytes, after a request that needs no authentication. */
+  /**
+   * After a request that needs no authentication: restarts the byte count and the eviction order, and leaves an idle connection
+   * to the server's keep-alive timeout. A probe or a scraper would take a refusal for the response to its next request.
+   */
   renew(): void {
     if (this.#state !== 'unauthenticated') return
-    this.#sinceMs = this.#owner.nowMs()
+    this.#isRenewed = true
     this.#forgivenBytes = this.#socket.bytesRead
     this.#owner.requeue(this)
   }

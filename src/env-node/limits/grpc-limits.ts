@@ -4,7 +4,7 @@
  * Failure model: a call that is refused for memory or connections fails with UNAVAILABLE before it executes, so clients may retry.
  */
 import assert from 'node:assert/strict'
-import { constants, type Http2Session, type ServerHttp2Stream } from 'node:http2'
+import { constants, type Http2Server, type Http2Session, type ServerHttp2Stream } from 'node:http2'
 import { createGunzip, createInflate } from 'node:zlib'
 import { type Server, type ServerInterceptingCallInterface, status } from '@grpc/grpc-js'
 import type { PortLimiter } from './client-limits.ts'
@@ -41,6 +41,7 @@ export function limitSessions(server: Server, limiter: PortLimiter): void {
     maxConcurrentStreams: Math.min(UNAUTHENTICATED_STREAMS_MAX, streamsMax),
     maxHeaderListSize: HEADER_BYTES_MAX,
   })
+  skipClosedStreams(http2)
   http2.on('session', (session) => {
     const slot = limiter.slotOf(session.socket)
     if (slot === null) return session.destroy()
@@ -54,6 +55,19 @@ export function limitSessions(server: Server, limiter: PortLimiter): void {
       },
     })
     slot.addOverhead('http2')
+  })
+}
+
+/**
+ * Node.js parses the first bytes of a connection before it emits their streams, so a stream can be closed when it is emitted.
+ * It then has no session, and a response to it throws.
+ */
+function skipClosedStreams(http2: Http2Server): void {
+  const [handle, ...others] = http2.listeners('stream')
+  assert(handle !== undefined && others.length === 0)
+  http2.removeAllListeners('stream').on('stream', (stream, headers) => {
+    if (stream.destroyed || stream.closed) stream.on('error', () => {}).destroy()
+    else Reflect.apply(handle, http2, [stream, headers])
   })
 }
 
@@ -127,8 +141,7 @@ export class CallLimits {
     if (this.#isOver) return
     if (this.#receivedBytes === 0 && chunk.length >= PREFIX_BYTES) {
       this.#declaredBytes = chunk.readUInt32BE(1)
-      // grpc-js refuses it, and names the size.
-      if (this.#declaredBytes > REQUEST_BYTES_MAX) return void this.#session.slot.report('request-size')
+      if (this.#declaredBytes > REQUEST_BYTES_MAX) return this.#refuseSize()
     }
     this.#receivedBytes += chunk.length
     this.#chargeRequest()
@@ -143,6 +156,14 @@ export class CallLimits {
   readonly #refuse = (details: string): void => {
     this.#isOver = true
     this.#call.sendStatus({ code: status.UNAVAILABLE, details })
+  }
+
+  /** Keeps the wording of gRPC's own servers, which clients may match. */
+  #refuseSize(): void {
+    const sizes = `Received message larger than max (${this.#declaredBytes} vs ${REQUEST_BYTES_MAX})`
+    const details = `${this.#session.slot.report('request-size')}. ${sizes}`
+    this.#isOver = true
+    this.#call.sendStatus({ code: status.RESOURCE_EXHAUSTED, details })
   }
 
   #reset(): void {

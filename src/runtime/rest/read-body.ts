@@ -23,8 +23,8 @@ export function readBody(incoming: IncomingMessage): Promise<Uint8Array<ArrayBuf
     const refuseForNow = (message: string): void => refuse(RestCode.unavailable, message, 503)
     const reserve = (bytes: number): void => {
       if (bytes <= REQUEST_BYTES_MAX) return charge.set(OVERHEAD_BYTES.request + bytes, refuseForNow)
-      charge.slot.report('request-size')
-      refuse(RestCode.tooLarge, `the body is limited to ${REQUEST_BYTES_MAX} bytes`, 413)
+      const refusal = charge.slot.report('request-size')
+      refuse(RestCode.tooLarge, `${refusal}; the body is limited to ${REQUEST_BYTES_MAX} bytes`, 413)
     }
     if (charge.slot.isClosed || incoming.destroyed) return refuse(RestCode.badFormat, INCOMPLETE, 400)
     if (!charge.slot.authenticate()) return refuseForNow(charge.slot.report('max-connections'))

@@ -66,9 +66,9 @@ async function route(request: HttpRequest, options: HttpRoutesOptions): Promise<
     const refused = problemResponse(405, 'Method Not Allowed', `${request.path} takes GET and HEAD`)
     return { ...refused, headers: { ...refused.headers, allow: 'GET, HEAD' } }
   }
-  const refusal =
-    found.privileges === 'none' ? null : await findRefusal(options.login, found.privileges, request)
-  return refusal ?? found.answer(options, request)
+  if (found.privileges === 'none') return found.answer(options, request)
+  const refusal = await findRefusal(options.login, found.privileges, request)
+  return refusal ?? { ...(await found.answer(options, request)), isAuthenticated: true }
 }
 
 /** Browsers follow the `refresh` header to the dashboard; other clients ignore it. */
