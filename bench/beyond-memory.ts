@@ -8,9 +8,8 @@
  * else its memory is only measured, and the output says so. Needs about one and a half times as much room on the disk.
  */
 import assert from 'node:assert/strict'
-import { existsSync, mkdirSync, rmdirSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { CAN_LIMIT_MEMORY, createMemoryCgroup } from '../test/memory-cgroup.ts'
 import { distribution } from '../test/nemesis/gap-watch.ts'
 import type { NodeProcess } from '../test/nemesis/node-process.ts'
 import { connectResp, type TestConnection } from '../test/nemesis/resp-connection.ts'
@@ -26,7 +25,6 @@ const READS = 20_000
 const PROGRESS_BYTES = GIB / 2
 /** Values are pieces of this text, each from another place. */
 const TEXT_BYTES = MIB
-const MEMORY_GROUPS = '/sys/fs/cgroup/memory'
 
 const { values } = parseArgs({
   options: {
@@ -55,15 +53,6 @@ function makeText(): string {
 function valueOf(key: number): string {
   const from = Math.imul(key, 40_503) & (TEXT_BYTES - 1)
   return `${key}:${text.slice(from, from + valueBytes - 1 - String(key).length)}`
-}
-
-/** A cgroup that holds what runs in it to `limitMib`; null where there is none to be had. */
-function makeMemoryGroup(): string | null {
-  if (!existsSync(join(MEMORY_GROUPS, 'memory.limit_in_bytes')) || process.getuid?.() !== 0) return null
-  const group = join(MEMORY_GROUPS, `holdfast-${process.pid}`)
-  mkdirSync(group)
-  writeFileSync(join(group, 'memory.limit_in_bytes'), String(limitMib * MIB))
-  return group
 }
 
 /** Runs `each` for all numbers below `count`, so many at once. */
@@ -145,12 +134,11 @@ async function run(node: NodeProcess, isEnforced: boolean): Promise<readonly Row
   ]
 }
 
-const group = makeMemoryGroup()
-// The shell becomes the node, within the group.
-const launcher = group === null ? [] : ['sh', '-c', `echo $$ > ${group}/cgroup.procs; exec "$@"`, 'sh']
+const group = CAN_LIMIT_MEMORY ? createMemoryCgroup(limitMib * MIB) : null
+const launcher = group?.launcher ?? []
 const flags = [`--max-memory=${values['max-memory']}`, '--max-value-size=1MiB']
 try {
   printRows(await withNode({ flags, launcher }, (node) => run(node, group !== null)))
 } finally {
-  if (group !== null) rmdirSync(group)
+  group?.remove()
 }

@@ -82,6 +82,8 @@ const SCENARIOS = [
   'test/integration/history-checker.test.ts',
   'test/integration/library-lifecycle.test.ts',
   'test/integration/library-snapshots.test.ts',
+  'test/integration/limits-under-load.test.ts',
+  'test/integration/limits.test.ts',
   'test/integration/milvus-answers.test.ts',
   'test/integration/milvus-failover.test.ts',
   'test/integration/milvus-rbac.test.ts',

@@ -3,7 +3,8 @@ import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
-import type { AddressInfo } from 'node:net'
+import { type AddressInfo, connect, type Socket } from 'node:net'
+import { finished } from 'node:stream/promises'
 import { describe, test } from 'node:test'
 import { NetworkFault } from '../env/network.ts'
 import { startWatchdog } from './watchdog.ts'
@@ -99,6 +100,20 @@ describe('watchdog', () => {
     } finally {
       watched.child.kill('SIGKILL')
     }
+  })
+
+  test('idle connections do not keep a probe out', async (t) => {
+    const { child, port } = await start()
+    t.after(() => child.kill('SIGKILL'))
+    const sockets: Socket[] = []
+    while (sockets.length < 65) {
+      const socket = connect(port, '127.0.0.1').resume()
+      sockets.push(socket)
+      await once(socket, 'connect')
+    }
+    await finished(sockets[0] as Socket)
+    assert.equal((await livez(port)).status, 200)
+    for (const socket of sockets) socket.destroy()
   })
 
   test('knows only /livez, and a port that is taken is a fault', async () => {

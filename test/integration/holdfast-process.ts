@@ -36,6 +36,8 @@ export type SpawnOptions = {
   readonly userId?: number
   /** The entry point of another release. */
   readonly main?: string
+  /** A command that replaces itself with the rest of the command line. */
+  readonly launcher?: readonly string[]
 }
 
 export function startHoldfast(
@@ -44,7 +46,8 @@ export function startHoldfast(
   options: SpawnOptions = {},
 ): HoldfastProcess {
   const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('HOLDFAST_'))
-  const child = spawn(process.execPath, [options.main ?? MAIN, ...words], {
+  const command = [...(options.launcher ?? []), process.execPath, options.main ?? MAIN, ...words]
+  const child = spawn(command[0] as string, command.slice(1), {
     stdio: ['pipe', 'pipe', 'pipe'],
     env: { ...Object.fromEntries(inherited), ...options.environment },
     ...(options.cwd === undefined ? {} : { cwd: options.cwd }),

@@ -1,0 +1,32 @@
+/** A memory cgroup (version 1) for the processes of a test or a benchmark. The kernel kills a process that exceeds its limit. */
+import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+
+const ROOT = '/sys/fs/cgroup/memory'
+
+export const CAN_LIMIT_MEMORY: boolean =
+  process.getuid?.() === 0 && existsSync(join(ROOT, 'memory.limit_in_bytes'))
+
+export type MemoryCgroup = {
+  /** Prefix of a command line that runs the command in the cgroup, with the same process id. */
+  readonly launcher: readonly string[]
+  /** Includes the page cache. */
+  peakBytes(): number
+  oomKills(): number
+  /** Call after the processes have exited. */
+  remove(): void
+}
+
+export function createMemoryCgroup(limitBytes: number): MemoryCgroup {
+  const directory = join(ROOT, `holdfast-${process.pid}`)
+  const read = (name: string): string => readFileSync(join(directory, name), 'utf8')
+  mkdirSync(directory)
+  writeFileSync(join(directory, 'memory.limit_in_bytes'), String(limitBytes))
+  writeFileSync(join(directory, 'memory.swappiness'), '0')
+  return {
+    launcher: ['sh', '-c', `echo $$ > ${directory}/cgroup.procs && exec "$@"`, 'sh'],
+    peakBytes: () => Number(read('memory.max_usage_in_bytes')),
+    oomKills: () => Number(/^oom_kill (\d+)/m.exec(read('memory.oom_control'))?.[1]),
+    remove: () => rmdirSync(directory),
+  }
+}
