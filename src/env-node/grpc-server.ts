@@ -102,6 +102,7 @@ function makeServer(services: readonly GrpcService[], running: RunningCalls, log
   const server = new Server({
     'grpc.max_receive_message_length': REQUEST_BYTES_MAX,
     'grpc.max_send_message_length': -1,
+    'grpc.enable_channelz': 0,
     interceptors: [unaryCalls(doorkeeperOf(services, logger))],
   })
   for (const service of services) {
@@ -131,7 +132,8 @@ function doorkeeperOf(services: readonly GrpcService[], logger: Logger): Doorkee
 
 /** grpc-js appends the port to an IPv6 address without brackets. */
 function hostOf(peer: string): string {
-  return peer.replace(/:\d+$/, '')
+  const colon = peer.lastIndexOf(':')
+  return colon < 0 ? peer : peer.slice(0, colon)
 }
 
 function readerOf(metadata: Metadata): GrpcMetadata {

@@ -260,19 +260,37 @@ export const FIELD_TREATMENTS: Readonly<Record<string, MessageTreatments>> = {
   ),
 }
 
+type Check = {
+  readonly refused: readonly (readonly [name: string, reason: string])[]
+  readonly nested: readonly (readonly [name: string, type: string])[]
+}
+
+/** Lists, because every request is checked and enumerating an object's keys is slow. */
+const CHECKS: ReadonlyMap<string, Check> = new Map(
+  Object.entries(FIELD_TREATMENTS).map(([type, { refused = {}, nested = {} }]) => [
+    type,
+    { refused: Object.entries(refused), nested: Object.entries(nested) },
+  ]),
+)
+
 /** Throws if the message, or one nested in it, has a value in a refused field. */
 export function refuseFields(type: string, message: unknown): void {
-  const { refused = {}, nested = {} } = FIELD_TREATMENTS[type] ?? {}
+  const check = CHECKS.get(type)
+  if (check === undefined) return
   const fields = message as Readonly<Record<string, unknown>>
-  for (const name in refused)
+  for (const [name, reason] of check.refused)
     if (hasValue(name, fields[name]))
-      throw new MilvusError('unimplemented', `${name} in ${type} is not supported: ${refused[name]}`)
-  for (const name in nested)
-    for (const inner of [fields[name] ?? []].flat()) refuseFields(nested[name] as string, inner)
+      throw new MilvusError('unimplemented', `${name} in ${type} is not supported: ${reason}`)
+  for (const [name, innerType] of check.nested) {
+    const value = fields[name] ?? null
+    if (Array.isArray(value)) for (const inner of value) refuseFields(innerType, inner)
+    else if (value !== null) refuseFields(innerType, value)
+  }
 }
 
 function hasValue(name: string, value: unknown): boolean {
-  // 64-bit numbers arrive as texts.
-  if (name.endsWith('_timestamp')) return Number(value ?? 0) !== 0
-  return Array.isArray(value) ? value.length > 0 : Boolean(value)
+  if (!value) return false
+  // 64-bit numbers arrive as strings.
+  if (name.endsWith('_timestamp')) return Number(value) !== 0
+  return !Array.isArray(value) || value.length > 0
 }

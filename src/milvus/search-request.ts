@@ -285,7 +285,7 @@ export function searchedField(schema: Schema, name: string | null): Field {
   return field
 }
 
-function decodeQueries(
+export function decodeQueries(
   schema: Schema,
   field: Field,
   { placeholder_group, ids }: SearchRequestMessage,

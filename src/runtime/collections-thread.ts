@@ -1,7 +1,7 @@
 /**
  * Main-thread proxy for the worker that holds collection views, so that searches never block the event loop.
- * The worker starts when the first collection is loaded. Requests and replies are batched per event loop
- * iteration, because waking the other thread is a significant part of a search's cost.
+ * The worker starts when the first collection is loaded. Waking the other thread is a significant part of a
+ * search's cost, so a request goes at once to an idle worker, and in one batch per event loop iteration to a busy one.
  *
  * Failure model: if the worker dies, pending requests fail with a temporary error and the shard feeds reload
  * their views.
@@ -31,18 +31,27 @@ export type CollectionsThreadData = {
   readonly diskAvailable: BigInt64Array
 }
 
-type OfShard = { readonly shard: ByteString; readonly number: number }
 export type ToCollectionsThread =
-  | (OfShard & { readonly call: 'open' | 'change'; readonly definition: ShardDefinition })
-  | (OfShard & { readonly call: 'apply'; readonly pieces: readonly Uint8Array<ArrayBuffer>[] })
-  | (OfShard & { readonly call: 'close' })
-  | (OfShard & {
+  | { readonly call: 'open' | 'change'; readonly shard: ByteString; readonly definition: ShardDefinition }
+  | {
+      readonly call: 'apply'
+      readonly shard: ByteString
+      readonly pieces: readonly Uint8Array<ArrayBuffer>[]
+    }
+  | { readonly call: 'close'; readonly shard: ByteString }
+  | { readonly call: 'stop' }
+  | Question
+/** The worker's reply repeats the `number`. */
+type Question =
+  | {
       readonly call: 'ask'
+      readonly number: number
+      readonly shard: ByteString
       readonly request: ViewRequest
       readonly sinceSeconds: number
       readonly flag: number
-    })
-  | { readonly call: 'status' | 'settled' | 'stop'; readonly number: number }
+    }
+  | { readonly call: 'status' | 'settled'; readonly number: number }
 /** `error`: there is no value. */
 export type FromCollectionsThread = {
   readonly number: number
@@ -51,8 +60,6 @@ export type FromCollectionsThread = {
 }
 
 type Open = { readonly resolve: (value: never) => void; readonly reject: (error: unknown) => void }
-/** As `Omit`, for each of them. */
-type Unnumbered<Message> = Message extends unknown ? Omit<Message, 'number'> : never
 
 export class ThreadViews implements CollectionViews {
   readonly #data: CollectionsThreadData
@@ -95,10 +102,8 @@ export class ThreadViews implements CollectionViews {
   }
 
   apply(shard: ByteString, pieces: readonly Uint8Array<ArrayBuffer>[]): void {
-    this.#post(
-      { call: 'apply', shard, pieces },
-      pieces.map(({ buffer }) => buffer),
-    )
+    for (const { buffer } of pieces) this.#transfers.push(buffer)
+    this.#post({ call: 'apply', shard, pieces })
   }
 
   close(shard: ByteString): void {
@@ -120,7 +125,7 @@ export class ThreadViews implements CollectionViews {
     const cancel = (): void => this.#flags.cancel(flag)
     signal?.addEventListener('abort', cancel)
     const askOnce = (one: ViewRequest): Promise<ViewReply> =>
-      this.#ask({ call: 'ask', shard, request: one, sinceSeconds, flag })
+      this.#ask({ call: 'ask', number: ++this.#last, shard, request: one, sinceSeconds, flag })
     try {
       return await (isLongSearch(request) ? searchInSlices(request, askOnce) : askOnce(request))
     } catch (error) {
@@ -133,11 +138,11 @@ export class ThreadViews implements CollectionViews {
   }
 
   async settled(): Promise<void> {
-    if (this.#worker !== null) await this.#ask({ call: 'settled' }).catch(() => {})
+    if (this.#worker !== null) await this.#ask({ call: 'settled', number: ++this.#last }).catch(() => {})
   }
 
   status(): Promise<readonly ShardStatus[]> {
-    return this.#worker === null ? Promise.resolve([]) : this.#ask({ call: 'status' })
+    return this.#worker === null ? Promise.resolve([]) : this.#ask({ call: 'status', number: ++this.#last })
   }
 
   /** Here and not in the thread, which need not have begun. */
@@ -160,19 +165,20 @@ export class ThreadViews implements CollectionViews {
     await new Promise((resolve) => worker.once('exit', resolve))
   }
 
-  #ask<Value>(message: Unnumbered<ToCollectionsThread>): Promise<Value> {
+  #ask<Value>(message: Question): Promise<Value> {
     return new Promise((resolve, reject) => {
-      this.#open.set(this.#last + 1, { resolve, reject })
-      this.#post(message)
+      const isIdle = this.#open.size === 0
+      this.#open.set(message.number, { resolve, reject })
+      this.#post(message, isIdle)
     })
   }
 
-  #post(message: Unnumbered<ToCollectionsThread>, transfer: readonly ArrayBuffer[] = []): void {
-    this.#last += 1
+  /** `isUrgent`: sends at once instead of at the end of the event loop iteration. */
+  #post(message: ToCollectionsThread, isUrgent = false): void {
     this.#worker ??= this.#start()
-    if (this.#messages.length === 0) setImmediate(() => this.#send())
-    this.#messages.push({ ...message, number: this.#last })
-    this.#transfers.push(...transfer)
+    this.#messages.push(message)
+    if (isUrgent) this.#send()
+    else if (this.#messages.length === 1) setImmediate(() => this.#send())
   }
 
   #send(): void {

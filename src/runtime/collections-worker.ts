@@ -49,11 +49,10 @@ parentPort?.on('message', (messages: readonly ToCollectionsThread[]) => {
   let answers: FromCollectionsThread[] = []
   let sentMs = performance.now()
   for (const [at, message] of messages.entries()) {
-    const { call, number } = message
-    if (call === 'ask') answers.push({ number, ...ask(message) })
+    if (message.call === 'ask') answers.push(ask(message))
     else {
       const value = perform(message)
-      if (call === 'status' || call === 'settled') answers.push({ number, value })
+      if ('number' in message) answers.push({ number: message.number, value })
     }
     const isDue = at === messages.length - 1 || performance.now() - sentMs >= ANSWER_MS_MAX
     if (!isDue || answers.length === 0) continue
@@ -63,11 +62,11 @@ parentPort?.on('message', (messages: readonly ToCollectionsThread[]) => {
   }
 })
 
-function ask({ shard, request, sinceSeconds, flag }: Question): Omit<FromCollectionsThread, 'number'> {
+function ask({ number, shard, request, sinceSeconds, flag }: Question): FromCollectionsThread {
   try {
-    return { value: host.ask(shard, request, sinceSeconds, cancellationCheck(cancellations, flag)) }
+    return { number, value: host.ask(shard, request, sinceSeconds, cancellationCheck(cancellations, flag)) }
   } catch (error) {
-    return { value: null, error }
+    return { number, value: null, error }
   }
 }
 

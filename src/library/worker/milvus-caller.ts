@@ -1,13 +1,14 @@
 /**
  * Calls the node's Milvus methods without a socket. Requests pass through the protocol's codec, which fills in
- * defaults, so the methods see exactly what a gRPC client would send.
+ * defaults, so the methods see exactly what a gRPC client would send. Searches are built complete and skip the codec.
  */
 import assert from 'node:assert/strict'
 import { fileURLToPath } from 'node:url'
 import type { ServiceDefinition } from '@grpc/proto-loader'
 import { StorageError } from '../../base/errors.ts'
-import type { CollectionSchemaMessage } from '../../milvus/messages.ts'
+import type { CollectionSchemaMessage, KeyValue } from '../../milvus/messages.ts'
 import type { MilvusService } from '../../server/milvus/milvus-service.ts'
+import type { Schema } from '../../vector/schema.ts'
 import { invalidArgument } from '../arguments.ts'
 import { createRequestWindow } from './request-window.ts'
 
@@ -16,18 +17,22 @@ const READS_ROWS: ReadonlySet<string> = new Set(['Query', 'Search', 'HybridSearc
 /** The node waits 10 s per attempt for a collection to load, and then expects its client to retry. */
 const LOAD_ATTEMPTS_MAX = 30
 
-/** Rejects with the method's own error. */
-export type MilvusCaller = <Reply = unknown>(
-  method: string,
-  collection: string,
-  request?: object,
-) => Promise<Reply>
+/** Both forms reject with the method's own error. */
+export type MilvusCaller = {
+  <Reply = unknown>(method: string, collection: string, request?: object): Promise<Reply>
+  /** `build` returns the request with every field that the method reads. */
+  readonly search: <Reply>(
+    method: 'Search' | 'HybridSearch',
+    collection: string,
+    build: (schema: Schema) => object,
+  ) => Promise<Reply>
+}
 
 export function createMilvusCaller(service: () => MilvusService): MilvusCaller {
   let loading: Promise<ServiceDefinition> | undefined
   const admit = createRequestWindow()
-  return async <Reply>(method: string, collection: string, request: object = {}) => {
-    if (typeof collection !== 'string') throw invalidArgument('a collection name must be a string')
+  const call = async <Reply>(method: string, collection: string, request: object = {}): Promise<Reply> => {
+    checkName(collection)
     loading ??= loadProtocol()
     const codec = (await loading)[method] ?? assert.fail(`the protocol has no method ${method}`)
     const bytes = codec.requestSerialize({ collection_name: collection, ...request })
@@ -35,6 +40,21 @@ export function createMilvusCaller(service: () => MilvusService): MilvusCaller {
       (await service().execute(method, codec.requestDeserialize(bytes))) as Reply
     return admit(bytes.length, READS_ROWS.has(method) ? () => retryWhileLoading(execute) : execute)
   }
+  const search = <Reply>(
+    method: string,
+    collection: string,
+    build: (schema: Schema) => object,
+  ): Promise<Reply> =>
+    admit(0, async () => {
+      checkName(collection)
+      const request = build(await service().schemaOf(collection))
+      return (await retryWhileLoading(() => service().execute(method, request))) as Reply
+    })
+  return Object.assign(call, { search })
+}
+
+function checkName(collection: unknown): void {
+  if (typeof collection !== 'string') throw invalidArgument('a collection name must be a string')
 }
 
 /** `groupUnavailable` means that nothing was written. */
@@ -54,10 +74,10 @@ export async function describeSchema(call: MilvusCaller, name: string): Promise<
 }
 
 /** The protocol's key-value list, without the undefined values. */
-export function parameters(values: Readonly<Record<string, string | number | undefined>>): object[] {
-  return Object.entries(values).flatMap(([key, value]) =>
-    value === undefined ? [] : [{ key, value: String(value) }],
-  )
+export function parameters(values: Readonly<Record<string, string | number | undefined>>): KeyValue[] {
+  const pairs: KeyValue[] = []
+  for (const key in values) if (values[key] !== undefined) pairs.push({ key, value: String(values[key]) })
+  return pairs
 }
 
 async function loadProtocol(): Promise<ServiceDefinition> {

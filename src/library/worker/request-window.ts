@@ -8,23 +8,31 @@ export type RequestWindow = <Result>(bytes: number, start: () => Promise<Result>
 
 export function createRequestWindow(): RequestWindow {
   let admitted = Promise.resolve()
+  let waiting = 0
   let used = 0
   let onRelease = (): void => {}
-  return (bytes, start) =>
-    new Promise((resolve) => {
-      const cost = bytes + WINDOW_BYTES / WINDOW_REQUESTS
+  const run = async <Result>(bytes: number, start: () => Promise<Result>): Promise<Result> => {
+    const cost = bytes + WINDOW_BYTES / WINDOW_REQUESTS
+    used += cost
+    try {
+      return await start()
+    } finally {
+      used -= cost
+      onRelease()
+    }
+  }
+  return (bytes, start) => {
+    if (waiting === 0 && used < WINDOW_BYTES) return run(bytes, start)
+    waiting += 1
+    return new Promise((resolve) => {
       admitted = admitted.then(async () => {
         while (used >= WINDOW_BYTES)
           await new Promise<void>((wake) => {
             onRelease = wake
           })
-        used += cost
-        resolve(
-          start().finally(() => {
-            used -= cost
-            onRelease()
-          }),
-        )
+        waiting -= 1
+        resolve(run(bytes, start))
       })
     })
+  }
 }

@@ -77,6 +77,7 @@ export function encodeVector(field: Field, value: unknown, what: string): Uint8A
     throw invalidArgument(`${what} has ${value.length} dimensions, not ${dimension}`)
   const numbers = value as number[]
   const isFloat = type === DataType.floatVector
+  if (isFloat && value instanceof Float32Array) return packNumbers(value)
   if (numbers.findIndex((item) => (isFloat ? typeof item !== 'number' : !isInteger(item, 8))) >= 0)
     throw invalidArgument(`${what} must contain only ${isFloat ? 'numbers' : 'integers from -128 to 127'}`)
   return isFloat ? packNumbers(new Float32Array(numbers)) : Uint8Array.from(numbers, Number)

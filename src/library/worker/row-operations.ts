@@ -1,6 +1,6 @@
 /** Writes and queries rows for the library. Reads use the protocol's default consistency level, Strong. */
 import { idsFromMessage, rowsFromMessages } from '../../milvus/json/row-objects.ts'
-import type { FieldDataMessage, IdsMessage } from '../../milvus/messages.ts'
+import type { FieldDataMessage, IdsMessage, TemplateValueMessage } from '../../milvus/messages.ts'
 import { decodeSchema } from '../../milvus/schema-codec.ts'
 import { primaryKeyOf, type Schema } from '../../vector/schema.ts'
 import type { Filter, Id, QueryOptions, Row } from '../api.ts'
@@ -62,7 +62,7 @@ export function rowOperations(call: MilvusCaller): RowOperations {
 
 export function filterOf({ filter = '', values = {} }: Filter): {
   expr: string
-  expr_template_values: object
+  expr_template_values: Record<string, TemplateValueMessage>
 } {
   if (typeof filter !== 'string')
     throw invalidArgument('filter must be a string, for example "year >= {since}"')

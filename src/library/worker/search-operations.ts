@@ -1,9 +1,12 @@
 /** Searches for the library: by dense vector, sparse vector or text, and several of these fused. */
 import { Buffer } from 'node:buffer'
+import { ConsistencyLevel } from '../../milvus/consistency.ts'
 import { idsFromMessage, rowsFromMessages } from '../../milvus/json/row-objects.ts'
 import { unpackFloats } from '../../milvus/packed.ts'
-import { decodeSchema } from '../../milvus/schema-codec.ts'
+import type { PlaceholderGroup } from '../../milvus/query-vectors.ts'
+import type { HybridSearchRequestMessage, SearchRequestMessage } from '../../milvus/search-request.ts'
 import type { SearchResultDataMessage } from '../../milvus/search-results.ts'
+import type { OfCollection } from '../../server/milvus/call.ts'
 import {
   DataType,
   type Field,
@@ -12,14 +15,15 @@ import {
   primaryKeyOf,
   type Schema,
 } from '../../vector/schema.ts'
-import type { Hit, HybridSearchOptions, Row, SearchOptions } from '../api.ts'
+import type { Hit, HybridSearchOptions, QueryOptions, Row, SearchOptions } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
-import { describeSchema, type MilvusCaller, parameters } from './milvus-caller.ts'
+import { type MilvusCaller, parameters } from './milvus-caller.ts'
 import { encodeVector } from './row-encoding.ts'
 import { filterOf, outputOf, QUERY_OPTIONS } from './row-operations.ts'
 
 const SEARCH_LIMIT = 10
 const CANDIDATES_MIN = 50
+const SEARCH_OPTIONS = [...QUERY_OPTIONS, 'vectorField', 'ef']
 
 export type SearchOperations = {
   search(name: string, query: unknown, options: SearchOptions): Promise<Hit[]>
@@ -28,14 +32,11 @@ export type SearchOperations = {
 
 export function searchOperations(call: MilvusCaller): SearchOperations {
   const run = async (
-    method: string,
+    method: 'Search' | 'HybridSearch',
     name: string,
-    options: SearchOptions,
     build: (schema: Schema) => object,
   ): Promise<Hit[]> => {
-    const { schema } = decodeSchema(await describeSchema(call, name))
-    const request = { ...build(schema), output_fields: [primaryKeyOf(schema).name, ...outputOf(options)] }
-    const { results } = await call<{ results: SearchResultDataMessage }>(method, name, request)
+    const { results } = await call.search<{ results: SearchResultDataMessage }>(method, name, build)
     const scores = unpackFloats(results.scores)
     const rows = rowsFromMessages(results.fields_data)
     return idsFromMessage(results.ids).map((id, at) => ({
@@ -46,8 +47,8 @@ export function searchOperations(call: MilvusCaller): SearchOperations {
   }
   return {
     async search(name, query, options) {
-      checkOptions('search()', options, [...QUERY_OPTIONS, 'vectorField', 'ef'])
-      return run('Search', name, options, (schema) => searchRequest(schema, query, options))
+      checkOptions('search()', options, SEARCH_OPTIONS)
+      return run('Search', name, (schema) => searchRequest(schema, name, query, options))
     },
     async hybridSearch(name, queries, options) {
       checkOptions('hybridSearch()', options, [...QUERY_OPTIONS, 'vectorFields', 'weights', 'candidates'])
@@ -61,9 +62,10 @@ export function searchOperations(call: MilvusCaller): SearchOperations {
         offset: 0,
       }
       const strategy = weights === undefined ? 'rrf' : 'weighted'
-      return run('HybridSearch', name, options, (schema) => ({
-        requests: queries.map((query, at) => searchRequest(schema, query, each, vectorFields?.[at])),
+      return run('HybridSearch', name, (schema) => ({
+        requests: queries.map((query, at) => searchRequest(schema, name, query, each, vectorFields?.[at])),
         rank_params: parameters({ strategy, params: JSON.stringify({ weights }), limit, offset }),
+        ...commonFields(schema, name, options),
       }))
     },
   }
@@ -71,10 +73,11 @@ export function searchOperations(call: MilvusCaller): SearchOperations {
 
 function searchRequest(
   schema: Schema,
+  name: string,
   query: unknown,
   options: SearchOptions,
   fieldName = options.vectorField,
-): object {
+): SearchRequestMessage {
   const field = searchedField(schema, query, fieldName)
   const { expr, expr_template_values } = filterOf(options)
   return {
@@ -87,10 +90,26 @@ function searchRequest(
       ef: options.ef,
     }),
     placeholder_group: { placeholders: [placeholderOf(field, query)] },
+    ...commonFields(schema, name, options),
   }
 }
 
-function placeholderOf(field: Field, query: unknown): object {
+function commonFields(
+  schema: Schema,
+  name: string,
+  options: QueryOptions,
+): OfCollection & Omit<HybridSearchRequestMessage, 'requests' | 'rank_params'> {
+  return {
+    db_name: '',
+    collection_name: name,
+    partition_names: [],
+    output_fields: [primaryKeyOf(schema).name, ...outputOf(options).map(String)],
+    consistency_level: ConsistencyLevel.strong,
+    use_default_consistency: false,
+  }
+}
+
+function placeholderOf(field: Field, query: unknown): PlaceholderGroup['placeholders'][number] {
   if (field.bm25 === undefined)
     return { type: field.type, values: [encodeVector(field, query, 'the search vector')] }
   if (typeof query !== 'string') throw invalidArgument(`field '${field.name}' is searched with a string`)

@@ -12,13 +12,14 @@ export function rowsFromMessages(messages: readonly FieldDataMessage[]): Row[] {
   return (columns[0] ?? []).map((_, row) => {
     const declared: [string, unknown][] = []
     let extra: unknown = null
-    for (const [at, { is_dynamic, field_name }] of messages.entries()) {
+    for (let at = 0; at < messages.length; at++) {
+      const { is_dynamic, field_name } = messages[at] as FieldDataMessage
       if (is_dynamic) extra = columns[at]?.[row]
       else declared.push([field_name, columns[at]?.[row]])
     }
-    // A field that was added to the schema hides an older dynamic value of the same name.
     const fields = Object.fromEntries(declared)
-    return { ...fields, ...(extra as Row | null), ...fields }
+    // A field that was added to the schema hides an older dynamic value of the same name.
+    return extra === null ? fields : { ...fields, ...(extra as Row), ...fields }
   })
 }
 

@@ -71,9 +71,11 @@ export class CollectionCatalog {
     this.#watcher.refresh(store)
   }
 
-  /** As they are now. */
+  /** A linearizable read. A sole voter answers it within the event loop iteration. */
   async read(): Promise<Collections> {
-    return this.#ask({ kind: 'readCollections', known: this.#known.version }, false)
+    const command: ControlCommand = { kind: 'readCollections', known: this.#known.version }
+    const reply = this.#sources.router()?.immediateReads(CONTROL_GROUP)?.read(command)
+    return reply === undefined ? this.#ask(command, false) : this.#collectionsOf(reply)
   }
 
   async change(change: CollectionsChange): Promise<Collections> {
@@ -112,7 +114,10 @@ export class CollectionCatalog {
   }
 
   async #ask(command: ControlCommand, isWrite: boolean): Promise<Collections> {
-    const reply = await this.#tell(command, isWrite)
+    return this.#collectionsOf(await this.#tell(command, isWrite))
+  }
+
+  #collectionsOf(reply: ControlReply): Collections {
     if (reply.kind === 'refusedChange') throw new ChangeRefused(reply.refusal, reply.message)
     if (reply.kind === 'knownCollections') return this.#known
     if (reply.kind !== 'collections') throw new Error(`the control group answered ${reply.kind}`)

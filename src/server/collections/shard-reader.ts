@@ -97,9 +97,8 @@ export class ShardReader {
 
   /** While the rows are loaded here, or the replica is far behind, others may have them. */
   async #askAnyReplica(read: ShardRead): Promise<ViewReply | null> {
-    const here = (): Promise<ViewReply | null> => this.#askHere(read)
-    const others = (): Promise<ViewReply | null> => this.#askOthers(read)
-    return this.#isHere(read) ? ((await here()) ?? (await others())) : ((await others()) ?? (await here()))
+    if (this.#isHere(read)) return (await this.#askHere(read)) ?? this.#askOthers(read)
+    return (await this.#askOthers(read)) ?? this.#askHere(read)
   }
 
   #isHere({ shard, request, next }: ShardRead): boolean {

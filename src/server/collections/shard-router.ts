@@ -13,6 +13,7 @@ import type { KvCommand } from '../../kv/command.ts'
 import { isError, type Reply } from '../../kv/reply.ts'
 import { slotOf } from '../../kv/slot.ts'
 import { isOutOfScope, peerOfRefusal } from '../../kv/slots/out-of-scope.ts'
+import { ShardStep } from '../../vector/shard/execute-shard.ts'
 import { failureError } from '../routing/failure-error.ts'
 import type { GroupRouter } from '../routing/group-router.ts'
 
@@ -46,6 +47,8 @@ export class ShardRouter {
   /** What `executeShardStep` answers. A write takes effect once. */
   async ask(shard: ByteString, args: readonly ByteString[], isWrite: boolean): Promise<ByteString> {
     const { clock } = this.#world
+    const immediate = isWrite ? null : this.#readImmediately(shard, args)
+    if (immediate !== null) return immediate
     const untilMs = clock.monotonicMs() + PATIENCE_MS
     let command: KvCommand = { kind: 'shard', shard, args, session: null }
     let isTagged = false
@@ -64,6 +67,14 @@ export class ShardRouter {
       named = named === null ? peerOfRefusal(reply) : null
       await sleep(clock, PAUSE_MS)
     }
+  }
+
+  /** Reads a shard's head on a sole voter without a ReadIndex round. Null: the read takes the general path. */
+  #readImmediately(shard: ByteString, args: readonly ByteString[]): ByteString | null {
+    const group = args[0] === ShardStep.head ? this.groupOf(shard) : null
+    const reads = group === null ? null : this.#world.router()?.immediateReads(group)
+    const reply = reads?.read({ kind: 'shard', shard, args, session: null })
+    return typeof reply === 'string' ? reply : null
   }
 
   /** Sent under a mark, it may have been carried out before its slot was frozen: only who gets the slot could tell. */

@@ -43,16 +43,18 @@ export type Metadata = (name: string) => string | undefined
 
 export type CallContext = {
   /** The client's IP address. Absent for calls from within the process. */
-  readonly address?: string
+  readonly address?: string | undefined
   /** Aborts when the caller stops waiting. Reads are cancelled; a write that was already proposed may still be applied. */
-  readonly signal?: AbortSignal
+  readonly signal?: AbortSignal | undefined
   /** The gRPC stream of the call. Absent for calls from within the process. */
-  readonly stream?: {
-    /** Unique among the connections of all nodes. */
-    readonly connection: string
-    /** Whether the client closed its side of the stream soon after its request. */
-    readonly isHalfClosed: () => Promise<boolean>
-  }
+  readonly stream?:
+    | {
+        /** Unique among the connections of all nodes. */
+        readonly connection: string
+        /** Whether the client closed its side of the stream soon after its request. */
+        readonly isHalfClosed: () => Promise<boolean>
+      }
+    | undefined
 }
 
 export type Call = Omit<CollectionParts, 'catalog'> &
@@ -80,7 +82,7 @@ export function callerRights({ principal }: Call): Rights {
   return rightsOf(principal.permissions)
 }
 
-export function databaseOf({ database }: Call, { db_name }: OfDatabase): string {
+export function databaseOf({ database }: Pick<Call, 'database'>, { db_name }: OfDatabase): string {
   return db_name === '' ? database : db_name
 }
 
@@ -92,7 +94,11 @@ export async function describedCollection(call: Call, request: OfCollection): Pr
   return findCollection(await call.catalog.read(), call, request)
 }
 
-export function findCollection(collections: Collections, call: Call, request: OfCollection): Collection {
+export function findCollection(
+  collections: Collections,
+  call: Pick<Call, 'database'>,
+  request: OfCollection,
+): Collection {
   const database = databaseOf(call, request)
   const { collection_name: name } = request
   requireDatabase(collections, database)

@@ -12,8 +12,16 @@ import { refuseFields } from '../../milvus/request-fields.ts'
 import { type FailureKind, failedReply, MilvusError, PermissionDenied } from '../../milvus/status.ts'
 import type { RefusalKind } from '../../vector/catalog/change.ts'
 import { DEFAULT_DATABASE } from '../../vector/catalog/collections.ts'
+import type { Schema } from '../../vector/schema.ts'
 import { ChangeRefused } from '../collections/collection-catalog.ts'
-import type { Call, CallContext, CollectionParts, Metadata, Method } from './call.ts'
+import {
+  type Call,
+  type CallContext,
+  type CollectionParts,
+  findCollection,
+  type Metadata,
+  type Method,
+} from './call.ts'
 import { METHODS } from './method-table.ts'
 import { auditCall } from './rbac/audit-calls.ts'
 import { authorized, logIn } from './rbac/authorize.ts'
@@ -24,6 +32,8 @@ export interface MilvusService {
   call(method: string, request: unknown, metadata: Metadata, context?: CallContext): Promise<unknown>
   /** As `call`, for callers in the process, who act as root: rejects with the error itself instead of encoding it in the reply. */
   execute(method: string, request: unknown, metadata?: Metadata, context?: CallContext): Promise<unknown>
+  /** For callers in the process: the schema of a collection in the default database, by a linearizable read. */
+  schemaOf(collection: string): Promise<Schema>
   /** The reply to a call that shutdown interrupts; null: the call may fail in a way that clients retry. */
   interrupt(method: string): object | null
   /** Authenticates a client before its request is read. The reply for wrong credentials, or null. */
@@ -65,6 +75,11 @@ export function createMilvusService(
   access: Access,
   observe: CallObserver = () => {},
 ): MilvusService {
+  const readyParts = (): CollectionParts => {
+    const ready = parts()
+    if (ready === null) throw storageError('groupUnavailable', { message: 'the node is starting' })
+    return ready
+  }
   const executeAs = (
     principal: Principal,
     name: string,
@@ -80,11 +95,7 @@ export function createMilvusService(
       )
     refuseFields(`${name}Request`, request)
     context.signal?.throwIfAborted()
-    const ready = parts()
-    if (ready === null) throw storageError('groupUnavailable', { message: 'the node is starting' })
-    const database = metadata('dbname') || DEFAULT_DATABASE
-    const origin = originOf(context.address)
-    const call: Call = { ...ready, database, metadata, access, principal, origin, ...context }
+    const call = createCall(readyParts(), access, principal, metadata, context)
     const outcome = callTwiceIfBehind(
       principal.permissions.isAdmin ? method : authorized(name, method),
       call,
@@ -97,6 +108,11 @@ export function createMilvusService(
   return {
     execute: async (name, request, metadata = () => undefined, context = {}) =>
       executeAs(access.system, name, request, metadata, context),
+    schemaOf: async (collection_name) => {
+      const collections = await readyParts().catalog.read()
+      return findCollection(collections, { database: DEFAULT_DATABASE }, { db_name: '', collection_name })
+        .schema
+    },
     refuse: (metadata, address) => {
       const login = logIn(access, metadata('authorization'), originOf(address))
       return login instanceof Promise ? login.then(refusalOf) : refusalOf(login)
@@ -115,6 +131,37 @@ export function createMilvusService(
         return unknownOutcome('an internal error occurred, which the node has logged')
       }
     },
+  }
+}
+
+/** Lists every field, because adding fields to a spread object takes V8's slow path. */
+function createCall(
+  parts: CollectionParts,
+  access: Access,
+  principal: Principal,
+  metadata: Metadata,
+  { address, signal, stream }: CallContext,
+): Call {
+  return {
+    clock: parts.clock,
+    random: parts.random,
+    logger: parts.logger,
+    catalog: parts.catalog,
+    writer: parts.writer,
+    reader: parts.reader,
+    router: parts.router,
+    feeds: parts.feeds,
+    views: parts.views,
+    snapshots: parts.snapshots,
+    clusterVersion: parts.clusterVersion,
+    database: metadata('dbname') || DEFAULT_DATABASE,
+    metadata,
+    access,
+    principal,
+    origin: originOf(address),
+    address,
+    signal,
+    stream,
   }
 }
 

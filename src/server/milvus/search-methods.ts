@@ -7,9 +7,9 @@ import type { QueryRequestMessage } from '../../milvus/query-request.ts'
 import { decodeQuery } from '../../milvus/query-request.ts'
 import type { Ranker } from '../../milvus/ranker.ts'
 import { encodeCount, encodeRows } from '../../milvus/rows-encoder.ts'
+import { planSearch } from '../../milvus/search-plan-cache.ts'
 import {
   decodeHybridSearch,
-  decodeSearch,
   type HybridSearchRequest,
   type HybridSearchRequestMessage,
   type SearchPlan,
@@ -93,7 +93,7 @@ function withSeed({ random }: Call, filter: Filter): Filter {
 
 export const search: Method<OfCollection & SearchRequestMessage> = async (call, request) => {
   const collection = await iteratedCollection(call, request, request.search_params)
-  const plan = decodeSearch(collection.schema, request, timeZoneOf(collection.properties))
+  const plan = planSearch(collection.schema, request, timeZoneOf(collection.properties))
   refuseOwnPartitions(collection, plan.partitions, 'requestInvalid')
   requireLoaded(collection)
   const { search: wanted, ranker } = plan
@@ -104,7 +104,8 @@ export const search: Method<OfCollection & SearchRequestMessage> = async (call, 
     return results(call, collection, plan, page.hits, { groupBy: null, iterator: page.iterator })
   }
   const { groupBy, limit, offset } = wanted
-  const resolved = await withVectors(call, collection, plan, wanted)
+  const resolved =
+    wanted.queries.kind === 'vectors' ? wanted : await withVectors(call, collection, plan, wanted)
   const hits = await searchInBatches(sizeOf(collection, [wanted]), async (from, count) => {
     const found = await hitsOf(call, collection, plan, sliceQueries(resolved, from, count), fields)
     const ranked =
@@ -142,15 +143,14 @@ function fieldsOf(
   searches: readonly VectorSearch[],
   ranker: Ranker | null,
 ): readonly number[] {
-  return [
-    ...output.fields.map(({ id }) => id),
-    ...orderBy.map(({ field }) => field),
-    ...searches.flatMap(({ groupBy, boosts }) => [
-      ...boostFields(boosts),
-      ...(groupBy === null ? [] : [groupBy.field.id]),
-    ]),
-    ...(ranker?.kind === 'decay' ? [ranker.field] : []),
-  ]
+  const ids = output.fields.map(({ id }) => id)
+  for (const { field } of orderBy) ids.push(field)
+  for (const { groupBy, boosts } of searches) {
+    if (boosts !== null) ids.push(...boostFields(boosts))
+    if (groupBy !== null) ids.push(groupBy.field.id)
+  }
+  if (ranker?.kind === 'decay') ids.push(ranker.field)
+  return ids
 }
 
 /** The best `offset` plus `limit` hits or groups. */
@@ -230,7 +230,10 @@ async function hitsOf(
   const metric = metricFor(collection, wanted)
   checkRange(metric, wanted)
   const isFresh = mustBeFresh(collection, consistency)
-  const queries = await vectorsOf(call, collection, wanted, isFresh)
+  const column =
+    wanted.queries.kind === 'vectors'
+      ? wanted.queries.column
+      : await vectorsOf(call, collection, wanted, isFresh)
   const hits = await askForHits(
     call,
     collection,
@@ -239,7 +242,7 @@ async function hitsOf(
       choice: choiceOf(call, collection, filter, partitions),
       field: field.id,
       metric,
-      ...encodeQueries(call, collection, field, queries),
+      ...encodeQueries(call, collection, field, column),
       limit: limit + offset,
       expansion: expansionOf(wanted),
       bounds: radius === null && iterator === null && !isLegacyPage ? null : { radius, rangeFilter },
@@ -320,9 +323,9 @@ function results(
   { schema, name }: Collection,
   { output, roundDecimal }: SearchPlan,
   hits: Hits,
-  more: Pick<ResultOptions, 'groupBy' | 'iterator'>,
+  { groupBy, iterator }: Pick<ResultOptions, 'groupBy' | 'iterator'>,
 ): object {
-  const encoded = encodeSearchResults(schema, hits, { output, roundDecimal, ...more })
+  const encoded = encodeSearchResults(schema, hits, { output, roundDecimal, groupBy, iterator })
   return { status: OK, results: encoded, collection_name: name, session_ts: now(call) }
 }
 

@@ -107,7 +107,8 @@ export class ViewHost {
     checkCancelled: () => void = () => {},
   ): ViewReply {
     checkCancelled()
-    const hosted = { ...this.#hosted(shard), sinceSeconds, expiry: request.expiry, checkCancelled }
+    const { view, schema, filters } = this.#hosted(shard)
+    const hosted = { shard, view, schema, filters, sinceSeconds, expiry: request.expiry, checkCancelled }
     try {
       return answer(hosted, request, this.#indexes)
     } catch (error) {
@@ -187,7 +188,6 @@ function search(hosted: Asked, request: Search, proposer: Proposer | null): View
   const [field] = fieldsOf(hosted, [request.field], false)
   assert(field !== undefined)
   const wanted: SearchRequest = {
-    ...choiceOf(hosted, request.choice),
     field,
     metric,
     queries,
@@ -197,6 +197,8 @@ function search(hosted: Asked, request: Search, proposer: Proposer | null): View
     expansion,
     bounds,
     fields: fieldsOf(hosted, request.fields),
+    // Last: fields that follow a leading spread take V8's slow path.
+    ...choiceOf(hosted, request.choice),
   }
   if (groupBy === null) return hitsOf(hosted.view.search(wanted, proposer))
   const [group] = fieldsOf(hosted, [groupBy.field], false)
