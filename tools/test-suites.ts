@@ -54,6 +54,7 @@ const SWEEPS = [
   'test/scripts/cluster/bootstrap.test.ts',
   'test/scripts/cluster/error-handling.test.ts',
   'test/scripts/cluster/failover-sweep.test.ts',
+  'test/scripts/cluster/strong-reads.test.ts',
 ]
 
 const SCENARIOS = [

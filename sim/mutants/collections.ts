@@ -9,8 +9,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/collections/shard-reader.ts',
-        'isFresh ? await this.nextSequence(shard) : 1',
-        'isFresh ? Math.min(1, await this.nextSequence(shard)) : 1',
+        'isFresh ? await (early ?? this.nextSequence(shard)) : 1',
+        'isFresh ? Math.min(1, await (early ?? this.nextSequence(shard))) : 1',
       ),
     ],
   },

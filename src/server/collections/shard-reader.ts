@@ -51,14 +51,19 @@ export class ShardReader {
     this.#isStopped = true
   }
 
-  /** A fresh read sees every write acknowledged before it. Rejects with the reason of `signal` once that aborts. */
+  /**
+   * A fresh read sees every write acknowledged before it, or before `early` was requested from `nextSequence`. Rejects with the
+   * reason of `signal` once that aborts.
+   */
   async ask(
     shard: ByteString,
     request: ViewRequest,
     isFresh: boolean,
     signal?: AbortSignal,
+    early?: Promise<number>,
   ): Promise<ViewReply> {
-    return this.askAt(shard, request, isFresh ? await this.nextSequence(shard) : 1, signal)
+    const next = isFresh ? await (early ?? this.nextSequence(shard)) : 1
+    return this.askAt(shard, request, next, signal)
   }
 
   /** The sequence of the shard's next piece, by a linearizable read. */

@@ -23,6 +23,7 @@ import type { ShardFeeds } from '../collections/shard-feeds.ts'
 import type { ShardReader } from '../collections/shard-reader.ts'
 import type { ShardRouter } from '../collections/shard-router.ts'
 import type { SnapshotApi } from '../collections/snapshots/snapshot-api.ts'
+import type { EarlySequences } from './early-sequences.ts'
 
 export type CollectionParts = {
   readonly clock: Clock
@@ -67,6 +68,7 @@ export type Call = Omit<CollectionParts, 'catalog'> &
     /** The database that a request without a name is about. */
     readonly database: string
     readonly metadata: Metadata
+    readonly earlySequences: EarlySequences
   }
 
 /** Names are those of the protocol; a method reads those of its own request. */

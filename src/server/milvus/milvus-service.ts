@@ -22,6 +22,7 @@ import {
   type Metadata,
   type Method,
 } from './call.ts'
+import { EarlySequences } from './early-sequences.ts'
 import { METHODS } from './method-table.ts'
 import { auditCall } from './rbac/audit-calls.ts'
 import { authorized, logIn } from './rbac/authorize.ts'
@@ -162,6 +163,7 @@ function createCall(
     address,
     signal,
     stream,
+    earlySequences: new EarlySequences(),
   }
 }
 

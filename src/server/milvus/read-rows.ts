@@ -17,6 +17,7 @@ import {
   type Call,
   databaseOf,
   describedCollection,
+  findCollection,
   type OfCollection,
   partitionOf,
   requireVersion3,
@@ -27,14 +28,21 @@ import { withinGroups } from './within-groups.ts'
 type RowsRequest = Extract<ViewRequest, { readonly kind: 'query' | 'keys' }>
 type SearchRequest = Extract<ViewRequest, { readonly kind: 'search' }>
 
-/** A read that may be old goes by what this node knows, and so needs no other. */
+/** A stale read uses this node's copy of the catalog. A strong read confirms it, and requests the shards' sequence numbers meanwhile. */
 export async function collectionToRead(
   call: Call,
   request: OfCollection & ConsistencyMessage,
 ): Promise<Collection> {
-  const known = collectionNamed(call.catalog.known, databaseOf(call, request), request.collection_name)
+  const { catalog, reader, earlySequences } = call
+  const copy = catalog.known
+  const known = collectionNamed(copy, databaseOf(call, request), request.collection_name)
+  earlySequences.discard()
   if (known !== null && !mustBeFresh(known, decodeConsistency(request))) return known
-  return describedCollection(call, request)
+  if (known !== null && known.loaded !== null) earlySequences.request(reader, known)
+  const current = await catalog.read()
+  // Comparing collection ids is not enough: an alias may have pointed elsewhere when the shards answered.
+  if (current.version !== copy.version) earlySequences.discard()
+  return findCollection(current, call, request)
 }
 
 /** Iterators send the id of the collection that they started on, because its name or alias may move to another. */
@@ -139,16 +147,19 @@ export async function askForHits(
 }
 
 async function askAll(
-  { reader, signal }: Call,
+  { reader, signal, earlySequences }: Call,
   { id, shardCount }: Collection,
   request: ViewRequest,
   isFresh: boolean,
 ): Promise<readonly ViewReply[]> {
-  const replies = await Promise.all(
-    Array.from({ length: shardCount }, (_, number) =>
-      reader.ask(shardId({ collection: id, number }), request, isFresh, signal),
-    ),
-  )
+  const ask = (number: number): Promise<ViewReply> =>
+    reader.ask(shardId({ collection: id, number }), request, isFresh, signal, earlySequences.of(id, number))
+  const replies =
+    shardCount === 1
+      ? [await ask(0)]
+      : await Promise.all(Array.from({ length: shardCount }, (_, number) => ask(number)))
+  // A later read of this call may go to another replica, and must not see an older state than this one.
+  earlySequences.discard()
   for (const reply of replies)
     if (reply.kind === 'refused') throw new MilvusError('parameterInvalid', reply.message)
   return replies
