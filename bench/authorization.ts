@@ -1,5 +1,5 @@
 /**
- * The cost of authorisation: a stored user with key patterns and collection grants against `root`, which skips the
+ * The cost of authorization: a stored user with key patterns and collection grants against `root`, which skips the
  * checks. Both load the same node in alternating order, and ratios are taken within a round.
  *
  *   node bench/authorization.ts [--rounds 11] [--seconds 1]
