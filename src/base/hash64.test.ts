@@ -36,11 +36,19 @@ function flipBit(text: string, bit: number): string {
 
 describe('the hash of a record', () => {
   it('is pinned: replicas of different builds compare it', () => {
+    const mixed = (length: number): string => '\xfe\x01z'.repeat(length).slice(0, length)
     const pinned: readonly (readonly [string, string, string])[] = [
       ['', '', '1296341530:2454119590'],
       ['key', 'value', '4243703838:3114793294'],
       ['user:1', 'x'.repeat(1000), '2008797775:257718723'],
       ['user:1', 'y'.repeat(200_000), '2557468739:2019151522'],
+      // Longest first: bytes left over from a longer value must not count.
+      ['key', mixed(256), '3423850356:1893097271'],
+      ['key', mixed(51), '3654855471:3231461762'],
+      ['key', mixed(50), '3984275150:790463503'],
+      ['key', mixed(49), '2988516627:1796653370'],
+      ['key', mixed(48), '2599263974:2305233748'],
+      ['key', mixed(47), '3490079731:3705625856'],
     ]
     for (const [key, value, expected] of pinned) assert.equal(hashOf(key, value), expected)
   })

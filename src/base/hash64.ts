@@ -28,6 +28,8 @@ import { META_PARTITION, PARTITION_COUNT } from './machine.ts'
 
 /** Where a call into zlib becomes cheaper than the loop (measured). */
 const LONG_VALUE_CHARS = 256
+/** From this length on, copying a value and reading whole words is cheaper than reading its chars (measured). */
+const COPIED_VALUE_CHARS = 48
 const CHUNK_BYTES = 65_536
 const FORMAT_VERSION = FORMAT_VERSIONS.stateHash
 
@@ -41,6 +43,7 @@ const START_B = 0x3c6ef372
 export const recordLanes: Uint32Array = new Uint32Array(2)
 
 const chunk = Buffer.allocUnsafeSlow(CHUNK_BYTES)
+const chunkWords = new DataView(chunk.buffer, chunk.byteOffset, CHUNK_BYTES)
 const IS_LITTLE_ENDIAN = new Uint8Array(Uint16Array.of(1).buffer)[0] === 1
 
 let laneA = 0
@@ -57,6 +60,7 @@ export function recordHash(key: ByteString, value: ByteString): void {
   absorbWord(value.length)
   absorbChars(key)
   if (value.length > LONG_VALUE_CHARS) absorbLong(value)
+  else if (value.length >= COPIED_VALUE_CHARS) absorbCopied(value)
   else absorbChars(value)
   finish()
 }
@@ -92,6 +96,25 @@ function absorbChars(chars: ByteString): void {
   let word = 0
   for (let shift = 0; at < length; at++, shift += 8) word |= chars.charCodeAt(at) << shift
   absorbWord(word)
+}
+
+/** Gives the same lanes as `absorbChars`. */
+function absorbCopied(value: ByteString): void {
+  const { length } = value
+  chunk.latin1Write(value, 0, length)
+  // Pads the last word.
+  chunkWords.setInt32(length, 0)
+  let a = laneA
+  let b = laneB
+  for (let at = 0; at < length; at += 4) {
+    const word = chunkWords.getInt32(at, true)
+    a = Math.imul(a ^ word, MULTIPLIER_A)
+    a ^= a >>> 15
+    b = Math.imul((b + word) | 0, MULTIPLIER_B)
+    b = (b << 13) | (b >>> 19)
+  }
+  laneA = a
+  laneB = b
 }
 
 function absorbLong(value: ByteString): void {
