@@ -64,6 +64,8 @@ const NINE = 0x39
 
 /** Longer numbers take the careful path, which knows about overflow. */
 const MAX_FAST_DIGITS = 10
+/** Requests up to this size get an array of their exact length. One that grows from empty reserves 17 elements. */
+const PREALLOCATED_ARGUMENTS_MAX = 16
 const INCOMPLETE = -1
 const NO_CHUNK = Buffer.alloc(0)
 /**
@@ -90,6 +92,7 @@ class Parser implements RespParser {
   /** The request being filled; null between requests. */
   #args: ByteString[] | null = null
   #argsWanted = 0
+  #argsRead = 0
   #requestBytes = 0
   /** Bytes of the current bulk still to come, with the two that end it; 0 when a header comes next. */
   #bulkRemaining = 0
@@ -129,7 +132,7 @@ class Parser implements RespParser {
         const inline = this.#begin()
         if (inline !== null) return inline
       } else if (this.#fill(args)) {
-        assert(args.length === this.#argsWanted)
+        assert(this.#argsRead === this.#argsWanted)
         this.#args = null
         this.#requestBytes = 0
         return args
@@ -170,7 +173,8 @@ class Parser implements RespParser {
     else if (this.isRestricted && count > MAX_ARGUMENTS_RESTRICTED) {
       this.#fail('unauthenticated multibulk length')
     } else if (count > 0) {
-      this.#args = []
+      this.#args = count <= PREALLOCATED_ARGUMENTS_MAX ? new Array<ByteString>(count) : []
+      this.#argsRead = 0
       this.#argsWanted = count
     }
   }
@@ -178,12 +182,13 @@ class Parser implements RespParser {
   /** True when all arguments are there. */
   #fill(args: ByteString[]): boolean {
     const chunk = this.#chunk
-    while (args.length < this.#argsWanted) {
+    while (this.#argsRead < this.#argsWanted) {
       if (this.#bulkRemaining === 0 && !this.#readBulkLength()) return false
       const start = this.#at
       const end = start + this.#bulkRemaining
       if (this.#bulkPartBytes === 0 && end <= chunk.length && this.#bulkRemaining > 2) {
-        args.push(args.length === 0 ? this.#readName(start, end - 2) : chunk.latin1Slice(start, end - 2))
+        const index = this.#argsRead++
+        args[index] = index === 0 ? this.#readName(start, end - 2) : chunk.latin1Slice(start, end - 2)
         this.#requestBytes += end - 2 - start
         this.#at = end
         this.#bulkRemaining = 0
@@ -221,7 +226,7 @@ class Parser implements RespParser {
       return false
     }
     const parts = this.#bulkParts
-    args.push(parts.length === 1 ? (parts[0] as ByteString) : parts.join(''))
+    args[this.#argsRead++] = parts.length === 1 ? (parts[0] as ByteString) : parts.join('')
     this.#requestBytes += this.#bulkPartBytes
     this.#bulkParts = []
     this.#bulkPartBytes = 0

@@ -481,19 +481,22 @@ class RocksSnapshot implements EngineSnapshot {
 
 /** All bytes of a batch in one allocation; RocksDB copies them in its own thread. */
 class BatchBuffer {
+  readonly #memory: ArrayBufferLike
   readonly #buffer: Buffer
   #at = 0
 
   constructor(bytes: number) {
     this.#buffer = Buffer.allocUnsafeSlow(bytes)
+    this.#memory = this.#buffer.buffer
   }
 
-  add(bytes: ByteString): Buffer {
+  add(bytes: ByteString): Uint8Array {
     const from = this.#at
     this.#at += bytes.length
     assert(this.#at <= this.#buffer.length)
     this.#buffer.latin1Write(bytes, from, bytes.length)
-    return this.#buffer.subarray(from, this.#at)
+    // Half the cost of `subarray`. An unpooled buffer starts at offset 0.
+    return new Uint8Array(this.#memory, from, bytes.length)
   }
 }
 

@@ -13,9 +13,9 @@ declare module 'rocksdb-native' {
     tryFlush(): void
   }
   export interface RocksWriteBatch {
-    tryPut(key: Buffer, value: Buffer): void
-    tryDelete(key: Buffer): void
-    tryDeleteRange(from: Buffer, to: Buffer): void
+    tryPut(key: Uint8Array, value: Uint8Array): void
+    tryDelete(key: Uint8Array): void
+    tryDeleteRange(from: Uint8Array, to: Uint8Array): void
     flush(): Promise<void>
     destroy(): void
   }
