@@ -17,7 +17,7 @@ const NO_PRETENURING = '--no-allocation-site-pretenuring'
  * Growth of the old generation between full collections, in percent of its live size. V8's default retains hundreds of
  * megabytes of garbage on a large host. Values are stored off-heap, so collecting more often costs little.
  */
-const OLD_GROWTH = '--heap-growing-percent=200'
+const OLD_GROWTH = '--heap-growing-percent=100'
 
 export function tuneCollector(): void {
   setFlagsFromString(SERIAL_SCAVENGE)
