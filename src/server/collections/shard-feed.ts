@@ -37,6 +37,9 @@ import { LoadingRoom } from './loading-room.ts'
 import type { ShardDefinition } from './view-messages.ts'
 
 const PAGE_PIECES = 64
+/** Small pages are freed by the young generation's collector; large ones stay in memory long after the load. */
+const PAGE_BYTES = 1024 * 1024
+const PAGE_PIECES_MIN = 2
 const RETRY_MS = 1_000
 /** Before the next look whether there is memory. */
 const ROOM_MS = 5_000
@@ -237,13 +240,15 @@ export class ShardFeed {
       if (found.count >= this.#merges.count && found.wanted >= this.#merges.wanted) this.#merges = found
       // One page is read while the one before it is taken in. Who loses them says so by `onLost`.
       let taken: Promise<unknown> = Promise.resolve()
-      for (let isMore = true; isMore; ) {
+      for (let isMore = true, limit = PAGE_PIECES_MIN; isMore; ) {
         const from = this.#prefix + pieceKey(this.#next)
         const to = this.#prefix + pieceKey(LAST_SEQUENCE)
-        const { records: page, isLast } = await state.page({ from, to, limit: PAGE_PIECES })
+        const { records: page, isLast } = await state.page({ from, to, limit })
         await taken
         if (run !== this.#run) return
-        const missing = this.#room.take(page.reduce((sum, { value }) => sum + value.length, 0))
+        const bytes = page.reduce((sum, { value }) => sum + value.length, 0)
+        limit = Math.min(PAGE_PIECES, Math.max(PAGE_PIECES_MIN, Math.floor((PAGE_BYTES * page.length) / (bytes + 1))))
+        const missing = this.#room.take(bytes)
         if (missing !== null) {
           this.#waitForRoom(missing)
           return
