@@ -304,14 +304,15 @@ export class SegmentIndexes {
       fingerprint,
     }
     const name = formatIndexFile(file)
-    const isThere = (): boolean =>
-      this.#shards.get(shard) === tracked && tracked.view.segments[number] === segment
+    // A larger index from before the restart may be adopted during the build.
+    const isNeeded = (): boolean =>
+      this.#shards.get(shard) === tracked && tracked.view.segments[number] === segment && rows >= this.#covered(shard, number, graph)
     this.#isBuilding = true
     this.#folder.builder
       .build(
         this.#folder.pathOf(name),
         shapeOf(file, field),
-        () => (isThere() ? next() : null),
+        () => (isNeeded() ? next() : null),
         base === null
           ? null
           : { path: this.#folder.pathOf(formatIndexFile(base)), shape: shapeOf(base, field) },
@@ -321,13 +322,11 @@ export class SegmentIndexes {
         this.#failures = 0
         if (isDistorted) tracked.fallbacks.set(place, base === null ? 'unquantized' : 'retrain')
         else tracked.fallbacks.delete(place)
-        // A larger index from before the restart may have been adopted during the build.
-        const isNeeded = isThere() && rows >= this.#covered(shard, number, graph)
-        if (isNeeded && !isDistorted) this.#adopt(tracked, file, selfRecall)
+        if (isNeeded() && !isDistorted) this.#adopt(tracked, file, selfRecall)
         else this.#folder.remove(name)
       })
       .catch((error: unknown) => {
-        if (!isThere()) return
+        if (!isNeeded()) return
         this.#pauseLooks = backoff(PAUSE_LOOKS, PAUSE_LOOKS_MAX, this.#failures)
         this.#failures += 1
         this.#logger.warning('index build failed; searches scan unindexed vectors until a retry succeeds', {
