@@ -226,7 +226,7 @@ async function compareWithDense(node: NodeProcess): Promise<readonly Row[]> {
       .map((text, at) => ({ id: from + at, text, dense: project(text) }))
     await succeeded(client.insert({ ...wordnet, data }))
   }
-  // Below 8 million vector components Holdfast builds no index, and reports all rows as indexed.
+  // Below a million vector components Holdfast builds no index, and reports all rows as indexed.
   console.error('waiting for the HNSW index')
   for (; ; await sleep(500)) {
     const [index] = (await succeeded(client.describeIndex({ ...wordnet, field_name: 'dense' })))
