@@ -247,7 +247,10 @@ export class ShardFeed {
         await taken
         if (run !== this.#run) return
         const bytes = page.reduce((sum, { value }) => sum + value.length, 0)
-        limit = Math.min(PAGE_PIECES, Math.max(PAGE_PIECES_MIN, Math.floor((PAGE_BYTES * page.length) / (bytes + 1))))
+        limit = Math.min(
+          PAGE_PIECES,
+          Math.max(PAGE_PIECES_MIN, Math.floor((PAGE_BYTES * page.length) / (bytes + 1))),
+        )
         const missing = this.#room.take(bytes)
         if (missing !== null) {
           this.#waitForRoom(missing)

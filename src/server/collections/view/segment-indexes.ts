@@ -306,7 +306,9 @@ export class SegmentIndexes {
     const name = formatIndexFile(file)
     // A larger index from before the restart may be adopted during the build.
     const isNeeded = (): boolean =>
-      this.#shards.get(shard) === tracked && tracked.view.segments[number] === segment && rows >= this.#covered(shard, number, graph)
+      this.#shards.get(shard) === tracked &&
+      tracked.view.segments[number] === segment &&
+      rows >= this.#covered(shard, number, graph)
     this.#isBuilding = true
     this.#folder.builder
       .build(
