@@ -70,6 +70,13 @@ test('memory evicts the oldest connection of the port that uses the most', () =>
   assert.equal(limits.budget.usedBytes, MIB + 4 * OVERHEAD_BYTES.socket)
 })
 
+test('heavy connections are evicted before an older one that is logging in', () => {
+  const port = new ClientLimits({ ...LIMIT_DEFAULTS, memoryBytesMax: 8 * MIB }).port('redis')
+  const clients = connect(port, 4)
+  for (const heavy of clients.slice(1)) heavy.send(MIB)
+  assert.deepEqual(refusalsOf(clients), [null, 'unauthenticated-memory', 'unauthenticated-memory', null])
+})
+
 test('the byte limit counts from the last renewal', () => {
   const client = new StubClient(new ClientLimits().port('http')).send(UNAUTHENTICATED_BYTES_MAX)
   client.slot.renew()

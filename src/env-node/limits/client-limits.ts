@@ -19,6 +19,9 @@ import { MemoryBudget, type MemoryHolder } from './memory-budget.ts'
 /** TLS and HTTP/2 read their sockets in native code, without an event, so received bytes are also polled. */
 const SWEEP_INTERVAL_MS = 250
 
+/** Far above what a client costs while it logs in. Without this, a few heavy connections would evict all the light ones. */
+const HEAVY_BYTES = 512 * 1024
+
 export type LimitHooks = {
   /** Without a password, an idle connection never times out. */
   readonly requiresAuthentication?: () => boolean
@@ -94,6 +97,8 @@ export class PortLimiter {
   readonly #slots = new Map<string, ConnectionSlot>()
   /** Oldest first, with their cost in bytes. */
   readonly #unauthenticated = new Map<ConnectionSlot, number>()
+  /** The unauthenticated connections that have exceeded `HEAVY_BYTES`, in that order. */
+  readonly #heavy = new Set<ConnectionSlot>()
   readonly #authenticated = new Set<ConnectionSlot>()
   #unauthenticatedBytes = 0
 
@@ -150,7 +155,8 @@ export class PortLimiter {
   }
 
   evictOldest(limit: LimitName): void {
-    const [oldest] = this.#unauthenticated.keys()
+    const prefersHeavy = limit === 'unauthenticated-memory' && this.#heavy.size > 0
+    const [oldest] = prefersHeavy ? this.#heavy : this.#unauthenticated.keys()
     if (oldest?.poll()) oldest.refuse(limit)
   }
 
@@ -174,6 +180,7 @@ export class PortLimiter {
     if (growth === 0) return
     this.#unauthenticated.set(slot, bytes)
     this.#unauthenticatedBytes += growth
+    if (bytes > HEAVY_BYTES) this.#heavy.add(slot)
     if (growth > 0) this.#limits.enforce()
   }
 
@@ -187,6 +194,7 @@ export class PortLimiter {
   #remove(slot: ConnectionSlot): void {
     this.#unauthenticatedBytes -= this.#unauthenticated.get(slot) ?? 0
     this.#unauthenticated.delete(slot)
+    this.#heavy.delete(slot)
     this.#authenticated.delete(slot)
   }
 }
