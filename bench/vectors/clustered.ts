@@ -6,7 +6,7 @@ import { createSimRandom } from '../../sim/world/random.ts'
 
 export const CLUSTERED_DIMENSION = 128
 const LATENT_DIMENSION = 24
-const CLUSTERS = 256
+const CLUSTERS = 64
 /** The standard deviation within a cluster. That of the centres is 1, so neighbouring clusters overlap. */
 const SPREAD = 0.6
 const NOISE = 0.1

@@ -162,8 +162,8 @@ function scopesOf({ hasFilter }: DataSet): readonly Scope[] {
   return hasFilter ? ['all', 'filtered'] : ['all']
 }
 
-function describe({ perSecond, cpuUs }: SearchCost): string {
-  return `${perSecond.toFixed(0)}/s, ${cpuUs.toFixed(0)} µs of CPU time`
+function describe({ perSecond, cpuUs, clientCpuUs }: SearchCost): string {
+  return `${perSecond.toFixed(0)}/s, ${cpuUs.toFixed(0)} µs of CPU time (client ${clientCpuUs.toFixed(0)})`
 }
 
 function say(text: string): void {

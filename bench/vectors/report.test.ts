@@ -17,12 +17,12 @@ import { vectorTargets } from './targets.ts'
 const NONE: VectorResults = { 'fashion-mnist': [], text: [], '10k': [], '100k': [], '1m': [] }
 
 function point(recall: number, perSecond = 100): SweepPoint {
-  return { effort: 10, recall, perSecond, p99Ms: 1, cpuUs: 1 }
+  return { effort: 10, recall, perSecond, p99Ms: 1, cpuUs: 1, clientCpuUs: 1 }
 }
 
 /** Each round costs the given CPU time per search, on one core. */
 function store(cpuUs: readonly number[], target = 0.99): StoreFigures {
-  const costs = cpuUs.map((us) => ({ perSecond: 1_000_000 / us, p99Ms: 1, cpuUs: us }))
+  const costs = cpuUs.map((us) => ({ perSecond: 1_000_000 / us, p99Ms: 1, cpuUs: us, clientCpuUs: 1 }))
   return {
     build: { seconds: 10, cpuSeconds: 10, backgroundSeconds: 0, builtMib: 2_000 },
     memoryMib: 1_000,

@@ -57,7 +57,7 @@ export class RunningStore {
 
   async #start(): Promise<StoreClient> {
     const { server } = STORES[this.name]
-    if (server !== null) this.#server = await startServer(server, this.#directory, this.#profiles)
+    if (server !== null) this.#server = await startServer(server, this.#directory, this.#data, this.#profiles)
     this.#client = new StoreClient()
     return this.#client
   }

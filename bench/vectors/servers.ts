@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { canConnect, freePort } from '../../test/differential/redis-server.ts'
 import { BenchNode } from './bench-node.ts'
+import { type DataSet, rawMib } from './data-set.ts'
 import type { Store } from './stores.ts'
 
 export type Server = {
@@ -23,11 +24,10 @@ const START_MS = 60_000
 const STOP_MS = 60_000
 /** PostgreSQL refuses to run as root. */
 const NOBODY = 65_534
+/** An upper bound for a node of pgvector's graph, without its vector. */
+const GRAPH_BYTES_PER_ROW = 1_200
 
-/** The table and the index of a million rows fit in the buffers, and the graph in the memory of its build. */
 const POSTGRES_SETTINGS = {
-  shared_buffers: '3GB',
-  maintenance_work_mem: '3GB',
   work_mem: '64MB',
   max_wal_size: '8GB',
   max_parallel_maintenance_workers: Math.max(1, availableParallelism() - 1),
@@ -42,16 +42,29 @@ const POSTGRES_SETTINGS = {
 export async function startServer(
   kind: NonNullable<Store['server']>,
   directory: string,
+  data: DataSet,
   profiles: string | undefined,
 ): Promise<Server> {
-  if (kind === 'postgres') return startPostgres(directory)
+  if (kind === 'postgres') return startPostgres(directory, data)
   if (kind === 'milvus-lite') return startMilvusLite(directory)
   const node = new BenchNode(directory, profiles)
   const address = await node.start()
   return { address, pid: node.pid, stop: () => node.stop() }
 }
 
-async function startPostgres(directory: string): Promise<Server> {
+/**
+ * The table and its index fit in the buffers, and the graph in the memory of its build. Larger settings would count
+ * against PostgreSQL: a parallel build allocates all of its memory first, and unused buffers have descriptors.
+ */
+function postgresMemory(data: DataSet): Readonly<Record<string, string>> {
+  const graphMib = rawMib(data) + (data.rows * GRAPH_BYTES_PER_ROW) / 2 ** 20
+  return {
+    shared_buffers: `${Math.max(128, Math.ceil(4 * rawMib(data)))}MB`,
+    maintenance_work_mem: `${Math.max(64, Math.ceil(graphMib))}MB`,
+  }
+}
+
+async function startPostgres(directory: string, data: DataSet): Promise<Server> {
   const program = (name: string): string => realpathSync(join(PROGRAMS, 'pgvector/bin', name))
   const isRoot = process.getuid?.() === 0
   const options = { cwd: directory, ...(isRoot ? { uid: NOBODY, gid: NOBODY } : {}) }
@@ -64,7 +77,9 @@ async function startPostgres(directory: string): Promise<Server> {
     )
   }
   const port = await freePort()
-  const flags = Object.entries({ ...POSTGRES_SETTINGS, port }).map(([name, value]) => `--${name}=${value}`)
+  const flags = Object.entries({ ...POSTGRES_SETTINGS, ...postgresMemory(data), port }).map(
+    ([name, value]) => `--${name}=${value}`,
+  )
   const child = spawn(program('postgres'), ['-D', 'data', ...flags], {
     ...options,
     stdio: ['ignore', 'ignore', 'inherit'],

@@ -56,6 +56,7 @@ async function search(
   const answers: number[][] = []
   const latenciesMs: number[] = []
   const [beganUs, beganMs] = [cpuUsOf(store), performance.now()]
+  const clientBegan = process.cpuUsage()
   let started = 0
   const loop = async (client: number): Promise<void> => {
     for (let nowMs = beganMs; nowMs < beganMs + measureMs || started < searchesMin; ) {
@@ -69,7 +70,8 @@ async function search(
   }
   await Promise.all(Array.from({ length: clients }, (_, client) => loop(client)))
   const perSecond = (started / (performance.now() - beganMs)) * 1_000
+  const { user, system } = process.cpuUsage(clientBegan)
   const cpuUs = (cpuUsOf(store) - beganUs) / started
   const p99Ms = Float64Array.from(latenciesMs).sort()[Math.floor((started - 1) * 0.99)] as number
-  return { cost: { perSecond, p99Ms, cpuUs }, answers }
+  return { cost: { perSecond, p99Ms, cpuUs, clientCpuUs: (user + system) / started }, answers }
 }

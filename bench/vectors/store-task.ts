@@ -25,6 +25,8 @@ export type SearchCost = {
   readonly p99Ms: number
   /** The store's CPU time per search. */
   readonly cpuUs: number
+  /** That of the searching process, which for a library is the same process. */
+  readonly clientCpuUs: number
 }
 
 export type StoreAnswers = {

@@ -14,6 +14,7 @@ type Client = {
   connect(): Promise<void>
   query(copy: CopyStream): CopyStream
   query(query: string | object): Promise<{ readonly rows: readonly { readonly id: number }[] }>
+  on(event: 'notice', listener: (notice: Error) => void): void
   end(): Promise<void>
 }
 
@@ -27,6 +28,9 @@ const COPY_TRAILER = Buffer.from([0xff, 0xff])
 export const pgvector: StoreDriver = {
   build: async ({ address, data }, timed) => {
     const client = await connect(address)
+    // pgvector sends a notice if the graph outgrows maintenance_work_mem, which makes the build much slower.
+    client.on('notice', ({ message }) => console.error(`pgvector: ${message}`))
+    await client.query('SET min_parallel_table_scan_size = 0')
     await client.query('CREATE EXTENSION vector; CREATE EXTENSION pg_prewarm')
     await client.query(
       `CREATE TABLE items (id int, share int, vector vector(${data.dimension}) STORAGE PLAIN)`,
