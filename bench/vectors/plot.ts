@@ -6,7 +6,6 @@ import { isLibrary, STORE_NAMES, STORES, type StoreName } from './stores.ts'
 /** The Okabe-Ito palette, which colour-blind readers can distinguish. */
 const COLOURS: Readonly<Record<StoreName, string>> = {
   holdfast: '#d55e00',
-  'holdfast-sq': '#e69f00',
   pgvector: '#0072b2',
   'milvus-lite': '#009e73',
   library: '#d55e00',

@@ -52,8 +52,6 @@ export function renderServers(results: VectorResults): string {
   return render(results, 'Holdfast node', [
     ...comparisonRows('holdfast', ['pgvector', 'milvus-lite']),
     ['Memory ÷ raw vectors, before the restart', (column) => short(builtRatio(column))],
-    ownRow('HNSW_SQ: memory ÷ raw vectors', 'holdfast-sq', 'memoryMib'),
-    ownRow('HNSW_SQ: CPU time per search, µs', 'holdfast-sq', 'cpuUs'),
   ])
 }
 

@@ -12,12 +12,7 @@ export const STORES = {
   holdfast: {
     title: 'Holdfast',
     server: 'holdfast',
-    driver: async () => (await import('./stores/milvus.ts')).holdfast('AUTOINDEX'),
-  },
-  'holdfast-sq': {
-    title: 'Holdfast, HNSW_SQ',
-    server: 'holdfast',
-    driver: async () => (await import('./stores/milvus.ts')).holdfast('HNSW_SQ'),
+    driver: async () => (await import('./stores/milvus.ts')).holdfast,
   },
   pgvector: {
     title: 'pgvector',

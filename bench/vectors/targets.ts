@@ -38,8 +38,7 @@ export function vectorTargets(results: VectorResults): readonly Target[] {
     ),
     growth(results, '10k', '100k'),
     growth(results, '100k', '1m'),
-    memory(results, 'holdfast', 'RSS ÷ raw vectors, Clustered 1M'),
-    memory(results, 'holdfast-sq', 'RSS ÷ raw vectors, Clustered 1M, HNSW_SQ'),
+    memory(results),
   ]
 }
 
@@ -73,10 +72,15 @@ function growth(results: VectorResults, from: DataSetName, to: DataSetName): Tar
   }
 }
 
-function memory(results: VectorResults, store: StoreName, what: string): Target {
-  const mib = medianOf(results['1m'], store, 'all', 'memoryMib')
+function memory(results: VectorResults): Target {
+  const mib = medianOf(results['1m'], 'holdfast', 'all', 'memoryMib')
   const measured = mib === null ? null : mib / rawMib(DATA_SETS['1m'])
-  return { what, bound: ['≤', 1.7], measured, ...failureIn(results, '1m', store) }
+  return {
+    what: 'RSS ÷ raw vectors, Clustered 1M',
+    bound: ['≤', 1.7],
+    measured,
+    ...failureIn(results, '1m', 'holdfast'),
+  }
 }
 
 function recallNote(target: number | null): string {

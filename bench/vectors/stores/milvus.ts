@@ -16,27 +16,30 @@ const POLL_MS = 100
 const SDK_TIMEOUT_MS = 3_600_000
 
 /** Holdfast indexes a loaded collection in the background while rows arrive. */
-export function holdfast(index_type: 'AUTOINDEX' | 'HNSW_SQ'): StoreDriver {
-  return {
-    build: async (place, timed) => {
-      const client = await connect(place.address)
-      await create(client, place.data)
-      await succeeded(
-        client.createIndex({ collection_name, field_name: 'vector', index_type, metric_type: 'L2' }),
-      )
-      await succeeded(client.loadCollectionSync({ collection_name }))
-      await timed(async () => {
-        await insert(place)
-        await succeeded(client.flush({ collection_names: [collection_name] }))
-        await untilIndexed(place.address, place.data.rows)
-      })
-    },
-    open: async (place) => {
-      const configure = await open(place)
+export const holdfast: StoreDriver = {
+  build: async (place, timed) => {
+    const client = await connect(place.address)
+    await create(client, place.data)
+    await succeeded(
+      client.createIndex({
+        collection_name,
+        field_name: 'vector',
+        index_type: 'AUTOINDEX',
+        metric_type: 'L2',
+      }),
+    )
+    await succeeded(client.loadCollectionSync({ collection_name }))
+    await timed(async () => {
+      await insert(place)
+      await succeeded(client.flush({ collection_names: [collection_name] }))
       await untilIndexed(place.address, place.data.rows)
-      return configure
-    },
-  }
+    })
+  },
+  open: async (place) => {
+    const configure = await open(place)
+    await untilIndexed(place.address, place.data.rows)
+    return configure
+  },
 }
 
 /** Milvus Lite builds its indexes (FAISS HNSW, M 16, efConstruction 200) synchronously during the load. */
