@@ -38,6 +38,8 @@ import { isLibrary, STORE_NAMES } from './stores.ts'
 /** Steps of √2, up to pgvector's maximum. */
 const EFFORTS = [10, 14, 20, 28, 40, 56, 80, 112, 160, 224, 320, 448, 640, 1_000] as const
 const SWEEP_RECALL_MAX = 0.997
+/** A store this slow at the lowest effort is dominated by fixed costs, so its sweep skips every other step. */
+const SLOW_PER_SECOND = 50
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
@@ -103,7 +105,7 @@ async function buildAndSweep(store: RunningStore, data: DataSet): Promise<Swept>
   say(`${store.name}: loading ${data.rows} rows of ${data.title}`)
   const build = await store.build(timeoutSeconds * 1_000)
   say(
-    `${store.name}: loaded and indexed in ${build.seconds.toFixed(1)} s, with ${build.cpuSeconds.toFixed(1)} s of CPU time`,
+    `${store.name}: loaded and indexed in ${build.seconds.toFixed(1)} s, with ${build.cpuSeconds.toFixed(1)} s of CPU time; then busy for ${build.backgroundSeconds} s`,
   )
   const sweeps: Swept['sweeps'] = {}
   for (const scope of scopesOf(data)) sweeps[scope] = await sweep(store, data, scope)
@@ -124,7 +126,8 @@ async function sweep(store: RunningStore, data: DataSet, scope: Scope): Promise<
     searchesMin: 1,
   })
   const points: SweepPoint[] = []
-  for (const effort of EFFORTS) {
+  for (const [at, effort] of EFFORTS.entries()) {
+    if (at % 2 === 1 && (points[0]?.perSecond ?? 0) < SLOW_PER_SECOND) continue
     const { cost, answers } = await store.search({
       effort,
       isFiltered,
