@@ -81,6 +81,13 @@ export interface NearestIndex {
    * its codes cannot represent; the caller must scan then.
    */
   search(query: Float32Array, limit: number, expansion: number): Candidates
+  /** As `search` for each query, on up to `threads` threads. */
+  searchEach?(
+    queries: readonly Float32Array[],
+    limit: number,
+    expansion: number,
+    threads: number,
+  ): Candidates[]
   /** Lets go of the file. No search may follow. */
   close(): void
 }

@@ -2,28 +2,40 @@
  * The worker thread that holds and searches collection views (server/collections/view/view-host.ts). It
  * handles messages in order, so a read sees every batch sent before it.
  *
+ * When reads are queued, it spreads their index lookups and scans over other threads and waits for those, so a view never
+ * changes while it is read (docs/internals/design/parallel-searches.md).
+ *
  * Failure model: a failed read gets an error reply. Any other exception ends the thread; its owner starts
  * another and reloads the views.
  */
+import assert from 'node:assert/strict'
 import { mkdirSync, readdirSync, rmSync } from 'node:fs'
+import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
-import { parentPort, workerData } from 'node:worker_threads'
+import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads'
 import { createIndexBuilder } from '../env-node/nearest-index/index-builder.ts'
 import { createUsearchIndexes } from '../env-node/nearest-index/usearch-index.ts'
 import { createNodeLogger } from '../env-node/node-logger.ts'
 import { SegmentIndexes } from '../server/collections/view/segment-indexes.ts'
-import { ViewHost } from '../server/collections/view/view-host.ts'
+import { type Prepared, type Read, ViewHost } from '../server/collections/view/view-host.ts'
 import { cancellationCheck } from './cancellation-flags.ts'
 import type {
   CollectionsThreadData,
   FromCollectionsThread,
   ToCollectionsThread,
 } from './collections-thread.ts'
+import { ScanThreads } from './scan-threads.ts'
 
 /** Between two looks at what is worth an index. */
 const LOOK_MS = 250
 /** An answer waits for others only so long. */
 const ANSWER_MS_MAX = 1
+/** Including this thread. Beyond this many, the serial parts of a search dominate. */
+const THREADS = Math.min(availableParallelism(), 8)
+/** Bounds how long the first read of a batch waits for the lookups of the others. */
+const BATCH_QUERIES = 4 * THREADS
+/** Bounds how long timers and index builds wait. */
+const DRAINED_MESSAGES_MAX = 64
 
 type Question = Extract<ToCollectionsThread, { readonly call: 'ask' }>
 
@@ -31,6 +43,7 @@ const { directory, cancellations, diskAvailable } = workerData as CollectionsThr
 mkdirSync(directory, { recursive: true })
 // Of indexes that were being built when the last thread or process ended.
 for (const name of readdirSync(directory)) if (name.endsWith('.tmp')) rmSync(join(directory, name))
+const logger = createNodeLogger({ level: 'warning', isPretty: false })
 const builder = createIndexBuilder(() => Number(Atomics.load(diskAvailable, 0)))
 const indexes = new SegmentIndexes(
   {
@@ -40,34 +53,94 @@ const indexes = new SegmentIndexes(
     names: () => readdirSync(directory),
     remove: (name) => rmSync(join(directory, name), { force: true }),
   },
-  createNodeLogger({ level: 'warning', isPretty: false }),
+  logger,
 )
-const host = new ViewHost(indexes)
+const scanThreads = new ScanThreads(THREADS - 1, logger)
+const host = new ViewHost(indexes, scanThreads)
+setInterval(() => scanThreads.trim(), LOOK_MS).unref()
 setInterval(() => indexes.look(), LOOK_MS).unref()
 
-parentPort?.on('message', (messages: readonly ToCollectionsThread[]) => {
-  let answers: FromCollectionsThread[] = []
-  let sentMs = performance.now()
-  for (const [at, message] of messages.entries()) {
-    if (message.call === 'ask') answers.push(ask(message))
+const port = parentPort ?? assert.fail('this module runs in a worker thread')
+let answers: FromCollectionsThread[] = []
+let sentMs = 0
+
+port.on('message', (messages: ToCollectionsThread[]) => {
+  // Reads that arrived during the previous batch can share the next one.
+  while (messages.length < DRAINED_MESSAGES_MAX && messages.at(-1)?.call === 'ask') {
+    const next = receiveMessageOnPort(port)
+    if (next === undefined) break
+    for (const message of next.message as ToCollectionsThread[]) messages.push(message)
+  }
+  sentMs = performance.now()
+  for (let at = 0; at < messages.length; ) {
+    const message = messages[at] as ToCollectionsThread
+    if (message.call === 'ask') at += askBatch(messages, at)
     else {
       const value = perform(message)
       if ('number' in message) answers.push({ number: message.number, value })
+      sendAnswersIfDue()
+      at += 1
     }
-    const isDue = at === messages.length - 1 || performance.now() - sentMs >= ANSWER_MS_MAX
-    if (!isDue || answers.length === 0) continue
-    parentPort?.postMessage(answers)
-    answers = []
-    sentMs = performance.now()
   }
+  sendAnswers()
 })
 
-function ask({ number, shard, request, sinceSeconds, flag }: Question): FromCollectionsThread {
+/** Answers consecutive reads, starting at `first`. Returns their number. */
+function askBatch(messages: readonly ToCollectionsThread[], first: number): number {
+  const reads: (Read & { readonly number: number })[] = []
+  let queryCount = 0
+  for (
+    let next = messages[first];
+    next?.call === 'ask' && queryCount < BATCH_QUERIES;
+    next = messages[first + reads.length]
+  ) {
+    const { number, shard, request, sinceSeconds, flag } = next
+    reads.push({
+      number,
+      shard,
+      request,
+      sinceSeconds,
+      checkCancelled: cancellationCheck(cancellations, flag),
+    })
+    queryCount += request.kind === 'search' ? request.queryCount : 1
+  }
+  scanThreads.isActive = THREADS > 1 && queryCount > 1
+  const prepared = scanThreads.isActive ? prepare(reads) : []
+  for (const [at, read] of reads.entries()) {
+    answers.push(ask(read.number, read, prepared[at]))
+    sendAnswersIfDue()
+  }
+  scanThreads.isActive = false
+  return reads.length
+}
+
+function prepare(reads: readonly Read[]): readonly (Prepared | undefined)[] {
   try {
-    return { number, value: host.ask(shard, request, sinceSeconds, cancellationCheck(cancellations, flag)) }
+    return host.prepare(reads, THREADS)
+  } catch (error) {
+    logger.warning('parallel index lookups failed; running them one by one', { error })
+    return []
+  }
+}
+
+function ask(number: number, read: Read, prepared: Prepared | undefined): FromCollectionsThread {
+  const { shard, request, sinceSeconds, checkCancelled } = read
+  try {
+    return { number, value: host.ask(shard, request, sinceSeconds, checkCancelled, prepared) }
   } catch (error) {
     return { number, value: null, error }
   }
+}
+
+function sendAnswersIfDue(): void {
+  if (performance.now() - sentMs >= ANSWER_MS_MAX) sendAnswers()
+}
+
+function sendAnswers(): void {
+  if (answers.length === 0) return
+  port.postMessage(answers)
+  answers = []
+  sentMs = performance.now()
 }
 
 function perform(message: Exclude<ToCollectionsThread, Question>): unknown {
@@ -92,6 +165,7 @@ function perform(message: Exclude<ToCollectionsThread, Question>): unknown {
 /** The thread ends itself, because termination inside a usearch call aborts the process. */
 async function stop(): Promise<void> {
   for (const { shard } of host.status()) indexes.close(shard)
+  scanThreads.stop()
   await builder.close()
-  parentPort?.close()
+  port.close()
 }

@@ -15,7 +15,7 @@ import assert from 'node:assert/strict'
 import { closeSync, fsyncSync, openSync, renameSync, rmSync, statSync } from 'node:fs'
 import path from 'node:path'
 import { threadId } from 'node:worker_threads'
-import { Index, MetricKind, ScalarKind } from 'usearch'
+import { type BatchMatches, Index, type Matches, MetricKind, ScalarKind } from 'usearch'
 import { storageError } from '../../base/errors.ts'
 import {
   type BuildOptions,
@@ -157,6 +157,13 @@ function open(file: string, shape: IndexShape): NearestIndex {
       assert(isOpen, 'the index is closed')
       return search(index, shape, quantizer, query, limit, expansion)
     },
+    searchEach: (queries, limit, expansion, threads) => {
+      assert(isOpen, 'the index is closed')
+      if (queries.length < 2 || shape.count === 0)
+        return queries.map((query) => search(index, shape, quantizer, query, limit, expansion))
+      const wanted = Math.min(shape.count, Math.max(limit, expansion))
+      return searchEach(index, shape, quantizer, queries, { limit, wanted, threads })
+    },
     close: () => {
       isOpen = false
       unload(index, path.dirname(file))
@@ -177,7 +184,36 @@ function search(
   if (count === 0) return NO_CANDIDATES
   const encoded = quantizer?.encodeQuery(query) ?? null
   const wanted = Math.min(count, Math.max(limit, expansion))
-  const { keys, distances } = index.search(encoded === null ? query : asCodes(encoded.codes), wanted, 1)
+  const matches = index.search(encoded === null ? query : asCodes(encoded.codes), wanted, 1)
+  return candidatesOf(matches, metric, encoded, limit)
+}
+
+/** usearch starts and joins its threads within the call. They share the mapping of the file. */
+function searchEach(
+  index: Index,
+  { metric, dimension }: IndexShape,
+  quantizer: ScalarQuantizer | null,
+  queries: readonly Float32Array[],
+  { limit, wanted, threads }: { readonly limit: number; readonly wanted: number; readonly threads: number },
+): Candidates[] {
+  const length = queries.length * dimension
+  const matrix = quantizer === null ? new Float32Array(length) : asCodes(new Int8Array(length))
+  const encodings = queries.map((query, at) => {
+    assert.equal(query.length, dimension)
+    const encoded = quantizer?.encodeQuery(query) ?? null
+    matrix.set(encoded?.codes ?? query, at * dimension)
+    return encoded
+  })
+  const batch = index.search(matrix, wanted, Math.min(threads, queries.length)) as unknown as BatchMatches
+  return encodings.map((encoded, at) => candidatesOf(batch.get(at), metric, encoded, limit))
+}
+
+function candidatesOf(
+  { keys, distances }: Matches,
+  metric: IndexMetric,
+  encoded: ReturnType<ScalarQuantizer['encodeQuery']> | null,
+  limit: number,
+): Candidates {
   if (encoded?.isReliable(distances.at(-1) ?? 0) === false) return NO_CANDIDATES
   const found = Math.min(limit, keys.length)
   // Keys have 64 bits, rows are their lower halves: a bigint for each would cost more than the rest.

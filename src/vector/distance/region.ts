@@ -2,7 +2,7 @@
  * One WebAssembly.Memory of up to 1 GiB, shared out in blocks, with the kernel that computes in it.
  *
  * V8 sets aside 8 GiB of addresses when it makes a memory, so growing moves nothing; but for the same reason there must not
- * be one for each table. The memory is a shared one: views of it stay valid when it grows, and another thread could read it.
+ * be one for each table. The memory is a shared one: views of it stay valid when it grows, and scan threads read it.
  * The system gets nothing back before the whole region is dropped, hence not the 4 GiB that a memory may have.
  *
  * Blocks are powers of two and begin at multiples of their size: two free halves become the whole again.
@@ -28,8 +28,19 @@ export const QUERY_ADDRESS = 0
 export const WIDE_ADDRESS = QUERY_ADDRESS + QUERY_BYTES_MAX
 export const PICKS_ADDRESS = WIDE_ADDRESS + QUERY_BYTES_MAX
 export const SCORES_ADDRESS = PICKS_ADDRESS + BATCH_ROWS * 4
-const DESK_BYTES = 512 * 1024
-assert(SCORES_ADDRESS + BATCH_ROWS * 4 <= DESK_BYTES)
+/** Lanes repeat the last three areas for each kernel call of a parallel scan. Their pages are untouched until one runs. */
+export const LANE_COUNT = 16
+export const LANE_WIDE_BYTES: number = 3_072 * 4
+const LANES_ADDRESS = SCORES_ADDRESS + BATCH_ROWS * 4
+const LANE_BYTES = LANE_WIDE_BYTES + 2 * BATCH_ROWS * 4
+const DESK_BYTES = 1024 * 1024
+assert(LANES_ADDRESS + LANE_COUNT * LANE_BYTES <= DESK_BYTES)
+
+export type Lane = {
+  readonly wideAddress: number
+  readonly picks: Uint32Array
+  readonly scores: Float32Array
+}
 
 /** See kernel.wat. */
 export type Kernel = {
@@ -61,28 +72,38 @@ export type Kernel = {
 
 let kernelModule: WebAssembly.Module | null = null
 
+export function createKernel(memory: WebAssembly.Memory): Kernel {
+  kernelModule ??= new WebAssembly.Module(KERNEL_BYTES)
+  return new WebAssembly.Instance(kernelModule, { arena: { memory } }).exports as Kernel
+}
+
 export class Region {
   readonly kernel: Kernel
   readonly picks: Uint32Array
   readonly scores: Float32Array
-  readonly #memory: WebAssembly.Memory
+  readonly lanes: readonly Lane[]
+  readonly memory: WebAssembly.Memory
   #bytes: Uint8Array
   /** Addresses of free blocks by the logarithm of their size. */
   readonly #free: readonly Set<number>[] = Array.from({ length: 23 }, () => new Set<number>())
   #usedBytes = 0
 
   constructor() {
-    kernelModule ??= new WebAssembly.Module(KERNEL_BYTES)
     const initial = BLOCK_BYTES_MAX / PAGE_BYTES
-    this.#memory = orExhausted(() => new WebAssembly.Memory({ initial, maximum: PAGES_MAX, shared: true }))
-    this.#bytes = new Uint8Array(this.#memory.buffer)
-    this.kernel = new WebAssembly.Instance(kernelModule, { arena: { memory: this.#memory } })
-      .exports as Kernel
+    this.memory = orExhausted(() => new WebAssembly.Memory({ initial, maximum: PAGES_MAX, shared: true }))
+    this.#bytes = new Uint8Array(this.memory.buffer)
+    this.kernel = createKernel(this.memory)
     this.#free[sizeClass(BLOCK_BYTES_MAX)]?.add(0)
     assert.equal(this.allocate(DESK_BYTES), 0)
     this.#usedBytes = 0
-    this.picks = new Uint32Array(this.#memory.buffer, PICKS_ADDRESS, BATCH_ROWS)
-    this.scores = new Float32Array(this.#memory.buffer, SCORES_ADDRESS, BATCH_ROWS)
+    this.picks = new Uint32Array(this.memory.buffer, PICKS_ADDRESS, BATCH_ROWS)
+    this.scores = new Float32Array(this.memory.buffer, SCORES_ADDRESS, BATCH_ROWS)
+    this.lanes = Array.from({ length: LANE_COUNT }, (_, lane) => {
+      const wideAddress = LANES_ADDRESS + lane * LANE_BYTES
+      const picks = new Uint32Array(this.memory.buffer, wideAddress + LANE_WIDE_BYTES, BATCH_ROWS)
+      const scores = new Float32Array(this.memory.buffer, picks.byteOffset + picks.byteLength, BATCH_ROWS)
+      return { wideAddress, picks, scores }
+    })
   }
 
   /** All of the memory, as far as it was grown; what it was before stays valid too. */
@@ -134,8 +155,8 @@ export class Region {
 
   #grow(): void {
     const address = this.#bytes.length
-    orExhausted(() => this.#memory.grow(BLOCK_BYTES_MAX / PAGE_BYTES))
-    this.#bytes = new Uint8Array(this.#memory.buffer)
+    orExhausted(() => this.memory.grow(BLOCK_BYTES_MAX / PAGE_BYTES))
+    this.#bytes = new Uint8Array(this.memory.buffer)
     this.#freeOf(this.#free.length - 1).add(address)
   }
 

@@ -3,6 +3,7 @@
  * one region, and a table may lie in several. Memory that tables gave back is used again; the system gets it back when a
  * whole region is empty, and V8 has noticed.
  */
+import type { ScanPool } from './parallel-scan.ts'
 import { BLOCK_BYTES_MAX, BLOCK_BYTES_MIN, Region } from './region.ts'
 
 /** An empty region of this size stays: a table that comes and goes would otherwise make a memory each time. */
@@ -11,8 +12,13 @@ const SPARE_BYTES_MAX = 16 * BLOCK_BYTES_MAX
 export type Block = { readonly region: Region; readonly address: number; readonly sizeBytes: number }
 
 export class VectorArena {
+  readonly scanPool: ScanPool | null
   /** Made when first needed: a node without vectors has none. */
   #regions: readonly Region[] = []
+
+  constructor(scanPool: ScanPool | null = null) {
+    this.scanPool = scanPool
+  }
 
   /** Bytes in use by tables. */
   get usedBytes(): number {

@@ -9,9 +9,12 @@ import assert from 'node:assert/strict'
 import { DataType, vectorBytes } from '../schema.ts'
 import { collectAllowed, hasBit, toWords } from './allowed-rows.ts'
 import { type Bounds, type Hits, isMetricOf, METRICS, type Metric } from './metric.ts'
+import { PARALLEL_BYTES_MIN, type ScoreCall, scanInParallel } from './parallel-scan.ts'
 import { Ranking, type RowOrder } from './ranking.ts'
 import {
   BATCH_ROWS,
+  LANE_WIDE_BYTES,
+  type Lane,
   PICKS_ADDRESS,
   QUERY_ADDRESS,
   QUERY_BYTES_MAX,
@@ -115,6 +118,17 @@ export class VectorTable {
     const inverse = this.#layOut(metric, query)
     const ranking = new Ranking(metric, limit, this.#count, bounds, compareRows)
     const words = allowed === null ? null : toWords(allowed, this.#count)
+    const pool = this.#arena.scanPool
+    if (pool?.isActive === true && this.#isParallelizable(firstRow)) {
+      const argumentsOf = (block: RowBlock, start: number, count: number, lane: Lane): ScoreCall['args'] =>
+        this.#argumentsOf(metric, inverse, block, start, count, words !== null, lane)
+      scanInParallel(
+        pool,
+        { blocks: this.#blocks, rowBytes: this.#stride, firstRow, words, argumentsOf },
+        ranking,
+      )
+      return ranking.finish()
+    }
     for (const block of this.#blocks) {
       const { scores, picks } = block.region
       for (let start = Math.max(0, firstRow - block.firstRow); start < block.count; start += BATCH_ROWS) {
@@ -243,20 +257,38 @@ export class VectorTable {
 
   /** Scores the first rows after `start`, or those that were picked. */
   #score(metric: Metric, inverse: number, block: RowBlock, start: number, count: number, isPicked: boolean) {
-    block.region.kernel.score(
+    block.region.kernel.score(...this.#argumentsOf(metric, inverse, block, start, count, isPicked, null))
+  }
+
+  /** `lane`: null for a serial scan. */
+  #argumentsOf(
+    metric: Metric,
+    inverse: number,
+    block: RowBlock,
+    start: number,
+    count: number,
+    isPicked: boolean,
+    lane: Lane | null,
+  ): ScoreCall['args'] {
+    return [
       (METRICS as readonly Metric[]).indexOf(metric),
       this.#kind,
       block.address + start * this.#stride,
       this.#stride,
       block.inverses + start * 4,
-      isPicked ? PICKS_ADDRESS : 0,
+      isPicked ? (lane?.picks.byteOffset ?? PICKS_ADDRESS) : 0,
       count,
       QUERY_ADDRESS,
       this.#isWidened ? this.#wideBytes : this.#stride,
       inverse,
-      WIDE_ADDRESS,
-      SCORES_ADDRESS,
-    )
+      lane?.wideAddress ?? WIDE_ADDRESS,
+      lane?.scores.byteOffset ?? SCORES_ADDRESS,
+    ]
+  }
+
+  #isParallelizable(firstRow: number): boolean {
+    const fitsLane = this.#kind === 0 || this.#wideBytes <= LANE_WIDE_BYTES
+    return fitsLane && (this.#count - firstRow) * this.#stride >= PARALLEL_BYTES_MIN
   }
 
   #blockOf(row: number): RowBlock {

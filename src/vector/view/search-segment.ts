@@ -31,6 +31,8 @@ export type SearchRequest = Choice & {
   readonly bounds: Bounds | null
   /** What is wanted of each hit. */
   readonly fields: readonly Field[]
+  /** `allowedIn` for each segment, if it has already been evaluated. */
+  readonly allowed?: readonly (Uint8Array | null)[] | undefined
 }
 
 /** What a search of a sparse field has in addition. Plain data, because it travels between nodes. */
@@ -55,6 +57,24 @@ export type Proposer = {
   readonly costOf: (count: number, dimension: number) => number
   /** Null: the segment has no index for such a search. */
   propose(segment: number, field: Field, metric: Metric, vector: Uint8Array, count: number): Proposal | null
+  /** As `propose` for each vector, on up to `threads` threads. Null or absent: call `propose` instead. */
+  proposeEach?(
+    segment: number,
+    field: Field,
+    metric: Metric,
+    vectors: readonly Uint8Array[],
+    count: number,
+    threads: number,
+  ): readonly Proposal[] | null
+}
+
+/** The arguments of a call of `Proposer.propose`. */
+export type Lookup = {
+  readonly segment: number
+  readonly field: Field
+  readonly metric: Metric
+  readonly vector: Uint8Array
+  readonly count: number
 }
 
 /** Candidates per unit of `expansion`. The surplus makes up for the sparse graph and for the order that quantisation disturbs. */
@@ -103,16 +123,13 @@ function searchIndex(
   table: VectorTable,
   { segment, number, allowed, compareRows }: SearchedSegment,
   vector: Uint8Array,
-  { field, metric, limit, expansion }: SearchRequest,
+  request: SearchRequest,
   proposer: Proposer,
 ): { readonly near: Hits; readonly covered: number } | null {
-  const allowedCount = allowed === null ? segment.count : countBits(allowed, segment.count)
-  if (allowedCount === 0) return null
-  const allowedWanted = ALLOWED_PER_HIT * limit + ALLOWED_PER_EXPANSION * expansion
-  let size = CANDIDATE_FACTOR * Math.max(expansion, limit)
-  if (allowed !== null) size = Math.max(size, (allowedWanted * segment.count) / allowedCount)
-  // All attempts share one budget, so a search costs at most two scans.
-  let budget = allowedCount * (field.dimension + ROW_COST)
+  const { field, metric, limit } = request
+  const plan = planLookup(segment, allowed, request)
+  const { allowedWanted } = plan
+  let { size, budget } = plan
   for (;;) {
     const count = Math.ceil(size)
     budget -= proposer.costOf(count, field.dimension)
@@ -125,6 +142,38 @@ function searchIndex(
     // Allowed rows are rarer near this query than in the segment. At least doubles the size, since fewer than `limit` were found.
     size *= allowedWanted / Math.max(near.rows.length, 0.5)
   }
+}
+
+/** The candidates of the first lookup, and the cost that all lookups share, so that a search costs at most two scans. */
+function planLookup(
+  segment: Segment,
+  allowed: Uint8Array | null,
+  { field, limit, expansion }: SearchRequest,
+): { readonly size: number; readonly budget: number; readonly allowedWanted: number } {
+  const allowedCount = allowed === null ? segment.count : countBits(allowed, segment.count)
+  const allowedWanted = ALLOWED_PER_HIT * limit + ALLOWED_PER_EXPANSION * expansion
+  if (allowedCount === 0) return { size: 0, budget: -1, allowedWanted }
+  const unfiltered = CANDIDATE_FACTOR * Math.max(expansion, limit)
+  const size =
+    allowed === null ? unfiltered : Math.max(unfiltered, (allowedWanted * segment.count) / allowedCount)
+  return { size, budget: allowedCount * (field.dimension + ROW_COST), allowedWanted }
+}
+
+/** The index lookups with which `searchSegment` will begin, one for each query. None if it will scan. */
+export function firstLookups(
+  { segment, number, allowed }: Omit<SearchedSegment, 'compareRows'>,
+  request: SearchRequest,
+  proposer: Proposer,
+): Lookup[] {
+  const { field, metric, queries, queryCount } = request
+  const { size, budget } = planLookup(segment, allowed, request)
+  const count = Math.ceil(size)
+  if (budget < proposer.costOf(count, field.dimension)) return []
+  const width = queries.length / queryCount
+  return Array.from({ length: queryCount }, (_, query) => {
+    const vector = queries.subarray(query * width, (query + 1) * width)
+    return { segment: number, field, metric, vector, count }
+  })
 }
 
 function mergeTwo(left: Hits, right: Hits, metric: Metric, limit: number, compareRows: RowOrder): Hits {

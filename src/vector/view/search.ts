@@ -39,7 +39,9 @@ export function searchSegments(
   const searched = segments.map((segment, number): SearchedSegment => {
     const own = keys[number] as Column
     const compareRows: RowOrder = (left, right) => compareKeys(own, left, right)
-    return { segment, number, allowed: allowedIn(segment, request), compareRows }
+    const allowed =
+      request.allowed === undefined ? allowedIn(segment, request) : (request.allowed[number] ?? null)
+    return { segment, number, allowed, compareRows }
   })
   const width = queries.length / queryCount
   const searchSparse = request.sparse === undefined ? null : sparseSearcher(searched, request, request.sparse)

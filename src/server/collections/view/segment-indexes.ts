@@ -21,6 +21,7 @@ import {
   type NearestIndexes,
   SELF_RECALL_MIN,
 } from '../../../env/nearest-index.ts'
+import type { Metric } from '../../../vector/distance/metric.ts'
 import { toNumbers } from '../../../vector/distance/to-numbers.ts'
 import type { Field } from '../../../vector/schema.ts'
 import type { Proposer } from '../../../vector/view/search-segment.ts'
@@ -169,16 +170,27 @@ export class SegmentIndexes {
   proposerOf(shard: ByteString, expansion: number): Proposer | null {
     const tracked = this.#shards.get(shard)
     if (tracked === undefined || tracked.ready.size === 0) return null
+    const usable = (segment: number, field: Field, metric: Metric, count: number) => {
+      const ready = this.#readyOf(tracked, segment, field.id)
+      if (ready === null || ready.file.metric !== metric) return null
+      const factor = ready.check === null ? 1 : ready.check.expansionFactor
+      if (factor === null) return null
+      return { index: ready.index, covered: ready.file.rows, examined: factor * Math.max(count, expansion) }
+    }
     return {
       costOf: this.#thresholds.searchCostOf,
       propose: (segment, field, metric, vector, count) => {
-        const ready = this.#readyOf(tracked, segment, field.id)
-        if (ready === null || ready.file.metric !== metric) return null
-        const factor = ready.check === null ? 1 : ready.check.expansionFactor
-        if (factor === null) return null
-        const floats = toNumbers(field.type, vector)
-        const { rows } = ready.index.search(floats, count, factor * Math.max(count, expansion))
-        return { rows, covered: ready.file.rows }
+        const found = usable(segment, field, metric, count)
+        if (found === null) return null
+        const { rows } = found.index.search(toNumbers(field.type, vector), count, found.examined)
+        return { rows, covered: found.covered }
+      },
+      proposeEach: (segment, field, metric, vectors, count, threads) => {
+        const found = usable(segment, field, metric, count)
+        if (found?.index.searchEach === undefined) return null
+        const queries = vectors.map((vector) => toNumbers(field.type, vector))
+        const candidates = found.index.searchEach(queries, count, found.examined, threads)
+        return candidates.map(({ rows }) => ({ rows, covered: found.covered }))
       },
     }
   }

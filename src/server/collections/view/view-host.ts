@@ -10,6 +10,7 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
 import { unreachable } from '../../../base/unreachable.ts'
 import type { Column, Rows } from '../../../vector/column.ts'
+import type { ScanPool } from '../../../vector/distance/parallel-scan.ts'
 import { VectorArena } from '../../../vector/distance/vector-arena.ts'
 import { FilterError } from '../../../vector/filter/filter-error.ts'
 import { decodeStoredPiece } from '../../../vector/piece.ts'
@@ -17,7 +18,8 @@ import { type Field, primaryKeyOf, type Schema } from '../../../vector/schema.ts
 import { AnswerTooLarge } from '../../../vector/view/answer-room.ts'
 import type { Choice } from '../../../vector/view/choice.ts'
 import { searchGroups } from '../../../vector/view/group-hits.ts'
-import type { Proposer, SearchRequest } from '../../../vector/view/search-segment.ts'
+import { allowedIn } from '../../../vector/view/search.ts'
+import { firstLookups, type Proposer, type SearchRequest } from '../../../vector/view/search-segment.ts'
 import { shardStatistics } from '../../../vector/view/search-sparse.ts'
 import { ShardView } from '../../../vector/view/shard-view.ts'
 import {
@@ -30,6 +32,7 @@ import {
 } from '../view-messages.ts'
 import { unexpiredRows, withoutExpired } from './expired-rows.ts'
 import { KnownFilters } from './known-filters.ts'
+import { lookUpTogether, type PlannedSearch } from './parallel-lookups.ts'
 import type { SegmentIndexes } from './segment-indexes.ts'
 
 type Search = Extract<ViewRequest, { readonly kind: 'search' }>
@@ -39,6 +42,14 @@ type Hosted = {
   schema: Schema
   readonly filters: KnownFilters
 }
+
+export type Read = {
+  readonly shard: ByteString
+  readonly request: ViewRequest
+  readonly sinceSeconds: number
+  readonly checkCancelled: () => void
+}
+export type Prepared = { readonly allowed: SearchRequest['allowed']; readonly proposer: Proposer }
 
 export type ShardStatus = {
   readonly shard: ByteString
@@ -59,12 +70,13 @@ export type ShardStatus = {
 }
 
 export class ViewHost {
-  readonly #arena = new VectorArena()
+  readonly #arena: VectorArena
   readonly #shards = new Map<ByteString, Hosted>()
   readonly #indexes: SegmentIndexes | null
 
   /** `indexes`: null: all searches are exact. */
-  constructor(indexes: SegmentIndexes | null = null) {
+  constructor(indexes: SegmentIndexes | null = null, scanPool: ScanPool | null = null) {
+    this.#arena = new VectorArena(scanPool)
     this.#indexes = indexes
   }
 
@@ -99,17 +111,67 @@ export class ViewHost {
     this.#shards.delete(shard)
   }
 
+  /**
+   * Evaluates the filters of several searches, and runs their first index lookups on up to `threads` threads. Pass each result
+   * to `ask` before any view changes.
+   */
+  prepare(reads: readonly Read[], threads: number): (Prepared | undefined)[] {
+    const plans = reads.map((read) => this.#plan(read))
+    const proposers = lookUpTogether(
+      plans.filter((plan) => plan !== null),
+      threads,
+    )
+    return plans.map((plan) =>
+      plan === null ? undefined : { allowed: plan.allowed, proposer: proposers.shift() as Proposer },
+    )
+  }
+
+  /** Null: the read uses no index, or is invalid or cancelled. */
+  #plan({ shard, request, sinceSeconds, checkCancelled }: Read): (PlannedSearch & Prepared) | null {
+    if (request.kind !== 'search' || request.sparse !== undefined) return null
+    if (request.groupBy !== null || request.bounds !== null) return null
+    const proposer = this.#indexes?.proposerOf(shard, request.expansion) ?? null
+    if (proposer === null) return null
+    try {
+      const asked = this.#asked(shard, request, sinceSeconds, checkCancelled)
+      const wanted = searchRequestOf(asked, request)
+      const { segments } = asked.view
+      const allowed = segments.map((segment) => allowedIn(segment, wanted))
+      const lookups = segments.flatMap((segment, number) =>
+        firstLookups({ segment, number, allowed: allowed[number] ?? null }, wanted, proposer),
+      )
+      return { proposerKey: `${request.expansion}/${shard}`, proposer, lookups, allowed }
+    } catch {
+      // `ask` meets the same error, and reports it to this read alone.
+      return null
+    }
+  }
+
+  #asked(
+    shard: ByteString,
+    { expiry }: ViewRequest,
+    sinceSeconds: number,
+    checkCancelled: () => void,
+  ): Asked {
+    checkCancelled()
+    const { view, schema, filters } = this.#hosted(shard)
+    return { shard, view, schema, filters, sinceSeconds, expiry, checkCancelled }
+  }
+
   /** Omits rows written before `sinceSeconds`. Long reads call `checkCancelled` regularly; it throws to stop them. */
   ask(
     shard: ByteString,
     request: ViewRequest,
     sinceSeconds: number,
     checkCancelled: () => void = () => {},
+    prepared?: Prepared,
   ): ViewReply {
-    checkCancelled()
-    const { view, schema, filters } = this.#hosted(shard)
-    const hosted = { shard, view, schema, filters, sinceSeconds, expiry: request.expiry, checkCancelled }
+    const hosted = this.#asked(shard, request, sinceSeconds, checkCancelled)
     try {
+      if (prepared !== undefined && request.kind === 'search')
+        return hitsOf(
+          hosted.view.search(searchRequestOf(hosted, request, prepared.allowed), prepared.proposer),
+        )
       return answer(hosted, request, this.#indexes)
     } catch (error) {
       if (error instanceof AnswerTooLarge) return { kind: 'refused', message: error.message }
@@ -183,11 +245,12 @@ function rowsWithKeys(hosted: Asked, keys: Column, ids: readonly number[]): Rows
   return { count: live.count, columns }
 }
 
-function search(hosted: Asked, request: Search, proposer: Proposer | null): ViewReply {
-  const { metric, queries, queryCount, limit, expansion, bounds, groupBy } = request
+function searchRequestOf(hosted: Asked, request: Search, allowed?: SearchRequest['allowed']): SearchRequest {
+  const { metric, queries, queryCount, limit, expansion, bounds } = request
   const [field] = fieldsOf(hosted, [request.field], false)
   assert(field !== undefined)
-  const wanted: SearchRequest = {
+  return {
+    allowed,
     field,
     metric,
     queries,
@@ -200,6 +263,11 @@ function search(hosted: Asked, request: Search, proposer: Proposer | null): View
     // Last: fields that follow a leading spread take V8's slow path.
     ...choiceOf(hosted, request.choice),
   }
+}
+
+function search(hosted: Asked, request: Search, proposer: Proposer | null): ViewReply {
+  const { groupBy } = request
+  const wanted = searchRequestOf(hosted, request)
   if (groupBy === null) return hitsOf(hosted.view.search(wanted, proposer))
   const [group] = fieldsOf(hosted, [groupBy.field], false)
   assert(group !== undefined)

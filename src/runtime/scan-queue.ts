@@ -1,0 +1,75 @@
+/**
+ * The kernel calls of a parallel scan, in shared memory. The view worker publishes them, and it and the scan workers claim them one
+ * by one. A thread reads a call only after claiming it, and no call is overwritten until all have finished.
+ *
+ * Failure model: a call that throws, or that does not finish in time, fails the scan.
+ */
+import assert from 'node:assert/strict'
+import { type Kernel, LANE_COUNT } from '../vector/distance/region.ts'
+
+type Arguments = Parameters<Kernel['score']>
+
+const UNCLAIMED = 0
+const UNFINISHED = 1
+const FAILED = 2
+const HEADER_BYTES = 16
+/** The number of a region, and the kernel's arguments. */
+const CALL_NUMBERS = 13
+/** A call takes less than a millisecond. This only keeps a dead thread from blocking the view worker for ever. */
+const FINISH_TIMEOUT_MS = 60_000
+
+export class ScanQueue {
+  readonly buffer: SharedArrayBuffer
+  readonly #counters: Int32Array
+  readonly #calls: Float64Array
+
+  constructor(
+    buffer: SharedArrayBuffer = new SharedArrayBuffer(HEADER_BYTES + LANE_COUNT * CALL_NUMBERS * 8),
+  ) {
+    this.buffer = buffer
+    this.#counters = new Int32Array(buffer, 0, FAILED + 1)
+    this.#calls = new Float64Array(buffer, HEADER_BYTES)
+  }
+
+  set(index: number, region: number, args: Arguments): void {
+    this.#calls[index * CALL_NUMBERS] = region
+    this.#calls.set(args, index * CALL_NUMBERS + 1)
+  }
+
+  publish(count: number): void {
+    Atomics.store(this.#counters, FAILED, 0)
+    Atomics.store(this.#counters, UNFINISHED, count)
+    Atomics.store(this.#counters, UNCLAIMED, count)
+    Atomics.notify(this.#counters, UNCLAIMED, count - 1)
+  }
+
+  awaitCalls(): void {
+    Atomics.wait(this.#counters, UNCLAIMED, 0)
+  }
+
+  /** Runs calls until all are claimed. */
+  work(kernelOf: (region: number) => Kernel, onFailure: (error: unknown) => void): void {
+    for (let left = this.#load(UNCLAIMED); left > 0; left = this.#load(UNCLAIMED)) {
+      if (Atomics.compareExchange(this.#counters, UNCLAIMED, left, left - 1) !== left) continue
+      const [region, ...args] = this.#calls.subarray((left - 1) * CALL_NUMBERS, left * CALL_NUMBERS)
+      try {
+        kernelOf(region as number).score(...(args as Arguments))
+      } catch (error) {
+        Atomics.store(this.#counters, FAILED, 1)
+        onFailure(error)
+      } finally {
+        if (Atomics.sub(this.#counters, UNFINISHED, 1) === 1) Atomics.notify(this.#counters, UNFINISHED)
+      }
+    }
+  }
+
+  awaitFinish(): void {
+    for (let left = this.#load(UNFINISHED); left > 0; left = this.#load(UNFINISHED))
+      assert.notEqual(Atomics.wait(this.#counters, UNFINISHED, left, FINISH_TIMEOUT_MS), 'timed-out')
+    assert.equal(this.#load(FAILED), 0, 'a scan thread failed')
+  }
+
+  #load(counter: number): number {
+    return Atomics.load(this.#counters, counter)
+  }
+}

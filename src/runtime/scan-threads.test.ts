@@ -1,0 +1,60 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createSimLog } from '../../sim/world/logger.ts'
+import { createSimRandom } from '../../sim/world/random.ts'
+import { createScheduler } from '../../sim/world/scheduler.ts'
+import { VectorArena } from '../vector/distance/vector-arena.ts'
+import { VectorTable } from '../vector/distance/vector-table.ts'
+import { DataType, vectorBytes } from '../vector/schema.ts'
+import { ScanQueue } from './scan-queue.ts'
+import { ScanThreads } from './scan-threads.ts'
+
+const CASES = [
+  [DataType.floatVector, 250, 'COSINE'],
+  [DataType.floatVector, 250, 'L2'],
+  [DataType.bfloat16Vector, 500, 'IP'],
+  [DataType.int8Vector, 1_000, 'COSINE'],
+  [DataType.binaryVector, 8_000, 'HAMMING'],
+] as const
+/** More than one wave of kernel calls. */
+const ROWS = 10_000
+const DISTINCT_ROWS = 500
+
+test('a parallel scan returns the hits of a serial one, whichever threads run it', (t) => {
+  const random = createSimRandom(1)
+  // Small bytes are finite numbers in every vector type.
+  const bytesOf = (length: number): Uint8Array => Uint8Array.from({ length }, () => 56 + random.below(8))
+  const pool = new ScanThreads(2, createSimLog(createScheduler()).logger('node'))
+  t.after(() => pool.stop())
+  const arena = new VectorArena(pool)
+  const runs = t.mock.method(pool, 'run')
+  const values = bytesOf(DISTINCT_ROWS * 1_000)
+  const allowed = bytesOf(ROWS / 8)
+  const compare = (): void => {
+    for (const [type, dimension, metric] of CASES) {
+      const table = new VectorTable(arena, type, dimension)
+      while (table.count < ROWS) table.append(values, DISTINCT_ROWS)
+      const query = bytesOf(vectorBytes({ type, dimension }))
+      for (const [bitmap, firstRow] of [
+        [null, 0],
+        [allowed, 0],
+        [null, 777],
+      ] as const) {
+        const scan = (isActive: boolean) => {
+          pool.isActive = isActive
+          runs.mock.resetCalls()
+          const hits = table.nearest(metric, query, 300, bitmap, null, undefined, firstRow)
+          assert.equal(runs.mock.callCount() > 0, isActive)
+          return hits
+        }
+        assert.deepEqual(scan(true), scan(false))
+      }
+      table.free()
+    }
+  }
+  // The caller claims no call, so the other threads must run them all.
+  const idle = t.mock.method(ScanQueue.prototype, 'work', () => {})
+  compare()
+  idle.mock.restore()
+  compare()
+})

@@ -1,0 +1,66 @@
+/**
+ * Divides a scan into kernel calls that several threads run at once on the shared memory of the vectors. Each call has a lane of
+ * its region for its row list and its scores. The scanning thread ranks the scores in row order, so the hits equal those of a
+ * serial scan.
+ */
+import { collectAllowed } from './allowed-rows.ts'
+import type { Ranking } from './ranking.ts'
+import { BATCH_ROWS, type Kernel, LANE_COUNT, type Lane, type Region } from './region.ts'
+
+export type ScoreCall = { readonly region: Region; readonly args: Parameters<Kernel['score']> }
+
+/** Threads that help with scans. The simulator has none. */
+export interface ScanPool {
+  /** Whether other searches are waiting. A single search keeps to one thread. */
+  readonly isActive: boolean
+  /** Returns when all calls have finished. There are at most `LANE_COUNT`. */
+  run(calls: readonly ScoreCall[]): void
+}
+
+type ScannedBlock = { readonly region: Region; readonly firstRow: number; readonly count: number }
+
+export type Scan<Block extends ScannedBlock> = {
+  readonly blocks: readonly Block[]
+  readonly rowBytes: number
+  readonly firstRow: number
+  /** The bitmap of allowed rows; null: all rows. */
+  readonly words: Uint32Array | null
+  /** The kernel's arguments for `count` rows from row `start` of the block. */
+  readonly argumentsOf: (block: Block, start: number, count: number, lane: Lane) => ScoreCall['args']
+}
+
+type Batch = ScoreCall & { readonly lane: Lane; readonly first: number; readonly count: number }
+
+/** Small enough to balance the threads, large enough to hide the cost of claiming a call. */
+const CALL_BYTES = 512 * 1024
+/** Less work than this takes less time than waking a thread. */
+export const PARALLEL_BYTES_MIN: number = 2 * CALL_BYTES
+
+export function scanInParallel<Block extends ScannedBlock>(
+  pool: ScanPool,
+  { blocks, rowBytes, firstRow, words, argumentsOf }: Scan<Block>,
+  ranking: Ranking,
+): void {
+  const step = words === null ? Math.min(BATCH_ROWS, Math.ceil(CALL_BYTES / rowBytes)) : BATCH_ROWS
+  let batches: Batch[] = []
+  const flush = (): void => {
+    const rows = batches.reduce((sum, { count }) => sum + count, 0)
+    if (rows * rowBytes >= PARALLEL_BYTES_MIN) pool.run(batches)
+    else for (const { region, args } of batches) region.kernel.score(...args)
+    for (const { lane, count, first } of batches)
+      ranking.offer(lane.scores, count, first, words === null ? null : lane.picks)
+    batches = []
+  }
+  for (const block of blocks)
+    for (let start = Math.max(0, firstRow - block.firstRow); start < block.count; start += step) {
+      const { region } = block
+      const lane = region.lanes[batches.length] as Lane
+      const first = block.firstRow + start
+      const end = block.firstRow + Math.min(start + step, block.count)
+      const count = words === null ? end - first : collectAllowed(words, first, end, lane.picks)
+      if (count > 0)
+        batches.push({ region, args: argumentsOf(block, start, count, lane), lane, first, count })
+      if (batches.length === LANE_COUNT) flush()
+    }
+  flush()
+}
