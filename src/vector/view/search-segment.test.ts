@@ -14,7 +14,7 @@ const SCHEMA = { fields: [KEY, PLACE] }
 const ROWS = 5_000
 
 /** Row i has the key i and lies at i, so the rows nearest to the origin are the first ones. */
-function insert(view: ShardView, from: number, to: number): void {
+function insert(view: ShardView, from: number, to: number, partition = 1): void {
   const places = Float32Array.from({ length: to - from }, (_, at) => from + at)
   const values = new Uint8Array(places.buffer)
   const columns = new Map([
@@ -24,7 +24,7 @@ function insert(view: ShardView, from: number, to: number): void {
   view.apply({
     sequence: to,
     time: 1n,
-    piece: { kind: 'rows', partition: 1, rows: { count: places.length, columns } },
+    piece: { kind: 'rows', partition, rows: { count: places.length, columns } },
   })
 }
 
@@ -73,6 +73,46 @@ test('a proposal with too few allowed rows is widened while that costs less than
 
 test('rows after the index are scanned, and found once', () => {
   assert.deepEqual(search(null, 2).hits, [0, 1, 2])
+})
+
+test('a search that tests only its candidates finds what an exact search finds', (t) => {
+  const [covered, count] = [40_000, 40_100]
+  const view = new ShardView(SCHEMA, new VectorArena())
+  insert(view, 0, 39_990)
+  insert(view, 39_990, count, 2)
+  const rows = { count: 2, columns: new Map([[KEY.id, makeColumn(KEY, [39_996n, 40_002n])]]) }
+  view.apply({ sequence: count + 1, time: 1n, piece: { kind: 'deletion', rows } })
+  const proposer: Proposer = {
+    costOf: (size) => size,
+    propose: (_segment, _field, _metric, _vector, size) => ({
+      rows: Uint32Array.from({ length: Math.min(size, covered) }, (_, at) => covered - 1 - at),
+      covered,
+    }),
+  }
+  const visible = t.mock.method(view.segments[0] ?? assert.fail(), 'visible')
+  const queries = new Uint8Array(Float32Array.of(covered).buffer)
+  const query = {
+    field: PLACE,
+    metric: 'L2',
+    queries,
+    queryCount: 1,
+    limit: 5,
+    expansion: 16,
+    bounds: null,
+    fields: [],
+  } as const
+  const testsAllRows = (filter: Filter | null, partitions: ReadonlySet<number> | null = null): boolean => {
+    const before = visible.mock.callCount()
+    const hits = view.search({ ...query, filter, partitions }, proposer)
+    const isAll = visible.mock.callCount() > before
+    assert.deepEqual(hits, view.search({ ...query, filter: filter && { ...filter }, partitions }, null))
+    return isAll
+  }
+  assert.equal(testsAllRows(filterOf('id % 3 == 0')), false)
+  assert.equal(testsAllRows(null, new Set([1])), false)
+  assert.equal(testsAllRows(filterOf('id < 30000 or id > 40050')), true, 'no candidate passes')
+  const repeated = filterOf('id % 2 == 0')
+  assert.equal(Array.from({ length: 10 }, () => testsAllRows(repeated)).indexOf(true), 8)
 })
 
 test('a repeated filter sees later inserts and deletions', () => {

@@ -127,9 +127,7 @@ function searchIndex(
   proposer: Proposer,
 ): { readonly near: Hits; readonly covered: number } | null {
   const { field, metric, limit } = request
-  const plan = planLookup(segment, allowed, request)
-  const { allowedWanted } = plan
-  let { size, budget } = plan
+  let { size, budget } = planLookup(segment, allowed, request)
   for (;;) {
     const count = Math.ceil(size)
     budget -= proposer.costOf(count, field.dimension)
@@ -140,7 +138,7 @@ function searchIndex(
     if (near.rows.length >= Math.min(limit, covered)) return { near, covered }
     if (rows.length < count) return null
     // Allowed rows are rarer near this query than in the segment. At least doubles the size, since fewer than `limit` were found.
-    size *= allowedWanted / Math.max(near.rows.length, 0.5)
+    size *= allowedWanted(request) / Math.max(near.rows.length, 0.5)
   }
 }
 
@@ -148,15 +146,29 @@ function searchIndex(
 function planLookup(
   segment: Segment,
   allowed: Uint8Array | null,
-  { field, limit, expansion }: SearchRequest,
-): { readonly size: number; readonly budget: number; readonly allowedWanted: number } {
+  request: SearchRequest,
+): { readonly size: number; readonly budget: number } {
   const allowedCount = allowed === null ? segment.count : countBits(allowed, segment.count)
-  const allowedWanted = ALLOWED_PER_HIT * limit + ALLOWED_PER_EXPANSION * expansion
-  if (allowedCount === 0) return { size: 0, budget: -1, allowedWanted }
-  const unfiltered = CANDIDATE_FACTOR * Math.max(expansion, limit)
-  const size =
-    allowed === null ? unfiltered : Math.max(unfiltered, (allowedWanted * segment.count) / allowedCount)
-  return { size, budget: allowedCount * (field.dimension + ROW_COST), allowedWanted }
+  if (allowedCount === 0) return { size: 0, budget: -1 }
+  return {
+    size: proposalSize(request, allowedCount / segment.count),
+    budget: scanCost(allowedCount, request.field),
+  }
+}
+
+/** The candidates to ask for when `share` of the rows are allowed. */
+export function proposalSize(request: SearchRequest, share: number): number {
+  const unfiltered = CANDIDATE_FACTOR * Math.max(request.expansion, request.limit)
+  return share === 1 ? unfiltered : Math.max(unfiltered, allowedWanted(request) / share)
+}
+
+function allowedWanted({ limit, expansion }: SearchRequest): number {
+  return ALLOWED_PER_HIT * limit + ALLOWED_PER_EXPANSION * expansion
+}
+
+/** In the unit of `Proposer.costOf`. */
+export function scanCost(rows: number, { dimension }: Field): number {
+  return rows * (dimension + ROW_COST)
 }
 
 /** The index lookups with which `searchSegment` will begin, one for each query. None if it will scan. */

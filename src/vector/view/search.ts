@@ -13,6 +13,7 @@ import { bytesPerRow, checkRoom } from './answer-room.ts'
 import { chosenBits } from './choice.ts'
 import { compareKeys, compareKeysOf } from './key-order.ts'
 import { gatherPlaces, placeOf } from './row-places.ts'
+import { planSampledSearch } from './search-sampled.ts'
 import type { SearchRequest } from './search-segment.ts'
 import { type Proposer, type SearchedSegment, searchSegment } from './search-segment.ts'
 import { sparseSearcher } from './search-sparse.ts'
@@ -39,10 +40,13 @@ export function searchSegments(
   const searched = segments.map((segment, number): SearchedSegment => {
     const own = keys[number] as Column
     const compareRows: RowOrder = (left, right) => compareKeys(own, left, right)
-    const allowed =
-      request.allowed === undefined ? allowedIn(segment, request) : (request.allowed[number] ?? null)
-    return { segment, number, allowed, compareRows }
+    return new LazySegment(segment, number, compareRows, request)
   })
+  const sampled = searched.map(({ segment, number, compareRows }) =>
+    proposer === null || request.allowed !== undefined
+      ? null
+      : planSampledSearch(segment, number, compareRows, request, proposer),
+  )
   const width = queries.length / queryCount
   const searchSparse = request.sparse === undefined ? null : sparseSearcher(searched, request, request.sparse)
   const found: Found[] = []
@@ -50,13 +54,37 @@ export function searchSegments(
   let total = 0
   for (let query = 0; query < queryCount; query++) {
     const vector = queries.subarray(query * width, (query + 1) * width)
-    const hits = searchSparse?.(query) ?? searched.map((one) => searchSegment(one, vector, request, proposer))
+    const hits =
+      searchSparse?.(query) ??
+      searched.map((one) => sampled[one.number]?.(vector) ?? searchSegment(one, vector, request, proposer))
     const best = merge(hits, keys, request)
     total += best.places.length
     checkRoom(total, rowBytes)
     found.push(best)
   }
   return resultOf(segments, keyField, found, request)
+}
+
+/** Evaluates the filter on first use, because a sampled search does not need the bitmap. */
+class LazySegment implements SearchedSegment {
+  readonly segment: Segment
+  readonly number: number
+  readonly compareRows: RowOrder
+  readonly #request: SearchRequest
+  #allowed: Uint8Array | null | undefined
+
+  constructor(segment: Segment, number: number, compareRows: RowOrder, request: SearchRequest) {
+    this.segment = segment
+    this.number = number
+    this.compareRows = compareRows
+    this.#request = request
+    this.#allowed = request.allowed?.[number]
+  }
+
+  get allowed(): Uint8Array | null {
+    if (this.#allowed === undefined) this.#allowed = allowedIn(this.segment, this.#request)
+    return this.#allowed
+  }
 }
 
 function keysIn(segment: Segment, { id }: Field): Column {

@@ -25,7 +25,9 @@ const FIRST_ROWS = 64
 /** Of rows that are copied from one segment to another at a time. */
 const COPY_ROWS = 16_384
 /** Each takes one bit per row. */
-const FILTER_RESULTS_MAX = 32
+const FILTER_RESULTS_MAX = 64
+/** A filter that is used more often is evaluated on all rows and cached. */
+const UNCACHED_USES_MAX = 8
 
 /** Dense vectors where they can be searched, and which rows have one. */
 type Vectors = { readonly table: VectorTable; present: Uint8Array | null }
@@ -50,6 +52,7 @@ export class Segment {
   /** Keyed weakly, because the plan of a filter that is used once can be large. */
   #filterResults = new WeakMap<Filter, FilterResult>()
   #filterResultCount = 0
+  #uncachedUses = new WeakMap<Filter, number>()
 
   constructor(arena: VectorArena, schema: Schema) {
     this.#arena = arena
@@ -218,10 +221,49 @@ export class Segment {
     const bitmap = evaluateFilter(filter, this.rowsWith(fieldsOf(filter)), checkCancelled, earlier)
     if (earlier === undefined && ++this.#filterResultCount > FILTER_RESULTS_MAX) {
       this.#filterResults = new WeakMap()
+      this.#uncachedUses = new WeakMap()
       this.#filterResultCount = 1
     }
     this.#filterResults.set(filter, { bitmap, count: this.#count })
     return bitmap
+  }
+
+  /** True if `select` can evaluate `filter`, and it is neither cached nor used often enough to be. */
+  prefersSelecting(filter: Filter): boolean {
+    if (this.#filterResults.has(filter)) return false
+    // An inverted index knows rows only by their numbers in the segment.
+    if (fieldsOf(filter).some((id) => this.#indexes.has(id) || !this.#scalars.has(id))) return false
+    return (this.#uncachedUses.get(filter) ?? 0) < UNCACHED_USES_MAX
+  }
+
+  /** Records that a search is using `filter` through `select`. */
+  countUse(filter: Filter): void {
+    this.#uncachedUses.set(filter, (this.#uncachedUses.get(filter) ?? 0) + 1)
+  }
+
+  /** Those of `rows` that are visible and pass the filter, in the same order. Reads no other row. */
+  select(
+    rows: Uint32Array,
+    choice: {
+      readonly filter: Filter | null
+      readonly partitions: ReadonlySet<number> | null
+      readonly sinceSeconds?: number
+    },
+  ): Uint32Array {
+    const { filter, partitions, sinceSeconds = 0 } = choice
+    const columns = new Map<number, Column>()
+    for (const [id, column] of this.rowsWith(filter?.fields ?? []).columns)
+      columns.set(id, gatherColumn(column, rows))
+    const passing = filter === null ? null : evaluateFilter(filter, { count: rows.length, columns })
+    const selected = new Uint32Array(rows.length)
+    let count = 0
+    for (let at = 0; at < rows.length; at++) {
+      const row = rows[at] as number
+      if (!hasValue(passing, at) || !hasValue(this.#alive, row) || this.secondsOf(row) < sinceSeconds)
+        continue
+      if (partitions === null || partitions.has(this.partitionOf(row))) selected[count++] = row
+    }
+    return selected.subarray(0, count)
   }
 
   /** For filters. */

@@ -19,6 +19,7 @@ import { AnswerTooLarge } from '../../../vector/view/answer-room.ts'
 import type { Choice } from '../../../vector/view/choice.ts'
 import { searchGroups } from '../../../vector/view/group-hits.ts'
 import { allowedIn } from '../../../vector/view/search.ts'
+import { isSampled } from '../../../vector/view/search-sampled.ts'
 import { firstLookups, type Proposer, type SearchRequest } from '../../../vector/view/search-segment.ts'
 import { shardStatistics } from '../../../vector/view/search-sparse.ts'
 import { ShardView } from '../../../vector/view/shard-view.ts'
@@ -126,7 +127,7 @@ export class ViewHost {
     )
   }
 
-  /** Null: the read uses no index, or is invalid or cancelled. */
+  /** Null: the read uses no index, tests its filter only on candidates, or is invalid or cancelled. */
   #plan({ shard, request, sinceSeconds, checkCancelled }: Read): (PlannedSearch & Prepared) | null {
     if (request.kind !== 'search' || request.sparse !== undefined) return null
     if (request.groupBy !== null || request.bounds !== null) return null
@@ -136,6 +137,7 @@ export class ViewHost {
       const asked = this.#asked(shard, request, sinceSeconds, checkCancelled)
       const wanted = searchRequestOf(asked, request)
       const { segments } = asked.view
+      if (segments.some((segment) => isSampled(segment, wanted))) return null
       const allowed = segments.map((segment) => allowedIn(segment, wanted))
       const lookups = segments.flatMap((segment, number) =>
         firstLookups({ segment, number, allowed: allowed[number] ?? null }, wanted, proposer),

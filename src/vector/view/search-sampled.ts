@@ -1,0 +1,77 @@
+/**
+ * Filtered search that tests only a sample of the segment and the candidates of its index, instead of every row. The cost of a
+ * search then does not grow with the segment, even if its filter is never repeated.
+ *
+ * Failure model: the sample only sizes the proposal. If too few candidates pass, the caller evaluates the filter on all rows.
+ */
+import { hasValue } from '../column.ts'
+import type { Hits } from '../distance/metric.ts'
+import type { RowOrder } from '../distance/ranking.ts'
+import { type Proposer, proposalSize, type SearchRequest, scanCost } from './search-segment.ts'
+import type { Segment } from './segment.ts'
+
+const SAMPLE_ROWS = 512
+/** Testing every row costs less unless the segment has this many rows per query. */
+const ROWS_PER_QUERY_MIN = 32_768
+/** Rows after the index are tested one by one, which pays off only while they are few. */
+const UNINDEXED_SHARE_MAX = 1 / 16
+/** Evaluating a simple filter on one row, in scanned vector components. */
+const FILTER_ROW_COST = 5
+/** Multiples of the golden ratio spread evenly and match no period in the data. */
+const SAMPLE_STEP = (Math.sqrt(5) - 1) / 2
+
+/** Returns null if the search must evaluate the filter on all rows. */
+export type SampledSearch = (vector: Uint8Array) => Hits | null
+
+/** Whether a search of this segment will first try to avoid testing every row. */
+export function isSampled(
+  segment: Segment,
+  { filter, partitions, bounds, queryCount }: SearchRequest,
+): boolean {
+  if (bounds !== null || segment.count < ROWS_PER_QUERY_MIN * queryCount) return false
+  return filter === null ? partitions !== null : segment.prefersSelecting(filter)
+}
+
+/** Null: evaluating the filter on all rows is estimated to cost less. */
+export function planSampledSearch(
+  segment: Segment,
+  number: number,
+  compareRows: RowOrder,
+  request: SearchRequest,
+  proposer: Proposer,
+): SampledSearch | null {
+  const { field, metric, limit, filter } = request
+  const vectors = segment.vectorsOf(field.id)
+  if (vectors === null || !isSampled(segment, request)) return null
+  if (filter !== null) segment.countUse(filter)
+  const { table, present } = vectors
+  const allowedOf = (rows: Uint32Array): Uint32Array =>
+    segment.select(present === null ? rows : rows.filter((row) => hasValue(present, row)), request)
+  const share = allowedOf(sampleOf(segment.count)).length / SAMPLE_ROWS
+  if (share === 0) return null
+  const size = Math.ceil(proposalSize(request, share))
+  const fullCost = scanCost(share * segment.count, field) + FILTER_ROW_COST * segment.count
+  if (proposer.costOf(size, field.dimension) > fullCost) return null
+  return (vector) => {
+    request.checkCancelled?.()
+    const proposal = proposer.propose(number, field, metric, vector, size)
+    if (proposal === null || proposal.covered < segment.count * (1 - UNINDEXED_SHARE_MAX)) return null
+    const { rows: proposed, covered } = proposal
+    const rows = new Uint32Array(proposed.length + segment.count - covered)
+    rows.set(proposed)
+    for (let row = covered; row < segment.count; row++) rows[proposed.length + row - covered] = row
+    const allowed = allowedOf(rows)
+    // The order is kept, so the candidates of the index come first.
+    if ((allowed[limit - 1] ?? covered) >= covered) return null
+    return table.nearestAmong(allowed, metric, vector, limit, null, compareRows)
+  }
+}
+
+function sampleOf(count: number): Uint32Array {
+  const rows = new Uint32Array(SAMPLE_ROWS)
+  for (let at = 0; at < SAMPLE_ROWS; at++) {
+    const turns = at * SAMPLE_STEP
+    rows[at] = (turns - Math.floor(turns)) * count
+  }
+  return rows
+}
