@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { closeSync, existsSync, mkdirSync, openSync, readSync, renameSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { DIMENSION as PICTURE_DIMENSION, readPictures } from '../../test/real-data/fashion-mnist.ts'
+import { DIMENSION as PICTURE_DIMENSION, picture, readPictures } from '../../test/real-data/fashion-mnist.ts'
 import { CLUSTERED_DIMENSION, clusteredVectors } from './clustered.ts'
 import { embedGlosses, TEXT_DIMENSION } from './text-embeddings.ts'
 
@@ -13,6 +13,7 @@ export const QUERIES = 200
 export const SHARE_BELOW = 10
 export const FILTER = `share < ${SHARE_BELOW}`
 
+const FILTER_CONSTANTS = 999_999
 const BATCH_ROWS = 1_000
 const TEXT_ROWS = 10_000
 const CLUSTERED_ROWS = 1_000_000
@@ -23,6 +24,7 @@ type Vectors = { readonly stored: Float32Array; readonly queries: Float32Array }
 
 const SOURCES = {
   'fashion-mnist': (): Vectors => readPictures(),
+  'fashion-mnist-correlated': (): Vectors => correlateWithFilter(readPictures()),
   text: (): Promise<Vectors> => embedGlosses(TEXT_ROWS, QUERIES),
   clustered: (): Vectors => ({
     stored: clusteredVectors('rows', CLUSTERED_ROWS),
@@ -38,6 +40,8 @@ export type DataSet = {
   readonly dimension: number
   /** Whether filtered searches are measured too. */
   readonly hasFilter: boolean
+  /** The page omits its unfiltered searches, which repeat those of another data set. */
+  readonly isFilterOnly?: boolean
 }
 
 const clustered = { source: 'clustered', dimension: CLUSTERED_DIMENSION, hasFilter: false } as const
@@ -49,6 +53,14 @@ export const DATA_SETS = {
     rows: 60_000,
     dimension: PICTURE_DIMENSION,
     hasFilter: true,
+  },
+  correlated: {
+    title: 'Fashion-MNIST, correlated filter',
+    source: 'fashion-mnist-correlated',
+    rows: 60_000,
+    dimension: PICTURE_DIMENSION,
+    hasFilter: true,
+    isFilterOnly: true,
   },
   text: { title: 'Text', source: 'text', rows: TEXT_ROWS, dimension: TEXT_DIMENSION, hasFilter: false },
   '10k': { ...clustered, title: 'Clustered 10k', rows: 10_000 },
@@ -111,6 +123,31 @@ function readBatch(name: string, dimension: number, from: number, count: number)
 /** The filter column: a number from 0 to 99 that is independent of the vector. */
 export function shareOf(row: number): number {
   return Math.floor(((Math.imul(row, SCATTER) >>> 0) / 2 ** 32) * 100)
+}
+
+/** The same condition as `FILTER` with a new constant on each call, so that Holdfast cannot reuse the matching rows. */
+export function uncachedFilters(): () => string {
+  let count = 0
+  return () => {
+    count = (count % FILTER_CONSTANTS) + 1
+    return `share < ${SHARE_BELOW - 1 + count / (FILTER_CONSTANTS + 1)}`
+  }
+}
+
+/** Reorders the images so that the filter admits the brightest ones, which are far from most queries: the hard case for a graph. */
+function correlateWithFilter({ stored, queries }: Vectors): Vectors {
+  const rows = Array.from({ length: stored.length / PICTURE_DIMENSION }, (_, row) => row)
+  const brightness = rows.map((row) => picture(stored, row).reduce((sum, pixel) => sum + pixel, 0))
+  const admittedCount = rows.filter((row) => shareOf(row) < SHARE_BELOW).length
+  const brightestFirst = rows.toSorted((a, b) => (brightness[b] as number) - (brightness[a] as number))
+  const bright = new Set(brightestFirst.slice(0, admittedCount))
+  const [admitted, excluded] = [rows.filter((row) => bright.has(row)), rows.filter((row) => !bright.has(row))]
+  const reordered = new Float32Array(stored.length)
+  for (const row of rows) {
+    const source = (shareOf(row) < SHARE_BELOW ? admitted : excluded).pop() ?? assert.fail()
+    reordered.set(picture(stored, source), row * PICTURE_DIMENSION)
+  }
+  return { stored: reordered, queries }
 }
 
 export function rawMib({ rows, dimension }: DataSet): number {

@@ -14,7 +14,7 @@ import { renderPlot } from './plot.ts'
 import { renderServers } from './report.ts'
 import { vectorTargets } from './targets.ts'
 
-const NONE: VectorResults = { 'fashion-mnist': [], text: [], '10k': [], '100k': [], '1m': [] }
+const NONE: VectorResults = { 'fashion-mnist': [], correlated: [], text: [], '10k': [], '100k': [], '1m': [] }
 
 function point(recall: number, perSecond = 100): SweepPoint {
   return { effort: 10, recall, perSecond, p99Ms: 1, cpuUs: 1, clientCpuUs: 1 }

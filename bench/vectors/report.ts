@@ -38,8 +38,9 @@ export function columnsOf(results: VectorResults): readonly Column[] {
     const runs = results[name]
     const [run] = runs
     if (run === undefined) return []
-    const data = { ...DATA_SETS[name], rows: run.rows }
+    const data: DataSet = { ...DATA_SETS[name], rows: run.rows }
     const all = { title: data.title, data, scope: 'all', runs } as const
+    if (data.isFilterOnly === true) return [{ ...all, scope: 'filtered' }]
     return data.hasFilter ? [all, { ...all, title: `${data.title}, 10% filter`, scope: 'filtered' }] : [all]
   })
 }

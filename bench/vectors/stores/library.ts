@@ -1,7 +1,7 @@
 /** Holdfast's embedded library, with the collection that `create` makes. The filter column is a dynamic JSON field. */
 import assert from 'node:assert/strict'
 import { open } from '../../../src/index.ts'
-import { FILTER, LIMIT, readBatches, shareOf } from '../data-set.ts'
+import { LIMIT, readBatches, shareOf, uncachedFilters } from '../data-set.ts'
 import { type StoreDriver, writeConcurrently } from '../store.ts'
 
 export const library: StoreDriver = {
@@ -22,9 +22,10 @@ export const library: StoreDriver = {
   open: async ({ data, directory }) => {
     const items = (await open({ dataDir: directory })).collections.get('items')
     assert.equal(await items.count(), data.rows)
-    return (ef, isFiltered) => {
-      const options = { limit: LIMIT, ef, fields: [], ...(isFiltered ? { filter: FILTER } : {}) }
-      return async (vector) => (await items.search(vector, options)).map(({ id }) => Number(id))
+    const nextFilter = uncachedFilters()
+    return (ef, isFiltered) => async (vector) => {
+      const options = { limit: LIMIT, ef, fields: [], ...(isFiltered ? { filter: nextFilter() } : {}) }
+      return (await items.search(vector, options)).map(({ id }) => Number(id))
     }
   },
 }

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { DataType, MilvusClient } from '@zilliz/milvus2-sdk-node'
 import { succeeded } from '../../../test/integration/milvus-client.ts'
-import { type DataSet, FILTER, LIMIT, readBatches } from '../data-set.ts'
+import { type DataSet, FILTER, LIMIT, readBatches, uncachedFilters } from '../data-set.ts'
 import { type Configure, type Place, type StoreDriver, writeConcurrently } from '../store.ts'
 import { connectPlainly, encode, insertRequest, send } from './milvus-messages.ts'
 
@@ -36,7 +36,7 @@ export const holdfast: StoreDriver = {
     })
   },
   open: async (place) => {
-    const configure = await open(place)
+    const configure = await open(place, uncachedFilters())
     await untilIndexed(place.address, place.data.rows)
     return configure
   },
@@ -58,7 +58,7 @@ export const milvusLite: StoreDriver = {
       await succeeded(client.loadCollectionSync({ collection_name }))
     })
   },
-  open,
+  open: (place) => open(place, () => FILTER),
 }
 
 export async function untilIndexed(address: string, rows: number): Promise<void> {
@@ -71,7 +71,7 @@ export async function untilIndexed(address: string, rows: number): Promise<void>
   await client.closeConnection()
 }
 
-async function open({ address }: Place): Promise<Configure> {
+async function open({ address }: Place, nextFilter: () => string): Promise<Configure> {
   const client = await connect(address)
   await succeeded(client.loadCollectionSync({ collection_name }))
   return (ef, isFiltered) => {
@@ -80,10 +80,10 @@ async function open({ address }: Place): Promise<Configure> {
       limit: LIMIT,
       params: { ef },
       output_fields: ['id'],
-      ...(isFiltered ? { filter: FILTER } : {}),
     }
     return async (vector) => {
-      const { status, results } = await client.search({ ...options, data: Array.from(vector) })
+      const filter = isFiltered ? { filter: nextFilter() } : {}
+      const { status, results } = await client.search({ ...options, ...filter, data: Array.from(vector) })
       assert.equal(Number(status.code), 0, status.reason)
       return results.map(({ id }) => Number(id))
     }
