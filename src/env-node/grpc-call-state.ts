@@ -5,12 +5,15 @@ import { setMaxListeners } from 'node:events'
 const HALF_CLOSE_TIMEOUT_MS = 500
 
 export class CallState {
+  /** The client's `host:port`. grpc-js reads it through a proxy of the socket, so it is read once. */
+  readonly peer: string
   readonly #controller = new AbortController()
   #isAnswered = false
   #isHalfClosed = false
   #wake: () => void = () => {}
 
-  constructor() {
+  constructor(peer: string) {
+    this.peer = peer
     // A hybrid search adds a listener for each shard of each of its searches.
     setMaxListeners(0, this.#controller.signal)
   }

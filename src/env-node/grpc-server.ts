@@ -164,7 +164,7 @@ function answering(
       reply: (error: object | null, value?: unknown) => void,
     ) => {
       const state = stateOfCall(unary.metadata)
-      const { signal } = state
+      const { signal, peer } = state
       const finish = (error: object | null, value?: unknown): void => {
         state.onAnswer()
         if (running.delete(interrupt) && !signal.aborted) reply(error, value)
@@ -174,7 +174,6 @@ function answering(
         if (value !== null) finish(null, value)
       }
       running.add(interrupt)
-      const peer = unary.getPeer()
       const stream = { connection: `${serverId} ${peer}`, isHalfClosed: () => state.isHalfClosed() }
       const context = { address: hostOf(peer), signal, stream }
       service.call(method, unary.request, readerOf(unary.metadata), context).then(

@@ -9,7 +9,9 @@ import { type Metadata, ServerInterceptingCall, type ServerInterceptor, status }
 import { CallState } from './grpc-call-state.ts'
 import { CallLimits } from './limits/grpc-limits.ts'
 
-const states = new WeakMap<Metadata, CallState>()
+/** A property, because a WeakMap entry for each call adds work to every garbage collection. */
+const STATE = Symbol('call state')
+type CallMetadata = Metadata & { [STATE]?: CallState }
 
 type Listener = Parameters<ServerInterceptingCall['start']>[0]
 
@@ -24,12 +26,12 @@ type Admission = Refusal | null | Promise<Refusal | null>
 export type Doorkeeper = (path: string, metadata: Metadata, peer: string) => Admission
 
 class UnaryCall extends ServerInterceptingCall {
-  readonly #refuse: (metadata: Metadata) => Admission
+  readonly #refuse: (metadata: Metadata, peer: string) => Admission
   readonly #limits: CallLimits
 
   constructor(
     call: ConstructorParameters<typeof ServerInterceptingCall>[0],
-    refuse: (metadata: Metadata) => Admission,
+    refuse: (metadata: Metadata, peer: string) => Admission,
   ) {
     super(call)
     this.#refuse = refuse
@@ -42,7 +44,7 @@ class UnaryCall extends ServerInterceptingCall {
   }
 
   override start(listener: Listener): void {
-    const state = new CallState()
+    const state = new CallState(this.getPeer())
     let isComplete = false
     const complete = (): void => {
       if (isComplete) return
@@ -51,14 +53,14 @@ class UnaryCall extends ServerInterceptingCall {
     }
     super.start({
       onReceiveMetadata: (metadata) => {
-        states.set(metadata, state)
+        ;(metadata as CallMetadata)[STATE] = state
         // grpc-js delivers no message until the listener has received the metadata.
         const proceed = (refusal: Refusal | null): void => {
           if (state.signal.aborted) return
           if (refusal !== null) this.#end(refusal)
           else if (this.#limits.admit()) listener.onReceiveMetadata(metadata)
         }
-        const admission = this.#refuse(metadata)
+        const admission = this.#refuse(metadata, state.peer)
         if (admission instanceof Promise) void admission.then(proceed)
         else proceed(admission)
       },
@@ -89,9 +91,9 @@ class UnaryCall extends ServerInterceptingCall {
 
 /** The metadata is the only object that an interceptor and a handler share. */
 export function stateOfCall(metadata: Metadata): CallState {
-  return states.get(metadata) ?? assert.fail('every call passes the interceptor')
+  return (metadata as CallMetadata)[STATE] ?? assert.fail('every call passes the interceptor')
 }
 
 export function unaryCalls(doorkeeper: Doorkeeper): ServerInterceptor {
-  return ({ path }, call) => new UnaryCall(call, (metadata) => doorkeeper(path, metadata, call.getPeer()))
+  return ({ path }, call) => new UnaryCall(call, (metadata, peer) => doorkeeper(path, metadata, peer))
 }

@@ -36,7 +36,7 @@ export function gatherColumn(column: Column, rows: Uint32Array): Column {
       return { kind: 'vectors', length, validity, width, values }
     }
     default:
-      return { ...column, length, validity, values: gatherValues(column.values, rows) } as Column
+      return { kind: column.kind, length, validity, values: gatherValues(column.values, rows) } as Column
   }
 }
 

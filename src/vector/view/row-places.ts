@@ -28,7 +28,11 @@ export function gatherPlaces(
   places: Uint32Array,
 ): Rows {
   const columns = new Map<number, Column>()
-  if (places.length > 0 || segments.length > 0) {
+  const [first] = segments
+  // In the first segment, a row's place is its number.
+  if (first !== undefined && segments.length === 1 && places.length > 0)
+    for (const field of fields) columns.set(field.id, first.gather(field, places))
+  else if (places.length > 0 || segments.length > 0) {
     const parts = partsOf(places)
     for (const field of fields) columns.set(field.id, gatherField(segments, field, parts, places.length))
   } else for (const field of fields) columns.set(field.id, new ColumnBuffer(field).column)
