@@ -533,6 +533,7 @@ async function observe(): Promise<object> {
   const { db_names } = await succeeded(client.listDatabases())
   const seen: Record<string, object> = {}
   for (const db_name of db_names) {
+    await untilLoaded(db_name)
     const { data } = await succeeded(client.showCollections({ db_name }))
     for (const { name, loadedPercentage } of data)
       seen[`${db_name}.${name}`] = {
@@ -541,6 +542,18 @@ async function observe(): Promise<object> {
       }
   }
   return seen
+}
+
+/** A restarted node serves while it still loads its collections. */
+async function untilLoaded(db_name: string): Promise<void> {
+  for (const { name } of (await succeeded(client.showCollections({ db_name }))).data) {
+    const of = { db_name, collection_name: name }
+    if ((await succeeded(client.getLoadState(of))).state === 'LoadStateNotLoad') continue
+    for (let polls = 0; (await succeeded(client.getLoadingProgress(of))).progress !== '100'; polls++) {
+      assert(polls < 1_000, `${name} does not finish loading`)
+      await sleep(20)
+    }
+  }
 }
 
 async function observeCollection(of: { db_name: string; collection_name: string }): Promise<object> {
