@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import {
   appendFileSync,
+  copyFileSync,
   fstatSync,
   mkdtempSync,
   readdirSync,
@@ -219,6 +220,16 @@ describe('a quantised index', () => {
       assert(found / 500 >= 0.99, `recall of ${found / 500}`)
       index.close()
     })
+
+  it('opens the fixture of format version 2', () => {
+    copyFileSync(new URL('../../../test/fixtures/vector-index-2.index', import.meta.url), file)
+    const index = indexes.open(file, { metric: 'L2', dimension: 16, count: 20 })
+    const { rows, scores } = index.search(new Float32Array(16).fill(107.25), 3, 20)
+    assert.deepEqual([...rows], [7, 8, 6])
+    for (const [at, exact] of [1, 9, 25].entries())
+      assert(Math.abs(Math.sqrt(exact) - Math.sqrt(scores[at] as number)) < 0.4)
+    index.close()
+  })
 
   it('declines a query far outside the trained range', () => {
     build('L2', makeClusters(count, dimension, 20))

@@ -61,14 +61,14 @@ function search(
 
 test('a proposal grows with the selectivity of the filter, until a scan costs less', () => {
   assert.deepEqual(search(null), { hits: [0, 1, 2], sizes: [32] })
-  assert.deepEqual(search(filterOf('id % 5 == 1')), { hits: [1, 6, 11], sizes: [40] })
+  assert.deepEqual(search(filterOf('id % 5 == 1')), { hits: [1, 6, 11], sizes: [64] })
   assert.deepEqual(search(filterOf('id % 100 == 1')), { hits: [1, 101, 201], sizes: [] })
   assert.deepEqual(search(filterOf('id < 0')), { hits: [], sizes: [] })
 })
 
 test('a proposal with too few allowed rows is widened while that costs less than a scan', () => {
-  assert.deepEqual(search(filterOf('id >= 100')), { hits: [100, 101, 102], sizes: [32, 512] })
-  assert.deepEqual(search(filterOf('id >= 2500')), { hits: [2500, 2501, 2502], sizes: [32] })
+  assert.deepEqual(search(filterOf('id >= 100')), { hits: [100, 101, 102], sizes: [33, 515] })
+  assert.deepEqual(search(filterOf('id >= 2500')), { hits: [2500, 2501, 2502], sizes: [40] })
 })
 
 test('rows after the index are scanned, and found once', () => {

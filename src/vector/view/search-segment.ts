@@ -134,7 +134,10 @@ function searchIndex(
     const proposal = budget < 0 ? null : proposer.propose(number, field, metric, vector, count)
     if (proposal === null) return null
     const { rows, covered } = proposal
-    const near = table.nearestAmong(rows, metric, vector, limit, allowed, compareRows)
+    // The last candidates only widen the walk through the graph, and rescoring them rarely changes the hits.
+    const best =
+      allowed === null ? rows.subarray(0, Math.max(request.expansion, ALLOWED_PER_HIT * limit)) : rows
+    const near = table.nearestAmong(best, metric, vector, limit, allowed, compareRows)
     if (near.rows.length >= Math.min(limit, covered)) return { near, covered }
     if (rows.length < count) return null
     // Allowed rows are rarer near this query than in the segment. At least doubles the size, since fewer than `limit` were found.
@@ -159,7 +162,8 @@ function planLookup(
 /** The candidates to ask for when `share` of the rows are allowed. */
 export function proposalSize(request: SearchRequest, share: number): number {
   const unfiltered = CANDIDATE_FACTOR * Math.max(request.expansion, request.limit)
-  return share === 1 ? unfiltered : Math.max(unfiltered, allowedWanted(request) / share)
+  // The second term is the expected number of rejected rows among those that contain enough allowed ones.
+  return unfiltered + allowedWanted(request) * (1 / share - 1)
 }
 
 function allowedWanted({ limit, expansion }: SearchRequest): number {

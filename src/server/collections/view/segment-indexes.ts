@@ -52,7 +52,7 @@ export type IndexThresholds = {
 const THRESHOLDS: IndexThresholds = {
   restNumbersMin: 1_000_000,
   stepRows: 131_072,
-  searchCostOf: (count, dimension) => (count + 16) * (4_000 + dimension),
+  searchCostOf: (count, dimension) => (count + 16) * (6_000 + 2 * dimension),
 }
 /** Unindexed rows are added to an existing index from this share of `restNumbersMin` on, where scanning them costs as much as a search. */
 const BESIDE_SHARE = 1 / 8
