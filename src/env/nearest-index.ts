@@ -27,7 +27,8 @@ export type IndexSettings = {
   readonly quantization: 'bf16' | 'f16' | 'f32'
 }
 
-export const INDEX_SETTINGS: IndexSettings = { connectivity: 16, expansionAdd: 100, quantization: 'bf16' }
+/** An index does without codes where 8 bits are too coarse. bf16 has no more significant bits, and f16 overflows. */
+export const INDEX_SETTINGS: IndexSettings = { connectivity: 16, expansionAdd: 100, quantization: 'f32' }
 
 export type BuildOptions = {
   readonly base?: IndexBase | null
@@ -78,7 +79,7 @@ export interface NearestIndexes {
 export interface NearestIndex {
   /**
    * Examines `expansion` candidates, more for a better recall, and returns the best `limit` of them. Returns none for a query that
-   * its codes cannot represent; the caller must scan then.
+   * its codes cannot represent, or whose candidates they cannot order; the caller must scan then.
    */
   search(query: Float32Array, limit: number, expansion: number): Candidates
   /** As `search` for each query, on up to `threads` threads. */

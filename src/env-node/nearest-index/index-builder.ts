@@ -7,6 +7,7 @@
  * The thread is terminated only while it waits for a batch: termination inside a usearch call aborts the process.
  */
 
+import { statSync } from 'node:fs'
 import { Worker } from 'node:worker_threads'
 import { type StorageError, storageError, toStorageError } from '../../base/errors.ts'
 import type {
@@ -18,6 +19,7 @@ import type {
 } from '../../env/nearest-index.ts'
 import { INDEX_SETTINGS } from '../../env/nearest-index.ts'
 import { workerUrl } from '../worker-url.ts'
+import { canQuantize } from './scalar-quantizer.ts'
 
 export type BuildOrder = {
   readonly path: string
@@ -38,14 +40,15 @@ export function createIndexBuilder(
 ): IndexBuilder {
   let isClosed = false
   let exited: Promise<unknown> = Promise.resolve()
-  const findRefusal = (shape: IndexShape): StorageError | null =>
+  const findRefusal = (fileBytes: number): StorageError | null =>
     isClosed
       ? storageError('cancelled', { message: 'the index builder is closed' })
-      : checkSpace(shape, availableDiskBytes())
+      : checkSpace(fileBytes, availableDiskBytes())
   let last: Promise<unknown> = Promise.resolve()
   const run = (order: BuildOrder, next: () => VectorBatch | null): Promise<BuildReport> =>
     new Promise((resolve, reject) => {
-      const refusal = findRefusal(order.shape)
+      const fileBytes = estimateFileBytes(order)
+      const refusal = findRefusal(fileBytes)
       if (refusal !== null) return reject(refusal)
       const builder = new Worker(workerUrl(import.meta.url, 'index-builder-worker'), { workerData: order })
       exited = new Promise((onExit) => builder.once('exit', onExit))
@@ -54,7 +57,7 @@ export function createIndexBuilder(
         if (message.kind === 'built') resolve(message.report)
         else if (message.kind === 'failed') reject(toStorageError(message.error))
         else {
-          const reason = findRefusal(order.shape)
+          const reason = findRefusal(fileBytes)
           if (reason !== null) {
             reject(reason)
             void builder.terminate()
@@ -86,10 +89,18 @@ export function createIndexBuilder(
   }
 }
 
-function checkSpace({ metric, dimension, count }: IndexShape, availableBytes: number): StorageError | null {
-  const vectorBytes = metric === 'HAMMING' ? Math.ceil(dimension / 8) : 2 * dimension
-  // An upper bound for 8-bit codes. Twice `connectivity` links of 4 bytes in the base layer; the key and the upper layers fit into the rest.
-  const fileBytes = count * (vectorBytes + 10 * INDEX_SETTINGS.connectivity)
+function estimateFileBytes({ shape, base, isQuantized }: BuildOrder): number {
+  const { metric, dimension, count } = shape
+  // An extended index keeps the encoding and the connectivity of its base. The build reports a missing base.
+  if (base !== null && base.shape.count > 0)
+    return Math.ceil(((statSync(base.path, { throwIfNoEntry: false })?.size ?? 0) * count) / base.shape.count)
+  const componentBytes = base === null && isQuantized && canQuantize(shape) ? 1 : 4
+  const vectorBytes = metric === 'HAMMING' ? Math.ceil(dimension / 8) : componentBytes * dimension
+  // Twice `connectivity` links of 4 bytes in the base layer; the key and the upper layers fit into the rest.
+  return count * (vectorBytes + 10 * INDEX_SETTINGS.connectivity)
+}
+
+function checkSpace(fileBytes: number, availableBytes: number): StorageError | null {
   if (fileBytes <= availableBytes) return null
   return storageError('diskFull', {
     message: `a vector index needs ${fileBytes} bytes of disk space, and ${availableBytes} are available`,

@@ -29,13 +29,17 @@ const QUERY_SHIFT_SHARE_MAX = 0.2
 const ROUNDING_NOISE = Math.sqrt(2 / 12)
 /** The rounding error of a score may be this share of the gap between a vector and its neighbours. */
 const NOISE_SHARE_MAX = 0.02
+/** Fewer candidates can have similar scores by chance. */
+const COMPARED_CANDIDATES_MIN = 10
+/** The inner products of a query's candidates must span this many times their rounding error. */
+const PRODUCT_SPAN_MIN = 8
 
 export type EncodedQuery = {
   readonly codes: Int8Array
   /** Converts a usearch distance between codes to an approximate score. */
   scoreOf(distance: number): number
-  /** False if clipping changed the query too much for candidates up to this distance. */
-  isReliable(distance: number): boolean
+  /** False if clipping or rounding may have selected the candidates with these ascending usearch distances. */
+  isReliable(distances: Float32Array): boolean
 }
 
 export function canQuantize({ metric, dimension, count }: IndexShape): boolean {
@@ -125,7 +129,14 @@ export class ScalarQuantizer {
         if (metric === 'IP') return (1 - distance) * unit
         return metric === 'COSINE' ? 1 - (distance * unit) / 2 : distance * unit
       },
-      isReliable: (distance) => metric === 'IP' || shift <= QUERY_SHIFT_SHARE_MAX * Math.sqrt(distance),
+      isReliable: (distances) => {
+        const farthest = distances.at(-1) ?? 0
+        if (metric !== 'IP' && shift > QUERY_SHIFT_SHARE_MAX * Math.sqrt(farthest)) return false
+        if (distances.length < COMPARED_CANDIDATES_MIN) return true
+        // Within one code step per dimension, rounding is a large part of a distance.
+        if (metric !== 'IP') return farthest >= codes.length
+        return farthest - (distances[0] as number) >= PRODUCT_SPAN_MIN * ROUNDING_NOISE * lengthOf(codes)
+      },
     }
   }
 
@@ -171,7 +182,7 @@ function factorOf(metric: IndexMetric, vector: Float32Array): number {
   return length === 0 ? 0 : 1 / length
 }
 
-function lengthOf(vector: Float32Array): number {
+function lengthOf(vector: Float32Array | Int8Array): number {
   let squares = 0
   for (let at = 0; at < vector.length; at++) squares += (vector[at] as number) * (vector[at] as number)
   return Math.sqrt(squares)

@@ -55,8 +55,11 @@ export class SelfSearch {
     for (const vector of this.#vectors) {
       const { scores } = index.search(vector, 1 + NEIGHBOURS, EXPANSION)
       const [best] = scores
-      // The index declined the query, and a scan finds every vector.
-      if (best === undefined) continue
+      // The index declined the query. A scan finds every vector, but must stay rare.
+      if (best === undefined) {
+        blurred += 1
+        continue
+      }
       if (!this.#isAsNear(vector, best)) missed += 1
       if (quantizer?.resolves(vector, Math.abs(best - (scores.at(-1) as number))) === false) blurred += 1
     }

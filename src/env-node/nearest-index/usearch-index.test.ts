@@ -190,11 +190,9 @@ describe('a quantised index', () => {
   const [count, dimension] = [1_000, 32]
   const shape = { metric: 'L2', dimension, count } as const
   const file = path.join(folder, 'quantized')
+  // On one thread, because the graph of a parallel build, and so its recall, varies from run to run.
   const build = (metric: IndexMetric, vectors: Float32Array) =>
-    indexes.build(file, { ...shape, metric }, inBatches(vectors, dimension), {
-      isQuantized: true,
-      threads: 2,
-    })
+    indexes.build(file, { ...shape, metric }, inBatches(vectors, dimension), { isQuantized: true })
 
   for (const metric of ['L2', 'IP', 'COSINE'] as const)
     it(`stores a byte per component and finds the nearest rows by ${metric}`, () => {
@@ -239,6 +237,32 @@ describe('a quantised index', () => {
     index.close()
   })
 
+  it('declines a query whose candidates differ only by rounding', () => {
+    const query = makeClusters(1, dimension, 1)
+    const candidatesOf = (metric: IndexMetric, vectors: Float32Array, queries: Float32Array[]): number[] => {
+      assert.equal(build(metric, vectors).isDistorted, false)
+      const index = indexes.open(file, { ...shape, metric })
+      const counts = queries.map((one) => index.search(one, 20, 20).rows.length)
+      index.close()
+      return counts
+    }
+    const vectors = makeClusters(count, dimension, 20)
+    const tightCluster = vectors.map((number, at) => (at < 50 * dimension ? number / 500 : number))
+    assert.deepEqual(candidatesOf('L2', tightCluster, [query, new Float32Array(dimension)]), [20, 0])
+    const constantBias = vectors.map((number, at) => (at % dimension === 0 ? 0.5 : number))
+    assert.deepEqual(candidatesOf('IP', constantBias, [query, query.with(0, 500)]), [20, 0])
+  })
+
+  it('orders close vectors far from the origin where it has no codes', () => {
+    const places = makeClusters(count, 2, 20).map((number) => 48 + number / 10)
+    const flat = { ...shape, dimension: 2 }
+    indexes.build(file, flat, inBatches(places, 2), { isQuantized: true })
+    const index = indexes.open(file, flat)
+    for (const row of [3, 500, 997])
+      assert.equal(index.search(places.subarray(2 * row, 2 * row + 2), 1, 64).rows[0], row)
+    index.close()
+  })
+
   it('reports vectors that its codes distort', () => {
     const changed = (change: (number: number, row: number) => number): Float32Array =>
       makeClusters(count, dimension, 20).map((number, at) => change(number, Math.floor(at / dimension)))
@@ -255,8 +279,13 @@ describe('a quantised index', () => {
     const vectors = makeClusters(count, dimension, 20)
     const [first, second] = [...inBatches(vectors, dimension)] as [VectorBatch, VectorBatch]
     const base = { path: path.join(folder, 'encoded-base'), shape: { ...shape, count: first.rows.length } }
-    for (const isQuantized of [true, false]) {
-      indexes.build(base.path, base.shape, [first], { isQuantized })
+    const released = { connectivity: 32, expansionAdd: 200, quantization: 'bf16' } as const
+    for (const [isQuantized, settings] of [
+      [true, INDEX_SETTINGS],
+      [false, INDEX_SETTINGS],
+      [false, released],
+    ] as const) {
+      indexes.build(base.path, base.shape, [first], { isQuantized, settings })
       const { sizeBytes } = indexes.build(file, shape, [second], {
         base,
         isQuantized: !isQuantized,

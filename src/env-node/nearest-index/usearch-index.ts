@@ -214,7 +214,7 @@ function candidatesOf(
   encoded: ReturnType<ScalarQuantizer['encodeQuery']> | null,
   limit: number,
 ): Candidates {
-  if (encoded?.isReliable(distances.at(-1) ?? 0) === false) return NO_CANDIDATES
+  if (encoded?.isReliable(distances) === false) return NO_CANDIDATES
   const found = Math.min(limit, keys.length)
   // Keys have 64 bits, rows are their lower halves: a bigint for each would cost more than the rest.
   const halves = new Uint32Array(keys.buffer, keys.byteOffset, found * 2)
