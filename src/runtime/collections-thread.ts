@@ -20,6 +20,7 @@ import { shardOfIndexFile } from '../server/collections/view/index-file-name.ts'
 import type { ShardStatus } from '../server/collections/view/view-host.ts'
 import type { ShardDefinition, ViewReply, ViewRequest } from '../server/collections/view-messages.ts'
 import { CancellationFlags } from './cancellation-flags.ts'
+import { type PackedReply, type PackedRequest, packRequest, unpackReply } from './packed-searches.ts'
 
 /** On their way to the thread or in it; more would only wait longer. */
 const QUESTIONS_MAX = 4_096
@@ -47,7 +48,7 @@ type Question =
       readonly call: 'ask'
       readonly number: number
       readonly shard: ByteString
-      readonly request: ViewRequest
+      readonly request: PackedRequest
       readonly sinceSeconds: number
       readonly flag: number
     }
@@ -125,7 +126,14 @@ export class ThreadViews implements CollectionViews {
     const cancel = (): void => this.#flags.cancel(flag)
     signal?.addEventListener('abort', cancel)
     const askOnce = (one: ViewRequest): Promise<ViewReply> =>
-      this.#ask({ call: 'ask', number: ++this.#last, shard, request: one, sinceSeconds, flag })
+      this.#ask<PackedReply>({
+        call: 'ask',
+        number: ++this.#last,
+        shard,
+        request: packRequest(one),
+        sinceSeconds,
+        flag,
+      }).then(unpackReply)
     try {
       return await (isLongSearch(request) ? searchInSlices(request, askOnce) : askOnce(request))
     } catch (error) {

@@ -24,6 +24,7 @@ import type {
   FromCollectionsThread,
   ToCollectionsThread,
 } from './collections-thread.ts'
+import { packReply, unpackRequest } from './packed-searches.ts'
 import { ScanThreads } from './scan-threads.ts'
 
 /** Between two looks at what is worth an index. */
@@ -94,7 +95,8 @@ function askBatch(messages: readonly ToCollectionsThread[], first: number): numb
     next?.call === 'ask' && queryCount < BATCH_QUERIES;
     next = messages[first + reads.length]
   ) {
-    const { number, shard, request, sinceSeconds, flag } = next
+    const { number, shard, sinceSeconds, flag } = next
+    const request = unpackRequest(next.request)
     reads.push({
       number,
       shard,
@@ -126,7 +128,7 @@ function prepare(reads: readonly Read[]): readonly (Prepared | undefined)[] {
 function ask(number: number, read: Read, prepared: Prepared | undefined): FromCollectionsThread {
   const { shard, request, sinceSeconds, checkCancelled } = read
   try {
-    return { number, value: host.ask(shard, request, sinceSeconds, checkCancelled, prepared) }
+    return { number, value: packReply(host.ask(shard, request, sinceSeconds, checkCancelled, prepared)) }
   } catch (error) {
     return { number, value: null, error }
   }
