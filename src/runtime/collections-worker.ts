@@ -10,7 +10,7 @@
  */
 import assert from 'node:assert/strict'
 import { mkdirSync, readdirSync, rmSync } from 'node:fs'
-import { availableParallelism } from 'node:os'
+import { availableParallelism, cpus, loadavg } from 'node:os'
 import { join } from 'node:path'
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads'
 import { createIndexBuilder } from '../env-node/nearest-index/index-builder.ts'
@@ -33,6 +33,9 @@ const LOOK_MS = 250
 const ANSWER_MS_MAX = 1
 /** Including this thread. Beyond this many, the serial parts of a search dominate. */
 const THREADS = Math.min(availableParallelism(), 8)
+/** Above this load average, more threads only add overhead. It counts the whole host, also in a container. */
+const LOAD_MAX = 1.5 * Math.max(cpus().length, THREADS)
+const LOAD_SAMPLE_MS = 1_000
 /** Bounds how long the first read of a batch waits for the lookups of the others. */
 const BATCH_QUERIES = 4 * THREADS
 /** Bounds how long timers and index builds wait. */
@@ -64,6 +67,7 @@ setInterval(() => indexes.look(), LOOK_MS).unref()
 const port = parentPort ?? assert.fail('this module runs in a worker thread')
 let answers: FromCollectionsThread[] = []
 let sentMs = 0
+let load = { average: 0, sampledMs: Number.NEGATIVE_INFINITY }
 
 port.on('message', (messages: ToCollectionsThread[]) => {
   // Reads that arrived during the previous batch can share the next one.
@@ -106,7 +110,7 @@ function askBatch(messages: readonly ToCollectionsThread[], first: number): numb
     })
     queryCount += request.kind === 'search' ? request.queryCount : 1
   }
-  scanThreads.isActive = THREADS > 1 && queryCount > 1
+  scanThreads.isActive = THREADS > 1 && queryCount > 1 && !isHostOverloaded()
   const prepared = scanThreads.isActive ? prepare(reads) : []
   for (const [at, read] of reads.entries()) {
     answers.push(ask(read.number, read, prepared[at]))
@@ -114,6 +118,12 @@ function askBatch(messages: readonly ToCollectionsThread[], first: number): numb
   }
   scanThreads.isActive = false
   return reads.length
+}
+
+function isHostOverloaded(): boolean {
+  const nowMs = performance.now()
+  if (nowMs - load.sampledMs >= LOAD_SAMPLE_MS) load = { average: loadavg()[0] ?? 0, sampledMs: nowMs }
+  return load.average > LOAD_MAX
 }
 
 function prepare(reads: readonly Read[]): readonly (Prepared | undefined)[] {
