@@ -8,6 +8,7 @@ import { isCloser } from '../../../vector/distance/metric.ts'
 import { toNumbers } from '../../../vector/distance/to-numbers.ts'
 import type { Segment } from '../../../vector/view/segment.ts'
 import type { Graph } from '../view-messages.ts'
+import { innerProduct, sharedOffset } from './shared-offset.ts'
 
 const SAMPLE_ROWS_MAX = 1_000
 /** A healthy index finds its own vectors with this many candidates. */
@@ -15,20 +16,25 @@ const BASE_EXPANSION = 200
 const FACTORS = [1, 4, 16]
 /** The work of one step, in searches at the base expansion. */
 const STEP_SEARCHES = 25
+/** Candidates come best first, so a better row than the query's own is among the first. */
+const COMPARED_CANDIDATES = 20
 
 export class RecallCheck {
   readonly #index: NearestIndex
   readonly #segment: Segment
   readonly #graph: Graph
   readonly #sample: Uint32Array
+  /** Under IP, what the check subtracts from a vector to make its query. */
+  readonly #offset: Float64Array | null
   /** Those not yet ruled out, ascending. */
   readonly #factors: number[]
   #isSuspect: boolean
   #pending: number[]
   #missed: number[] = []
 
-  /** The index covers the first `rows` rows. `isSuspect`: its builder already measured poor recall at the base expansion. */
-  constructor(index: NearestIndex, segment: Segment, graph: Graph, rows: number, isSuspect: boolean) {
+  /** The index covers the first `rows` rows. `selfRecall`: what its builder measured at the base expansion, if known. */
+  constructor(index: NearestIndex, segment: Segment, graph: Graph, rows: number, selfRecall: number | null) {
+    const isSuspect = selfRecall !== null && selfRecall < SELF_RECALL_MIN
     this.#index = index
     this.#segment = segment
     this.#graph = graph
@@ -41,7 +47,11 @@ export class RecallCheck {
       { length },
       (_, at) => indexed[Math.floor((at * indexed.length) / length)] as number,
     )
-    this.#pending = [...this.#sample]
+    this.#offset =
+      graph.metric === 'IP' ? sharedOffset(this.#numbersOf(this.#sample), graph.field.dimension) : null
+    // The builder's queries keep the offset, so its result proves nothing where there is one.
+    const isProven = selfRecall !== null && !isSuspect && this.#offset === null
+    this.#pending = isProven ? [] : [...this.#sample]
   }
 
   get isDone(): boolean {
@@ -72,6 +82,7 @@ export class RecallCheck {
     const { field, metric } = this.#graph
     const table = this.#segment.vectorsOf(field.id)?.table
     if (table === undefined) return true
+    if (this.#offset !== null) return this.#findsWithoutOffset(row, expansion, this.#offset)
     const own = Uint32Array.of(row)
     const vector = table.gather(own)
     const { rows } = this.#index.search(toNumbers(field.type, vector), expansion, expansion)
@@ -79,5 +90,21 @@ export class RecallCheck {
     if (rows.length === 0 || rows.includes(row)) return true
     const [ownScore = 0] = table.scores(metric, vector, own)
     return table.scores(metric, vector, rows).some((score) => !isCloser(metric, ownScore, score))
+  }
+
+  #findsWithoutOffset(row: number, expansion: number, offset: Float64Array): boolean {
+    const vector = this.#numbersOf(Uint32Array.of(row))
+    const query = vector.map((value, at) => value - (offset[at] as number))
+    const { rows } = this.#index.search(query, expansion, expansion)
+    if (rows.length === 0 || rows.includes(row)) return true
+    const ownScore = innerProduct(query, vector)
+    return rows
+      .subarray(0, COMPARED_CANDIDATES)
+      .some((other) => innerProduct(query, this.#numbersOf(Uint32Array.of(other))) >= ownScore)
+  }
+
+  #numbersOf(rows: Uint32Array): Float32Array {
+    const { id, type } = this.#graph.field
+    return toNumbers(type, this.#segment.vectorsOf(id)?.table.gather(rows) ?? new Uint8Array())
   }
 }

@@ -19,7 +19,6 @@ import {
   type IndexShape,
   type NearestIndex,
   type NearestIndexes,
-  SELF_RECALL_MIN,
 } from '../../../env/nearest-index.ts'
 import type { Metric } from '../../../vector/distance/metric.ts'
 import { toNumbers } from '../../../vector/distance/to-numbers.ts'
@@ -83,7 +82,7 @@ type Ready = {
   /** Whose rows it numbers. */
   readonly segment: Segment
   /** Null: the builder measured good recall. */
-  readonly check: RecallCheck | null
+  readonly check: RecallCheck
 }
 type Tracked = {
   readonly view: ShardView
@@ -173,7 +172,7 @@ export class SegmentIndexes {
     const usable = (segment: number, field: Field, metric: Metric, count: number) => {
       const ready = this.#readyOf(tracked, segment, field.id)
       if (ready === null || ready.file.metric !== metric) return null
-      const factor = ready.check === null ? 1 : ready.check.expansionFactor
+      const factor = ready.check.expansionFactor
       if (factor === null) return null
       return { index: ready.index, covered: ready.file.rows, examined: factor * Math.max(count, expansion) }
     }
@@ -368,8 +367,7 @@ export class SegmentIndexes {
     const before = tracked.ready.get(place)
     try {
       const index = this.#folder.nearest.open(this.#folder.pathOf(name), shapeOf(file, graph.field))
-      const isGood = selfRecall !== null && selfRecall >= SELF_RECALL_MIN
-      const check = isGood ? null : new RecallCheck(index, segment, graph, file.rows, selfRecall !== null)
+      const check = new RecallCheck(index, segment, graph, file.rows, selfRecall)
       tracked.ready.set(place, { file, name, index, segment, check })
     } catch (error) {
       this.#logger.warning('an index could not be read; rebuilding it', { error })
