@@ -44,7 +44,9 @@ test('profiles show the code that a loaded node runs, in the main and search thr
       data: Array.from({ length: 2_000 }, (_, id) => ({ id, vector: [1, id] })),
     }),
   )
-  const search = () => succeeded(milvus.search({ collection_name, data: [1, 2], limit: 100 }))
+  // Many vectors per request, so that even a few requests outlast the profiler's sampling interval.
+  const data = Array.from({ length: 500 }, (_, at) => [at, 2])
+  const search = () => succeeded(milvus.search({ collection_name, data, limit: 2 }))
   await search()
   let written = 0
   const write = () =>
