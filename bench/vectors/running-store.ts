@@ -77,6 +77,8 @@ export class RunningStore {
 
   /** Returns the seconds of background work, such as compaction, that would otherwise disturb the next measurement. */
   async #untilIdle(): Promise<number> {
+    // The profiler keeps an idle node busy.
+    if (this.#profiles !== undefined) return 0
     let waitedMs = 0
     for (; waitedMs < IDLE_WAIT_MS_MAX; waitedMs += IDLE_MS) {
       const beforeUs = cpuUsOf(this.#task())
