@@ -20,6 +20,7 @@
  *   20 with databases   a command of kind 1, 2, 7, 8 or 13, then database:u8 for each watched key and command (version 3)
  *   21 with caller      args (user, address, ACL rules), then a command of kind 1, 2, 7, 8, 13 or 20 (version 3)
  *   transaction := watches:varint (length:varint key revision:varint)* commands:varint args*
+ *                  (more than 16,384 watches or commands: version 4)
  *   args     := count:varint (length:varint bytes)*
  *
  * Bytes that are none of this throw `MalformedBytes`: a log entry that passed its checksum and still
@@ -43,14 +44,11 @@ import { DATABASE_COUNT } from './databases.ts'
 import { SESSION_ID_BYTES } from './record-keys.ts'
 import { decodeReply, encodeReply } from './reply-codec.ts'
 import { decodeSlotCommand, encodeSlotCommand } from './slots/slot-command-codec.ts'
+import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from './transaction-limits.ts'
 import { VALUE_BYTES_MAX, valueLimitOf } from './value-limit.ts'
 
-/** Redis' own limit on the arguments of one command. */
-/** Of a request, and two that say for which slots it is. */
+/** The arguments of a request, plus the two of `holdfast.of`. */
 export const ARGUMENTS_MAX = 1_048_576 + 2
-/** Commands of one transaction, and keys that it watches. More would hold up everybody else for too long. */
-export const TRANSACTION_COMMANDS_MAX = 16_384
-export const WATCHED_KEYS_MAX = 16_384
 
 const CommandCode = {
   client: 1,

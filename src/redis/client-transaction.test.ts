@@ -8,8 +8,11 @@ import {
 } from '../../test/differential/loose-connection.ts'
 import { encodeRequest } from '../../test/differential/resp-request.ts'
 import type { ByteString } from '../base/bytes.ts'
-import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from '../kv/command-codec.ts'
+import { kvCommands } from '../kv/command-table.ts'
 import { error, NIL_ARRAY, OK, type Reply } from '../kv/reply.ts'
+import { TRANSACTION_COMMANDS_MAX } from '../kv/transaction-limits.ts'
+import { ClientTransaction, TRANSACTION_BYTES_MAX, WATCHED_BYTES_MAX } from './client-transaction.ts'
+import type { CatalogEntry } from './command-catalog.ts'
 import type { DataRequest } from './data-request.ts'
 import { REDIS_COMMANDS } from './redis-commands.ts'
 
@@ -101,16 +104,27 @@ describe('EXEC', () => {
     assert.equal(answer(error('CLUSTERDOWN no leader')), '-CLUSTERDOWN no leader\r\n')
   })
 
-  test('too many commands: refused, and nothing of it is executed', () => {
+  test('a transaction holds a million commands, and one more aborts it', () => {
+    const transaction = new ClientTransaction<CatalogEntry>()
+    const entry = { info: kvCommands.get('incr')?.info } as CatalogEntry
+    const args = ['incr', 'a']
+    transaction.begin()
+    for (let count = 0; count < TRANSACTION_COMMANDS_MAX; count++) transaction.add(entry, args)
+    assert.equal(transaction.queuedCommands, 1_048_576)
+    assert.ok(transaction.heldBytes > 64 * 1_048_576, 'tiny commands count against the memory budget')
+    assert.match(JSON.stringify(transaction.add(entry, args)), /at most 1048576 commands/)
+    assert.deepEqual(transaction.take(), { queue: [], watches: [], isAborted: true })
+  })
+
+  test('too many bytes: refused, and nothing of it is executed', () => {
     const { client, asked } = connect()
+    const request = encodeRequest(['set', 'a', 'v'.repeat(TRANSACTION_BYTES_MAX / 4)])
     client.receive(words('multi'))
-    for (let count = 0; count < TRANSACTION_COMMANDS_MAX; count++) client.receive(words('incr a'))
-    client.endTurn()
-    client.take()
-    client.receive(words('incr a', 'exec', 'exec'))
+    for (let count = 0; count < 4; count++) client.receive(request)
+    client.receive(words('exec', 'exec'))
     assert.match(
       client.take(),
-      /^-ERR a transaction has at most 16384 commands[^]*\r\n-EXECABORT[^]*\r\n-ERR EXEC without MULTI/,
+      /QUEUED\r\n-ERR a transaction has at most 134217728 bytes[^]*\r\n-EXECABORT[^]*\r\n-ERR EXEC without MULTI/,
     )
     assert.equal(asked.length, 0)
   })
@@ -119,8 +133,8 @@ describe('EXEC', () => {
     const { client, answer } = connect()
     client.receive(words('watch a'))
     assert.equal(answer([1]), '+OK\r\n')
-    client.receive(encodeRequest(['watch', ...Array.from({ length: WATCHED_KEYS_MAX }, (_, at) => `k${at}`)]))
-    assert.match(client.take(), /^-ERR a connection watches at most 16384 keys/)
+    client.receive(encodeRequest(['watch', 'k'.repeat(WATCHED_BYTES_MAX)]))
+    assert.match(client.take(), /^-ERR a connection watches at most 1048576 keys of 16777216 bytes/)
     client.receive(words('watch a'))
     assert.equal(client.take(), '+OK\r\n')
   })

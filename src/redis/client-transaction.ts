@@ -5,13 +5,16 @@
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
 import type { WatchedKey } from '../kv/command.ts'
-import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from '../kv/command-codec.ts'
 import { type ErrorReply, error, type Reply, status } from '../kv/reply.ts'
+import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from '../kv/transaction-limits.ts'
 import type { CatalogEntry } from './command-catalog.ts'
 
 /** Of all arguments: the transaction is one entry of the log and one message between nodes. */
 export const TRANSACTION_BYTES_MAX = 128 * 1024 * 1024
 export const WATCHED_BYTES_MAX = 16 * 1024 * 1024
+
+/** The memory that a queued command or a watched key takes in addition to its bytes. */
+const ITEM_OVERHEAD_BYTES = 96
 
 const QUEUED = status('QUEUED')
 const NOT_IN_TRANSACTION = error('ERR Command not allowed inside a transaction')
@@ -62,7 +65,8 @@ export class ClientTransaction<Entry extends CatalogEntry> {
   }
 
   get heldBytes(): number {
-    return this.#queuedBytes + this.#watchedBytes
+    const items = (this.#queue?.length ?? 0) + this.#watches.size
+    return this.#queuedBytes + this.#watchedBytes + items * ITEM_OVERHEAD_BYTES
   }
 
   get watchedKeys(): number {

@@ -11,11 +11,11 @@ import {
   type MachineView,
 } from '../../base/machine.ts'
 import type { KvCommand } from '../../kv/command.ts'
-import { TRANSACTION_COMMANDS_MAX } from '../../kv/command-codec.ts'
 import { TOO_MUCH_READ, TOO_MUCH_WRITTEN } from '../../kv/errors.ts'
 import { stepSeed } from '../../kv/execute-transaction.ts'
 import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
 import { StagedView } from '../../kv/staged-view.ts'
+import { transactionCommandsMax } from '../../kv/transaction-limits.ts'
 
 export type Effect = { readonly args: readonly ByteString[]; readonly database: number }
 
@@ -26,9 +26,9 @@ export type EffectsScope = {
   readonly limit: { readonly maxValueBytes?: number }
 }
 
-const TOO_MANY_WRITES = error(
-  `ERR a script or transaction may run at most ${TRANSACTION_COMMANDS_MAX} write commands; nothing was changed`,
-)
+function tooManyWrites(countMax: number): ErrorReply {
+  return error(`ERR a script or transaction may run at most ${countMax} write commands; nothing was changed`)
+}
 
 export class Effects {
   readonly #scope: EffectsScope
@@ -55,7 +55,8 @@ export class Effects {
 
   /** Why these effects cannot be logged as one command. */
   get excess(): ErrorReply | null {
-    if (this.count > TRANSACTION_COMMANDS_MAX) return TOO_MANY_WRITES
+    const countMax = transactionCommandsMax(this.context.machineVersion)
+    if (this.count > countMax) return tooManyWrites(countMax)
     if (this.staged.readBytes > COMMAND_READ_BYTES_MAX) return TOO_MUCH_READ
     return Math.max(this.bytes, this.staged.bytes) > COMMAND_WRITE_BYTES_MAX ? TOO_MUCH_WRITTEN : null
   }

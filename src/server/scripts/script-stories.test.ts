@@ -113,8 +113,8 @@ test('a runaway script fails without effects or an election, while reads continu
   assert.equal(groupAt(leader).term, term)
 })
 
-test('a script that exceeds the write limit changes nothing', async () => {
-  const story = await beginStory({ seed: 4, nodes: 1 })
+test('a script that exceeds the write limit of cluster version 3 changes nothing', async () => {
+  const story = await beginStory({ seed: 4, nodes: 1, node: { holdClusterVersion: 3 } })
   const client = await story.client(story.cluster.nodes[0] as SimNode)
   const script = ['EVAL', "for n = 1, 500 do redis.call('incr', 'n') end", '0']
   const commands = [['MULTI'], ...Array.from({ length: 33 }, () => script), ['EXEC'], ['GET', 'n']]

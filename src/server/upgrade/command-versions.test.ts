@@ -34,3 +34,18 @@ test('the commands of version 2 survive the codec, and malformed limits are reje
   for (const bytes of ['\x0d\x00\x01\x01\x00', '\x0d\x01\x03', '\x0d\x01\x0d\x01\x01\x01\x00'])
     assert.throws(() => decodeCommand(new ByteReader(Buffer.from(bytes, 'latin1'))), MalformedBytes)
 })
+
+test('a transaction that earlier releases cannot decode requires version 4', () => {
+  const sized = (commands: number, watches: number): KvCommand => ({
+    ...EXEC,
+    commands: Array.from({ length: commands }, () => ['incr', 'k']),
+    watches: Array.from({ length: watches }, (_, at) => ({ key: `k${at}`, revision: 1 })),
+  })
+  assert.equal(dataCommandVersion(sized(16_384, 16_384)), 1)
+  for (const command of [sized(16_385, 0), sized(1, 16_385)]) {
+    assert.equal(dataCommandVersion(command), 4)
+    const writer = new ByteWriter()
+    encodeCommand(command, writer)
+    assert.deepEqual(decodeCommand(new ByteReader(writer.takeBytes())), command)
+  }
+})

@@ -14,6 +14,7 @@ import { kvCommands } from '../../kv/command-table.ts'
 import { DATABASES_VERSION } from '../../kv/databases.ts'
 import { SCRIPTS_VERSION } from '../../kv/script/script-names.ts'
 import { withoutSlots } from '../../kv/slots/out-of-scope.ts'
+import { LARGE_COMMANDS_VERSION, SMALL_TRANSACTION_MAX } from '../../kv/transaction-limits.ts'
 import { VALUE_LIMIT_VERSION } from '../../kv/value-limit.ts'
 import type { CollectionsChange } from '../../vector/catalog/change.ts'
 import { FULL_TEXT_VERSION, hasAnalyzer } from '../../vector/schema.ts'
@@ -136,6 +137,8 @@ function redisVersion(args: readonly ByteString[]): number {
 }
 
 function envelopeVersion(command: ClientCommand | TransactionCommand): number {
+  const count = command.kind === 'transaction' ? Math.max(command.commands.length, command.watches.length) : 0
+  if (count > SMALL_TRANSACTION_MAX) return LARGE_COMMANDS_VERSION
   if (command.kind === 'transaction' && command.script !== undefined) return SCRIPTS_VERSION
   if (command.caller !== undefined) return SCRIPTS_VERSION
   if (namesDatabases(command)) return DATABASES_VERSION
