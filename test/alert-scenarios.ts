@@ -138,7 +138,7 @@ export const ALERT_SCENARIOS: readonly AlertScenario[] = [
     bad: 31,
     nearlyGood: 29,
   },
-  ...spaceScenarios('Disk', 'holdfast_storage_available_bytes', 'holdfast_storage_size_bytes', 2 ** 40),
+  ...spaceScenarios('Disk', 'holdfast_storage_available_bytes', 'holdfast_storage_size_bytes', 100 * 2 ** 30),
   ...spaceScenarios('Inodes', 'holdfast_storage_free_inodes', 'holdfast_storage_inodes', 1_000_000),
   {
     alert: 'HoldfastReplicaLag',
@@ -169,12 +169,21 @@ export const ALERT_SCENARIOS: readonly AlertScenario[] = [
   },
 ]
 
-function spaceScenarios(name: string, metric: string, of: string, size: number): readonly AlertScenario[] {
-  const common = { metric, labels: {}, good: size * 0.5, others: [{ metric: of, labels: {}, value: size }] }
-  return [
-    { ...common, alert: `Holdfast${name}Low`, bad: size * 0.25, nearlyGood: size * 0.32 },
-    { ...common, alert: `Holdfast${name}Critical`, bad: size * 0.05, nearlyGood: size * 0.11 },
-  ]
+/** On a file system below the cap the share decides; on one far above it, the absolute amount. */
+function spaceScenarios(name: string, metric: string, of: string, cap: number): readonly AlertScenario[] {
+  return [cap / 10, cap * 10].flatMap((total) => {
+    const size = Math.min(total, cap)
+    const common = {
+      metric,
+      labels: {},
+      good: size * 0.5,
+      others: [{ metric: of, labels: {}, value: total }],
+    }
+    return [
+      { ...common, alert: `Holdfast${name}Low`, bad: size * 0.25, nearlyGood: size * 0.32 },
+      { ...common, alert: `Holdfast${name}Critical`, bad: size * 0.05, nearlyGood: size * 0.11 },
+    ]
+  })
 }
 
 export function valueAt({ good, bad, nearlyGood = good }: AlertScenario, step: number): number {

@@ -38,7 +38,8 @@ export function conditionOf({ name, value, fires, threshold, clearsAt }: AlertRu
 }
 
 function expressionOf(value: AlertValue): string {
-  if (value.kind === 'ratio') return `${value.metric} / ${value.of}`
+  if (value.kind === 'ratio')
+    return `${value.metric} / ${value.cap === undefined ? value.of : `clamp_max(${value.of}, ${value.cap.total})`}`
   const labels = Object.entries(value.where ?? {}).map(([name, wanted]) => `${name}="${wanted}"`)
   const series = labels.length === 0 ? value.metric : `${value.metric}{${labels.join(',')}}`
   return value.without === undefined ? series : `sum without (${value.without}) (${series})`

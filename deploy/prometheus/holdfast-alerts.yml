@@ -79,7 +79,7 @@ groups:
           severity: warning
         annotations:
           summary: A collection restore has made no progress for 2 minutes
-          description: The job fails when `restore-timeout` has passed.
+          description: The job will fail if it does not complete within `restore-timeout`.
           action: Check `holdfast snapshot jobs`, the object store, and that `holdfast status` shows a leader
             for every group.
       - alert: HoldfastNoLeader
@@ -89,18 +89,18 @@ groups:
           severity: critical
         annotations:
           summary: A group has no known leader
-          description: Commands for the group time out. If all nodes report this, the group has lost quorum;
-            if one does, that node is partitioned.
-          action: Start the missing nodes and check the network between the peer ports. Nothing acknowledged
-            is lost meanwhile.
+          description: Commands that need this replica time out. If all nodes report this, the group has no
+            quorum; if only one does, the others may be serving.
+          action: Run `holdfast doctor`. Start any node that is down, and check the network between the peer
+            ports. Nothing acknowledged is lost meanwhile.
       - alert: HoldfastCommitStalled
         expr: holdfast_group_commit_stalled_seconds > 15
         labels:
           severity: critical
         annotations:
           summary: A group with pending entries has committed nothing for 15 seconds
-          description: Writes to the group time out. If only one replica reports this, that replica is
-            partitioned and the others may be serving.
+          description: If all replicas report this, writes to the group time out. If only one does, the others
+            may be serving.
           action: Run `holdfast doctor`. A majority of the replicas must be running, reach each other and
             complete WAL writes.
       - alert: HoldfastSlotMoveStuck
@@ -131,7 +131,8 @@ groups:
         annotations:
           summary: A replica on this node is unhealthy
           description: It rejects writes, and the group tolerates one failure fewer.
-          action: Run `holdfast status` for the cause. The replica usually recovers when the disk does.
+          action: Run `holdfast status` for the cause. If it is a disk error, the replica recovers when the
+            disk does.
       - alert: HoldfastNodeUnreachable
         expr: holdfast_node_state{state="unreachable"} > 0
         for: 60s
@@ -139,8 +140,9 @@ groups:
           severity: warning
         annotations:
           summary: This node has no connection to another member
-          description: The other node is down, paused or partitioned. Its groups tolerate one failure fewer.
-          action: Restart it, or check connectivity between the peer ports.
+          description: The other node may be down, paused or partitioned. Any group in which it votes
+            tolerates one failure fewer.
+          action: Start it if it is down. Otherwise check connectivity between the peer ports.
       - alert: HoldfastLogStalled
         expr: holdfast_waiting_seconds{operation="log-append"} > 5 or
           (holdfast_waiting_seconds{operation="log-append"} > 1 and ignoring (alertname, alertstate,
@@ -159,55 +161,65 @@ groups:
           severity: critical
         annotations:
           summary: An engine write has been pending for 30 seconds
-          description: Committed entries accumulate in memory and in the WAL until writes block.
+          description: Committed entries accumulate in memory and in the WAL. Writes will block if the stall
+            continues.
           action: Check for an overloaded or failing disk.
       - alert: HoldfastDiskLow
-        expr: holdfast_storage_available_bytes / holdfast_storage_size_bytes < 0.3 or
-          (holdfast_storage_available_bytes / holdfast_storage_size_bytes < 0.33 and ignoring
-          (alertname, alertstate, severity) ALERTS{alertname="HoldfastDiskLow",alertstate="firing"})
+        expr: holdfast_storage_available_bytes / clamp_max(holdfast_storage_size_bytes, 107374182400) < 0.3
+          or (holdfast_storage_available_bytes / clamp_max(holdfast_storage_size_bytes,
+          107374182400) < 0.33 and ignoring (alertname, alertstate, severity)
+          ALERTS{alertname="HoldfastDiskLow",alertstate="firing"})
         for: 60s
         labels:
           severity: warning
         annotations:
-          summary: Less than 30 % of the space of the data directory's file system is available
-          description: On a full disk a node rejects writes and transfers leadership; reads continue.
+          summary: Less than 30 % of the space of the data directory's file system is available, and less than
+            30 GiB
+          description: The node accepts writes as long as space is available. If it runs out, the node will
+            reject writes that add data until space is freed; reads will continue.
           action: Delete data or other files, enlarge the file system, or move the node to a larger one.
-            Writes then resume automatically.
       - alert: HoldfastDiskCritical
-        expr: holdfast_storage_available_bytes / holdfast_storage_size_bytes < 0.1 or
-          (holdfast_storage_available_bytes / holdfast_storage_size_bytes < 0.12 and ignoring
-          (alertname, alertstate, severity)
+        expr: holdfast_storage_available_bytes / clamp_max(holdfast_storage_size_bytes, 107374182400) < 0.1
+          or (holdfast_storage_available_bytes / clamp_max(holdfast_storage_size_bytes,
+          107374182400) < 0.12 and ignoring (alertname, alertstate, severity)
           ALERTS{alertname="HoldfastDiskCritical",alertstate="firing"})
         for: 60s
         labels:
           severity: critical
         annotations:
-          summary: Less than 10 % of the space of the data directory's file system is available
-          description: On a full disk a node rejects writes and transfers leadership; reads continue.
+          summary: Less than 10 % of the space of the data directory's file system is available, and less than
+            10 GiB
+          description: The node accepts writes as long as space is available. If it runs out, the node will
+            reject writes that add data until space is freed; reads will continue.
           action: Delete data or other files, enlarge the file system, or move the node to a larger one.
-            Writes then resume automatically.
       - alert: HoldfastInodesLow
-        expr: holdfast_storage_free_inodes / holdfast_storage_inodes < 0.3 or (holdfast_storage_free_inodes
-          / holdfast_storage_inodes < 0.33 and ignoring (alertname, alertstate, severity)
+        expr: holdfast_storage_free_inodes / clamp_max(holdfast_storage_inodes, 1000000) < 0.3 or
+          (holdfast_storage_free_inodes / clamp_max(holdfast_storage_inodes, 1000000) < 0.33 and
+          ignoring (alertname, alertstate, severity)
           ALERTS{alertname="HoldfastInodesLow",alertstate="firing"})
         for: 60s
         labels:
           severity: warning
         annotations:
-          summary: Less than 30 % of the inodes of the data directory's file system is available
-          description: Without free inodes the node cannot create files and rejects writes.
+          summary: Less than 30 % of the inodes of the data directory's file system is available, and less
+            than 300,000
+          description: The node accepts writes as long as inodes are free. If they run out, it will reject
+            writes.
           action: Find the directory with many small files on this file system; it is unlikely to belong to
             Holdfast.
       - alert: HoldfastInodesCritical
-        expr: holdfast_storage_free_inodes / holdfast_storage_inodes < 0.1 or (holdfast_storage_free_inodes
-          / holdfast_storage_inodes < 0.12 and ignoring (alertname, alertstate, severity)
+        expr: holdfast_storage_free_inodes / clamp_max(holdfast_storage_inodes, 1000000) < 0.1 or
+          (holdfast_storage_free_inodes / clamp_max(holdfast_storage_inodes, 1000000) < 0.12 and
+          ignoring (alertname, alertstate, severity)
           ALERTS{alertname="HoldfastInodesCritical",alertstate="firing"})
         for: 60s
         labels:
           severity: critical
         annotations:
-          summary: Less than 10 % of the inodes of the data directory's file system is available
-          description: Without free inodes the node cannot create files and rejects writes.
+          summary: Less than 10 % of the inodes of the data directory's file system is available, and less
+            than 100,000
+          description: The node accepts writes as long as inodes are free. If they run out, it will reject
+            writes.
           action: Find the directory with many small files on this file system; it is unlikely to belong to
             Holdfast.
       - alert: HoldfastReplicaLag
@@ -219,7 +231,8 @@ groups:
           severity: warning
         annotations:
           summary: A replica is more than 10,000 entries behind its leader
-          description: It cannot become leader, and will need a snapshot once the log is compacted.
+          description: It cannot become leader until it catches up, and will need a snapshot if the log is
+            compacted first.
           action: Check that the node is running and that its disk and network keep up with the write rate.
       - alert: HoldfastApplyLag
         expr: holdfast_group_apply_lag_entries > 10000 or (holdfast_group_apply_lag_entries > 1000 and
@@ -241,5 +254,5 @@ groups:
           severity: warning
         annotations:
           summary: Event loop delay exceeds 100 ms
-          description: Every command on this node is delayed.
+          description: Commands that arrive during a delay wait until it ends.
           action: Check for CPU contention, a low CPU quota, or commands on large values (`SLOWLOG GET`).

@@ -496,7 +496,8 @@ export const OPTIONS = {
     summary: 'Thresholds of the built-in alerts, such as DiskLow=20%,NoLeader=30s,BackupFailed=off',
     detail:
       '[Alerts](monitoring.md#alerts) lists the names and defaults; the `Holdfast` prefix is optional. The level at ' +
-      'which an alert clears scales with its threshold. The Prometheus rule file is not affected.',
+      'which an alert clears scales with its threshold. A percentage replaces both the default share and the default amount. ' +
+      'The Prometheus rule file is not affected.',
     section: 'Process',
   }),
   'stop-with-stdin': option({

@@ -70,7 +70,7 @@ describe('the alerts of a node', () => {
 
   it('every rule has its scenario, its words and a sensible way back', () => {
     assert.deepEqual(
-      ALERT_SCENARIOS.map(({ alert }) => alert).sort(),
+      [...new Set(ALERT_SCENARIOS.map(({ alert }) => alert))].sort(),
       ALERT_RULES.map(({ name }) => name).sort(),
     )
     for (const { name, summary, meaning, action, fires, threshold, clearsAt } of ALERT_RULES) {

@@ -98,7 +98,8 @@ function* seriesOf(value: AlertValue, metrics: ReadonlyMap<string, Metric>) {
       samplesOf(metrics.get(value.of)).map((sample) => [keyOf(sample.labels), sample.value]),
     )
     for (const sample of samples) {
-      yield { labels: sample.labels, value: sample.value / (whole.get(keyOf(sample.labels)) ?? Number.NaN) }
+      const total = whole.get(keyOf(sample.labels)) ?? Number.NaN
+      yield { labels: sample.labels, value: sample.value / Math.min(total, value.cap?.total ?? total) }
     }
     return
   }

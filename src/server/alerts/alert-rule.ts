@@ -16,7 +16,13 @@ export type AlertValue =
       /** Series that differ in this label alone are added up. */
       readonly without?: string
     }
-  | { readonly kind: 'ratio'; readonly metric: string; readonly of: string }
+  | {
+      readonly kind: 'ratio'
+      readonly metric: string
+      readonly of: string
+      /** Caps the denominator, so that a small share of a large total does not fire while it is still ample. */
+      readonly cap?: { readonly total: number; readonly show: (amount: number) => string }
+    }
 
 /** `duration`: the metric is in seconds. `delay`: the metric is a flag, and the setting is `forMs`. */
 export type ThresholdUnit = 'count' | 'percent' | 'duration' | 'delay'

@@ -5,11 +5,20 @@
  * An alert is something a person should act on. What heals by itself within moments (an election, a restart of a
  * node) is outlasted by `forMs`.
  */
-import type { AlertRule } from './alert-rule.ts'
-import { type AlertThresholds, applyThresholds } from './alert-thresholds.ts'
+import type { AlertRule, AlertValue } from './alert-rule.ts'
+import { type AlertThresholds, applyThresholds, showLimit } from './alert-thresholds.ts'
 
 const SECOND_MS = 1_000
 const MINUTE_MS = 60_000
+const GIB = 2 ** 30
+
+/** Disk space and inodes are low below these shares of the file system, whose size counts up to the caps. */
+export const SPACE_LIMITS = {
+  low: 0.3,
+  critical: 0.1,
+  bytesCap: 100 * GIB,
+  inodesCap: 1_000_000,
+} as const
 
 const RULE_TABLE: readonly AlertRule[] = [
   {
@@ -119,7 +128,7 @@ const RULE_TABLE: readonly AlertRule[] = [
     forMs: 0,
     unit: 'duration',
     summary: 'A collection restore has made no progress for {}',
-    meaning: 'The job fails when `restore-timeout` has passed.',
+    meaning: 'The job will fail if it does not complete within `restore-timeout`.',
     action:
       'Check `holdfast snapshot jobs`, the object store, and that `holdfast status` shows a leader for every group.',
   },
@@ -134,9 +143,9 @@ const RULE_TABLE: readonly AlertRule[] = [
     unit: 'delay',
     summary: 'A group has no known leader',
     meaning:
-      'Commands for the group time out. If all nodes report this, the group has lost quorum; if one does, that node is partitioned.',
+      'Commands that need this replica time out. If all nodes report this, the group has no quorum; if only one does, the others may be serving.',
     action:
-      'Start the missing nodes and check the network between the peer ports. Nothing acknowledged is lost meanwhile.',
+      'Run `holdfast doctor`. Start any node that is down, and check the network between the peer ports. Nothing acknowledged is lost meanwhile.',
   },
   {
     name: 'HoldfastCommitStalled',
@@ -149,7 +158,7 @@ const RULE_TABLE: readonly AlertRule[] = [
     unit: 'duration',
     summary: 'A group with pending entries has committed nothing for {}',
     meaning:
-      'Writes to the group time out. If only one replica reports this, that replica is partitioned and the others may be serving.',
+      'If all replicas report this, writes to the group time out. If only one does, the others may be serving.',
     action:
       'Run `holdfast doctor`. A majority of the replicas must be running, reach each other and complete WAL writes.',
   },
@@ -194,7 +203,8 @@ const RULE_TABLE: readonly AlertRule[] = [
     unit: 'delay',
     summary: 'A replica on this node is unhealthy',
     meaning: 'It rejects writes, and the group tolerates one failure fewer.',
-    action: 'Run `holdfast status` for the cause. The replica usually recovers when the disk does.',
+    action:
+      'Run `holdfast status` for the cause. If it is a disk error, the replica recovers when the disk does.',
   },
   {
     name: 'HoldfastNodeUnreachable',
@@ -206,8 +216,9 @@ const RULE_TABLE: readonly AlertRule[] = [
     forMs: MINUTE_MS,
     unit: 'delay',
     summary: 'This node has no connection to another member',
-    meaning: 'The other node is down, paused or partitioned. Its groups tolerate one failure fewer.',
-    action: 'Restart it, or check connectivity between the peer ports.',
+    meaning:
+      'The other node may be down, paused or partitioned. Any group in which it votes tolerates one failure fewer.',
+    action: 'Start it if it is down. Otherwise check connectivity between the peer ports.',
   },
   {
     name: 'HoldfastLogStalled',
@@ -232,18 +243,21 @@ const RULE_TABLE: readonly AlertRule[] = [
     forMs: 0,
     unit: 'duration',
     summary: 'An engine write has been pending for {}',
-    meaning: 'Committed entries accumulate in memory and in the WAL until writes block.',
+    meaning:
+      'Committed entries accumulate in memory and in the WAL. Writes will block if the stall continues.',
     action: 'Check for an overloaded or failing disk.',
   },
   ...spaceRules('Disk', 'holdfast_storage_available_bytes', 'holdfast_storage_size_bytes', {
     what: 'space',
-    meaning: 'On a full disk a node rejects writes and transfers leadership; reads continue.',
-    action:
-      'Delete data or other files, enlarge the file system, or move the node to a larger one. Writes then resume automatically.',
+    cap: { total: SPACE_LIMITS.bytesCap, show: (bytes) => `${bytes / GIB} GiB` },
+    meaning:
+      'The node accepts writes as long as space is available. If it runs out, the node will reject writes that add data until space is freed; reads will continue.',
+    action: 'Delete data or other files, enlarge the file system, or move the node to a larger one.',
   }),
   ...spaceRules('Inodes', 'holdfast_storage_free_inodes', 'holdfast_storage_inodes', {
     what: 'inodes',
-    meaning: 'Without free inodes the node cannot create files and rejects writes.',
+    cap: { total: SPACE_LIMITS.inodesCap, show: (count) => showLimit('count', count) },
+    meaning: 'The node accepts writes as long as inodes are free. If they run out, it will reject writes.',
     action:
       'Find the directory with many small files on this file system; it is unlikely to belong to Holdfast.',
   }),
@@ -257,7 +271,8 @@ const RULE_TABLE: readonly AlertRule[] = [
     forMs: MINUTE_MS,
     unit: 'count',
     summary: 'A replica is more than {} entries behind its leader',
-    meaning: 'It cannot become leader, and will need a snapshot once the log is compacted.',
+    meaning:
+      'It cannot become leader until it catches up, and will need a snapshot if the log is compacted first.',
     action: 'Check that the node is running and that its disk and network keep up with the write rate.',
   },
   {
@@ -283,7 +298,7 @@ const RULE_TABLE: readonly AlertRule[] = [
     forMs: MINUTE_MS,
     unit: 'duration',
     summary: 'Event loop delay exceeds {}',
-    meaning: 'Every command on this node is delayed.',
+    meaning: 'Commands that arrive during a delay wait until it ends.',
     action: 'Check for CPU contention, a low CPU quota, or commands on large values (`SLOWLOG GET`).',
   },
 ]
@@ -294,19 +309,21 @@ export function alertRules(thresholds: AlertThresholds): readonly AlertRule[] {
   return applyThresholds(RULE_TABLE, thresholds)
 }
 
-/** Two alerts for one resource that runs out: below 30 % and below 10 %. */
+/** A warning and a critical alert for one resource that runs out. */
 function spaceRules(
   name: string,
   metric: string,
   of: string,
-  text: { readonly what: string; readonly meaning: string; readonly action: string },
+  resource: Pick<AlertRule, 'meaning' | 'action'> &
+    Required<Pick<Extract<AlertValue, { kind: 'ratio' }>, 'cap'>> & { readonly what: string },
 ): readonly AlertRule[] {
-  const { what, meaning, action } = text
+  const { what, cap, meaning, action } = resource
   const common = {
-    value: { kind: 'ratio', metric, of },
+    value: { kind: 'ratio', metric, of, cap },
     fires: 'below',
     unit: 'percent',
     forMs: MINUTE_MS,
+    summary: `Less than {} of the ${what} of the data directory's file system is available`,
     meaning,
     action,
   } as const
@@ -315,17 +332,15 @@ function spaceRules(
       ...common,
       name: `Holdfast${name}Low`,
       severity: 'warning',
-      threshold: 0.3,
+      threshold: SPACE_LIMITS.low,
       clearsAt: 0.33,
-      summary: `Less than {} of the ${what} of the data directory's file system is available`,
     },
     {
       ...common,
       name: `Holdfast${name}Critical`,
       severity: 'critical',
-      threshold: 0.1,
+      threshold: SPACE_LIMITS.critical,
       clearsAt: 0.12,
-      summary: `Less than {} of the ${what} of the data directory's file system is available`,
     },
   ]
 }

@@ -16,7 +16,12 @@ export function applyThresholds(
     const tuned = limit === undefined ? rule : withLimit(rule, limit)
     return rule.unit === undefined
       ? [rule]
-      : [{ ...tuned, summary: rule.summary.replace('{}', showLimit(rule.unit, limitOf(tuned))) }]
+      : [
+          {
+            ...tuned,
+            summary: rule.summary.replace('{}', showLimit(rule.unit, limitOf(tuned))) + showCap(tuned),
+          },
+        ]
   })
 }
 
@@ -26,15 +31,22 @@ export function limitOf({ unit, threshold, forMs }: AlertRule): number {
   return unit === 'duration' ? threshold * MS_PER_SECOND : threshold
 }
 
-/** The clearing level keeps its proportion to the threshold. */
+/** The clearing level keeps its proportion to the threshold. An operator's percentage is of the whole total, uncapped. */
 function withLimit(rule: AlertRule, limit: number): AlertRule {
   if (rule.unit === 'delay') return { ...rule, forMs: limit }
   const threshold = rule.unit === 'duration' ? limit / MS_PER_SECOND : limit
   const clearsAt = rule.threshold === 0 ? threshold : (threshold * rule.clearsAt) / rule.threshold
-  return { ...rule, threshold, clearsAt: rule.unit === 'percent' ? Math.min(1, clearsAt) : clearsAt }
+  if (rule.value.kind !== 'ratio') return { ...rule, threshold, clearsAt }
+  const { cap: _, ...value } = rule.value
+  return { ...rule, value, threshold, clearsAt: Math.min(1, clearsAt) }
 }
 
-function showLimit(unit: ThresholdUnit, limit: number): string {
+function showCap({ value, threshold }: AlertRule): string {
+  if (value.kind !== 'ratio' || value.cap === undefined) return ''
+  return `, and less than ${value.cap.show(Math.round(value.cap.total * threshold))}`
+}
+
+export function showLimit(unit: ThresholdUnit, limit: number): string {
   if (unit === 'count') return String(limit).replace(/\B(?=(\d{3})+$)/g, ',')
   if (unit === 'percent') return `${Math.round(limit * 1_000) / 10} %`
   if (limit === 0 || limit % MS_PER_SECOND !== 0) return `${limit} ms`

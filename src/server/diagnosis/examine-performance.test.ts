@@ -105,4 +105,6 @@ test('low inodes are reported, except on file systems that have no fixed number'
   assert.deepEqual([withInodes(300, 1_000), withInodes(0, 0)], ['', ''])
   assert.match(withInodes(299, 1_000), /^warning node n1: only 299 of 1000 inodes are free/)
   assert.match(withInodes(99, 1_000), /^critical /)
+  assert.equal(withInodes(300_000, 16_000_000), '')
+  assert.match(withInodes(299_999, 16_000_000), /^warning /)
 })

@@ -2,6 +2,7 @@
  * Checks of disk latency, inodes, peer round trips, commit progress, slot and replica moves, and debug logging. They use
  * each node's status and add no load. A node of an earlier release reports none and passes.
  */
+import { SPACE_LIMITS } from '../alerts/alert-rules.ts'
 import type { NodeStatus } from '../monitoring/node-status.ts'
 import type { Finding } from './finding.ts'
 
@@ -14,8 +15,6 @@ export const PERFORMANCE_LIMITS: PerformanceLimits = { diskLatencyMs: 50, roundT
 const SAMPLES_MIN = 8
 const COMMIT_STALL_MS = 3_000
 const MOVE_STALL_MS = 30_000
-const FREE_INODES_LOW = 0.3
-const FREE_INODES_CRITICAL = 0.1
 
 export function examinePerformance(
   statuses: readonly NodeStatus[],
@@ -52,14 +51,15 @@ function slowDisk({ nodeId, storage }: NodeStatus, { diskLatencyMs }: Performanc
 function lowInodes({ nodeId, storage, alerts }: NodeStatus): readonly Finding[] {
   const { freeInodes, totalInodes } = storage
   const isAlerted = alerts.some(({ name }) => name.startsWith('HoldfastInodes'))
-  if (isAlerted || freeInodes >= totalInodes * FREE_INODES_LOW) return []
+  const cappedTotal = Math.min(totalInodes, SPACE_LIMITS.inodesCap)
+  if (isAlerted || freeInodes >= cappedTotal * SPACE_LIMITS.low) return []
   return [
     {
-      severity: freeInodes < totalInodes * FREE_INODES_CRITICAL ? 'critical' : 'warning',
+      severity: freeInodes < cappedTotal * SPACE_LIMITS.critical ? 'critical' : 'warning',
       about: `node ${nodeId}`,
       what: `only ${freeInodes} of ${totalInodes} inodes are free on the data directory's file system`,
       action:
-        'Find the directory with many small files (du --inodes) and remove them. Writes stop when no inodes are left.',
+        'Find the directory with many small files (du --inodes) and remove them. The node will reject writes if inodes run out.',
     },
   ]
 }

@@ -145,7 +145,7 @@ function examineGroup({ gid, leader, replicas }: GroupStatus, dataNodes: number)
       action:
         dataNodes < VOTERS_WANTED
           ? 'Add a data node: holdfast start --join.'
-          : 'New replicas are catching up. If this persists, check their lag with holdfast status.',
+          : 'A new replica votes once it has caught up. If this persists, check with holdfast status that the group has learners, and their lag.',
     })
   return found
 }
