@@ -1,31 +1,48 @@
 /**
- * Installs the previous release from this repository's history into `.releases/`, with its own locked dependencies, for the
- * upgrade tests. `node tools/previous-release.ts` prints the path of its entry point.
+ * Installs earlier releases from this repository's history into `.releases/`, each with its own locked dependencies, for the
+ * upgrade tests. `node tools/previous-release.ts` installs all of them and prints the paths of their entry points.
  */
 import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { PROJECT_ROOT } from './source-files.ts'
 
-/** Holdfast 0.1.0. */
-const COMMIT = 'defc193cd2c9a6df1de1e542d6eab45b8f4b1abd'
+export type PreviousRelease = {
+  readonly name: string
+  readonly commit: string
+  /** The newest cluster version that it supports. */
+  readonly clusterVersion: number
+}
+
+export const RELEASE_0_1: PreviousRelease = {
+  name: '0.1.0',
+  commit: 'defc193cd2c9a6df1de1e542d6eab45b8f4b1abd',
+  clusterVersion: 1,
+}
+export const RELEASE_0_3: PreviousRelease = {
+  name: '0.3.0',
+  commit: '93cb55b3de750f21c1357aac41428d47c2f230f8',
+  clusterVersion: 3,
+}
+export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [RELEASE_0_1, RELEASE_0_3]
+
 const RUNTIME_PATHS = ['src', 'protocols', 'package.json', 'package-lock.json', '.npmrc']
 const FETCH_TIMEOUT_MS = 120_000
 
 /** The entry point, to be run with Node. Installs the release on first use. */
-export function previousRelease(): string {
-  const directory = join(PROJECT_ROOT, '.releases', COMMIT.slice(0, 7))
-  if (!existsSync(directory)) install(directory)
+export function entryPointOf({ commit }: PreviousRelease): string {
+  const directory = join(PROJECT_ROOT, '.releases', commit.slice(0, 7))
+  if (!existsSync(directory)) install(commit, directory)
   return join(directory, 'src/cli/main.js')
 }
 
-function install(directory: string): void {
-  requireCommit()
+function install(commit: string, directory: string): void {
+  requireCommit(commit)
   const staging = `${directory}.partial`
   rmSync(staging, { recursive: true, force: true })
   mkdirSync(staging, { recursive: true })
   const archive = join(staging, 'source.tar')
-  execFileSync('git', ['archive', '--output', archive, COMMIT, ...RUNTIME_PATHS], { cwd: PROJECT_ROOT })
+  execFileSync('git', ['archive', '--output', archive, commit, ...RUNTIME_PATHS], { cwd: PROJECT_ROOT })
   execFileSync('tar', ['-xf', archive], { cwd: staging })
   rmSync(archive)
   // The native dependencies ship prebuilt binaries, so no install script is needed.
@@ -35,19 +52,19 @@ function install(directory: string): void {
 }
 
 /** A shallow clone lacks the commit, but its origin may have it. */
-function requireCommit(): void {
+function requireCommit(commit: string): void {
   const git = (...words: string[]): boolean =>
     spawnSync('git', words, { cwd: PROJECT_ROOT, timeout: FETCH_TIMEOUT_MS }).status === 0
-  if (git('cat-file', '-e', `${COMMIT}^{commit}`) || git('fetch', 'origin', COMMIT)) return
+  if (git('cat-file', '-e', `${commit}^{commit}`) || git('fetch', 'origin', commit)) return
   throw new Error(
-    `The upgrade tests need commit ${COMMIT}, which this checkout lacks and could not fetch from origin. ` +
+    `The upgrade tests need commit ${commit}, which this checkout lacks and could not fetch from origin. ` +
       'Run them in a full clone, or run "git fetch --unshallow" first.',
   )
 }
 
 if (import.meta.main) {
   try {
-    process.stdout.write(`${previousRelease()}\n`)
+    for (const release of PREVIOUS_RELEASES) process.stdout.write(`${entryPointOf(release)}\n`)
   } catch (error) {
     process.stderr.write(`${error instanceof Error ? error.message : String(error)}\n`)
     process.exitCode = 1

@@ -1,25 +1,27 @@
-/** Data directories and backups written by earlier releases open with every value intact (test/fixtures). */
+/** Data directories, backups, snapshots and exports of earlier releases open with every value intact (test/fixtures). */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { globSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { pathToFileURL } from 'node:url'
+import { CLUSTER_VERSION_MAX } from '../../src/base/format-versions.ts'
 import { withClients } from '../fixtures/clients.ts'
-import { checkCollections } from '../fixtures/collections.ts'
-import { checkFormat3 } from '../fixtures/format-3-data.ts'
-import { checkKeys, WAL_TAIL_MARKER } from '../fixtures/keys.ts'
-import { checkUsers, USERS_TAIL_MARKER } from '../fixtures/users.ts'
+import { environmentOf, FIXTURES } from '../fixtures/contents.ts'
+import {
+  checkState,
+  NOTES_AT_END,
+  NOTES_AT_SNAPSHOT,
+  readNotes,
+  STATE_TAIL_MARKER,
+} from '../fixtures/state-3.ts'
 import { runHoldfast, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
+import { succeeded } from './milvus-client.ts'
 
-const FIXTURES = join(import.meta.dirname, '../fixtures')
-const FORMATS = globSync('format-+([0-9])', { cwd: FIXTURES })
-assert(['format-1', 'format-2', 'format-3'].every((format) => FORMATS.includes(format)))
-const USERS = 'users-1'
-
-async function extract(t: TestContext, format: string, name: string): Promise<string> {
+async function extract(t: TestContext, fixture: string, name: string): Promise<string> {
   const directory = await temporaryDirectory(t)
-  execFileSync('tar', ['-xzf', join(FIXTURES, format, `${name}.tar.gz`), '-C', directory])
+  const archive = join(import.meta.dirname, '../fixtures', fixture, `${name}.tar.gz`)
+  execFileSync('tar', ['-xzf', archive, '-C', directory])
   return join(directory, name)
 }
 
@@ -29,31 +31,55 @@ function containsTail(directory: string, marker: string): boolean {
   )
 }
 
-async function startAndCheck(t: TestContext, format: string, directory: string): Promise<void> {
-  await startNodeProcess(t, directory)
-  if (format === USERS) return checkUsers(directory)
-  await withClients(directory, async (redis, milvus) => {
-    await checkKeys(redis)
-    await checkCollections(milvus)
-    if (Number(format.split('-')[1]) >= 3) await checkFormat3(redis, milvus)
-    assert.equal(await redis.incr('counter'), 43)
-  })
-}
+for (const [fixture, contents] of Object.entries(FIXTURES)) {
+  const options = { environment: environmentOf(contents) }
 
-for (const format of [...FORMATS, USERS]) {
-  test(`${format}: the data directory opens and its WAL tail is replayed`, async (t) => {
-    const data = await extract(t, format, 'data')
-    const marker = format === USERS ? USERS_TAIL_MARKER : WAL_TAIL_MARKER
-    assert(containsTail(join(data, 'log'), marker))
-    assert(!containsTail(join(data, 'engines'), marker))
-    await startAndCheck(t, format, data)
+  test(`${fixture}: the data directory opens and its WAL tail is replayed`, async (t) => {
+    const data = await extract(t, fixture, 'data')
+    assert(containsTail(join(data, 'log'), contents.tailMarker))
+    assert(!containsTail(join(data, 'engines'), contents.tailMarker))
+    await startNodeProcess(t, data, [], options)
+    await contents.check(data)
   })
 
-  test(`${format}: the backup is restored`, async (t) => {
-    const from = pathToFileURL(await extract(t, format, 'backup')).href
+  test(`${fixture}: the backup is restored`, async (t) => {
+    const from = pathToFileURL(await extract(t, fixture, 'backup')).href
     const data = join(await temporaryDirectory(t), 'restored')
-    const { code, err } = await runHoldfast(t, ['backup', 'restore', '--from', from, '--data-dir', data])
+    const words = ['backup', 'restore', '--from', from, '--data-dir', data]
+    const { code, err } = await runHoldfast(t, words, options)
     assert.equal(code, 0, err)
-    await startAndCheck(t, format, data)
+    await startNodeProcess(t, data, [], options)
+    await contents.check(data)
   })
 }
+
+test('state-3: the hold, placement, pins, snapshots and export remain usable', async (t) => {
+  const data = await extract(t, 'state-3', 'data')
+  await startNodeProcess(t, data, [], { environment: environmentOf(FIXTURES['state-3'] ?? assert.fail()) })
+  const cli = async (command: string, expectedCode = 0): Promise<string> => {
+    const { code, out, err } = await runHoldfast(t, [...command.split(' '), '--data-dir', data])
+    assert.equal(code, expectedCode, err)
+    return out + err
+  }
+  assert.match(await cli('upgrade status'), /^cluster version 3\b.*\n.*\nfixture +\S+ +3\n/)
+  assert.match(await cli('upgrade release'), new RegExp(`^cluster version ${CLUSTER_VERSION_MAX}$`, 'm'))
+  await checkState(data)
+  assert.match(await cli('cluster show'), /3 +fixture +3001 +0-3000\n/)
+  assert.match(await cli('status'), /paused/)
+  assert.match(await cli('snapshot drop notes pinned --database tenant', 1), /pin/)
+
+  const [directory = ''] = globSync('snapshots/*/1', { cwd: data })
+  await cli(`snapshot restore --from ${join(data, directory)} --to by_url --to-database tenant`)
+  await cli(`snapshot restore notes ${STATE_TAIL_MARKER} --database tenant --to tail --to-database tenant`)
+  await cli('snapshot restore dropped kept')
+  await cli(`import ${await extract(t, 'state-3', 'export')} --collection imported --database tenant`)
+  await withClients(data, async (_redis, milvus) => {
+    assert.deepEqual(await readNotes(milvus, 'by_url'), NOTES_AT_SNAPSHOT)
+    for (const name of ['tail', 'imported']) assert.deepEqual(await readNotes(milvus, name), NOTES_AT_END)
+    await succeeded(milvus.loadCollection({ collection_name: 'dropped' }))
+    const found = await succeeded(
+      milvus.get({ collection_name: 'dropped', ids: [7], output_fields: ['vector'] }),
+    )
+    assert.deepEqual(found.data, [{ id: '7', vector: [7, 1] }])
+  })
+})

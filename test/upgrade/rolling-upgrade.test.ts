@@ -1,11 +1,13 @@
-/** The procedures of docs/upgrades.md, with real nodes of the previous release (tools/previous-release.ts). */
+/** The procedures of docs/upgrades.md, with real nodes of each earlier release (tools/previous-release.ts). */
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
+import { CLUSTER_VERSION_MAX as NEWEST } from '../../src/base/format-versions.ts'
+import { PREVIOUS_RELEASES, type PreviousRelease, RELEASE_0_1 } from '../../tools/previous-release.ts'
 import { withClients } from '../fixtures/clients.ts'
 import { createNodes, type Release, type UpgradeNode, until } from './upgrade-cluster.ts'
 import { createCollection, exerciseVersion1, UpgradeLoad } from './upgrade-load.ts'
 
-const HOLD = '--hold-cluster-version=1'
+const AT_NEWEST = new RegExp(`^cluster version ${NEWEST}$`, 'm')
 const SMALL_LIMIT = '--max-value-size=1MiB'
 const LARGE_VALUE = 'x'.repeat(2_000_000)
 
@@ -20,8 +22,8 @@ type LoadedCluster = {
   finish(): Promise<void>
 }
 
-async function startLoadedCluster(t: TestContext): Promise<LoadedCluster> {
-  const [n1, n2, n3, spare] = await createNodes(t, 4)
+async function startLoadedCluster(t: TestContext, previous: PreviousRelease): Promise<LoadedCluster> {
+  const [n1, n2, n3, spare] = await createNodes(t, previous, 4)
   assert(n1 && n2 && n3 && spare)
   const nodes = [n1, n2, n3] as const
   const join = `--join=127.0.0.1:${n1.ports.peer}`
@@ -33,7 +35,7 @@ async function startLoadedCluster(t: TestContext): Promise<LoadedCluster> {
     ),
   )
   await withClients(n1.directory, (_redis, milvus) => createCollection(milvus))
-  const loads = nodes.map((node) => new UpgradeLoad(node))
+  const loads = nodes.map((node) => new UpgradeLoad(node, previous.clusterVersion >= 3))
   const stop = (): Promise<unknown> => Promise.all(loads.map((load) => load.stop()))
   const progress = (): Promise<unknown> => Promise.all(loads.map((load) => load.progress()))
   t.after(stop)
@@ -48,7 +50,8 @@ async function startLoadedCluster(t: TestContext): Promise<LoadedCluster> {
       await progress()
     },
     finish: async () => {
-      for (const node of nodes) await until('the version rises', async () => (await versionOf(node)) === 3)
+      for (const node of nodes)
+        await until('the version rises', async () => (await versionOf(node)) === NEWEST)
       await progress()
       await stop()
       for (const node of nodes) {
@@ -59,9 +62,9 @@ async function startLoadedCluster(t: TestContext): Promise<LoadedCluster> {
           /replicas differ|diverge|replica stopped|unknown (notice|command code)/i,
         )
       }
-      for (const { keys, rows, failures } of loads)
+      for (const { keys, scripts, rows, failures } of loads)
         t.diagnostic(
-          `${keys.length} keys and ${rows.length} rows acknowledged and read back; ${failures} attempts failed`,
+          `${keys.length} keys, ${scripts.length} scripts and ${rows.length} rows acknowledged and read back; ${failures} attempts failed`,
         )
     },
   }
@@ -75,11 +78,12 @@ function untilBlockedBy(node: UpgradeNode, reason: string): Promise<void> {
   return until(reason, async () => (await node.status()).upgrade?.blockers.join() === reason)
 }
 
-test('three nodes are upgraded one at a time under load: nothing is lost, and the version rises at the end', async (t) => {
-  const cluster = await startLoadedCluster(t)
+async function upgradeInTurn(t: TestContext, previous: PreviousRelease): Promise<void> {
+  const { clusterVersion } = previous
+  const cluster = await startLoadedCluster(t, previous)
   const [n1, n2, n3] = cluster.nodes
   await cluster.restart(n1, 'SIGTERM', 'current', `--snapshot-store=${n1.directory}-snapshots`)
-  await withClients(n1.directory, (_redis, milvus) => exerciseVersion1(milvus))
+  if (clusterVersion === 1) await withClients(n1.directory, (_redis, milvus) => exerciseVersion1(milvus))
   await n1.cli('cluster', 'move', '0-2000', '2', '--wait')
   await until(
     'slots move in the mixed cluster',
@@ -87,25 +91,30 @@ test('three nodes are upgraded one at a time under load: nothing is lost, and th
   )
   await cluster.restart(n2, 'SIGKILL', 'current')
   await untilBlockedBy(n1, 'n3 runs an older release')
-  assert.match(await n1.cli('doctor'), /version 1 cannot rise to 3: n3 runs an older release/)
-  assert.match(await n3.cli('upgrade', 'hold'), /--hold-cluster-version/)
+  assert.match(
+    await n1.cli('doctor'),
+    new RegExp(`version ${clusterVersion} cannot rise to ${NEWEST}: n3 runs an older release`),
+  )
+  // Release 0.1 has no stored holds.
+  if (clusterVersion === 1) assert.match(await n3.cli('upgrade', 'hold'), /--hold-cluster-version/)
   await cluster.restart(n3, 'SIGTERM', 'current')
   await cluster.finish()
-  assert.match(await n1.cli('status'), /^cluster version 3$/m)
+  assert.match(await n1.cli('status'), AT_NEWEST)
 
   await cluster.spare.assertStartFails(
     'previous',
     [cluster.join],
-    /n4 supports only cluster versions up to 1/,
+    new RegExp(`n4 supports only cluster versions up to ${clusterVersion}`),
   )
   await n3.stop('SIGTERM')
   await n3.assertStartFails('previous', [], /newerFormat/)
   await n3.start('current')
-  assert.equal(await versionOf(n3), 3)
-})
+  assert.equal(await versionOf(n3), NEWEST)
+}
 
-test('with a hold, all three nodes are upgraded and rolled back under load; a release finishes the upgrade', async (t) => {
-  const cluster = await startLoadedCluster(t)
+async function upgradeAndRollBack(t: TestContext, previous: PreviousRelease): Promise<void> {
+  const hold = `--hold-cluster-version=${previous.clusterVersion}`
+  const cluster = await startLoadedCluster(t, previous)
   const [n1, n2, n3] = cluster.nodes
   await cluster.restart(n1, 'SIGTERM', 'current')
   assert.match(await n1.cli('upgrade', 'hold'), /n1 has a hold/)
@@ -114,11 +123,19 @@ test('with a hold, all three nodes are upgraded and rolled back under load; a re
   await cluster.restart(n1, 'SIGKILL', 'previous')
   for (const node of [n2, n3]) await cluster.restart(node, 'SIGTERM', 'previous')
 
-  for (const node of [n1, n2, n3]) await cluster.restart(node, 'SIGTERM', 'current', HOLD)
-  assert.equal(await versionOf(n1), 1)
-  assert.match(await n2.cli('upgrade', 'release'), /^cluster version 3$/m)
+  for (const node of [n1, n2, n3]) await cluster.restart(node, 'SIGTERM', 'current', hold)
+  assert.equal(await versionOf(n1), previous.clusterVersion)
+  assert.match(await n2.cli('upgrade', 'release'), AT_NEWEST)
   await cluster.finish()
-})
+}
+
+for (const previous of PREVIOUS_RELEASES) {
+  test(`from ${previous.name}: three nodes are upgraded one at a time under load: nothing is lost, and the version rises at the end`, (t) =>
+    upgradeInTurn(t, previous))
+
+  test(`from ${previous.name}: with a hold, all three nodes are upgraded and rolled back under load; a release finishes the upgrade`, (t) =>
+    upgradeAndRollBack(t, previous))
+}
 
 async function writeLarge({ directory }: UpgradeNode, key: string): Promise<void> {
   await withClients(directory, async (redis) => assert.equal(await redis.set(key, LARGE_VALUE), 'OK'))
@@ -131,7 +148,7 @@ async function assertLarge({ directory }: UpgradeNode, ...keys: readonly string[
 }
 
 test('a write acknowledged under a large max-value-size survives kill -9 and a restart with a small one', async (t) => {
-  const [node] = (await createNodes(t, 1)) as [UpgradeNode]
+  const [node] = (await createNodes(t, RELEASE_0_1, 1)) as [UpgradeNode]
   await node.start('current')
   await writeLarge(node, 'accepted')
   await node.stop('SIGKILL')
@@ -144,18 +161,18 @@ test('a write acknowledged under a large max-value-size survives kill -9 and a r
 })
 
 test("a single node keeps the previous release's large writes, and can be rolled back if held from its first start", async (t) => {
-  const [node] = (await createNodes(t, 1)) as [UpgradeNode]
+  const [node] = (await createNodes(t, RELEASE_0_1, 1)) as [UpgradeNode]
   await node.start('previous')
   await writeLarge(node, 'before')
   await node.stop('SIGKILL')
   await node.assertStartFails('current', [SMALL_LIMIT], /--legacy-max-value-size/)
-  await node.start('current', HOLD, SMALL_LIMIT, '--legacy-max-value-size=64MiB')
+  await node.start('current', '--hold-cluster-version=1', SMALL_LIMIT, '--legacy-max-value-size=64MiB')
   await writeLarge(node, 'held')
   await node.stop('SIGKILL')
   await node.start('previous')
   await assertLarge(node, 'before', 'held')
   await node.stop('SIGKILL')
   await node.start('current', SMALL_LIMIT)
-  assert.equal(await versionOf(node), 3)
+  assert.equal(await versionOf(node), NEWEST)
   await assertLarge(node, 'before', 'held')
 })

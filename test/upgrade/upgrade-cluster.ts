@@ -1,11 +1,11 @@
-/** Real nodes that restart on the same data directory and ports with either the previous release or this one. */
+/** Real nodes that restart on the same data directory and ports with either an earlier release or this one. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import type { TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { takeFreePorts } from '../../src/cli/demo/free-ports.ts'
 import type { NodeStatus } from '../../src/server/monitoring/node-status.ts'
-import { previousRelease } from '../../tools/previous-release.ts'
+import { entryPointOf, type PreviousRelease } from '../../tools/previous-release.ts'
 import {
   type HoldfastProcess,
   runHoldfast,
@@ -16,7 +16,6 @@ import {
 export type Release = 'previous' | 'current'
 type Ports = Readonly<Record<'redis' | 'milvus' | 'http' | 'peer', number>>
 
-const PREVIOUS = { main: previousRelease() }
 /** Only ends a test that hangs. */
 const TIMEOUT_MS = 120_000
 
@@ -25,10 +24,12 @@ export class UpgradeNode {
   readonly directory: string
   readonly ports: Ports
   readonly #t: TestContext
+  readonly #previous: { readonly main: string }
   readonly #processes: HoldfastProcess[] = []
 
-  constructor(t: TestContext, id: string, root: string, ports: Ports) {
+  constructor(t: TestContext, previous: PreviousRelease, id: string, root: string, ports: Ports) {
     this.#t = t
+    this.#previous = { main: entryPointOf(previous) }
     this.id = id
     this.directory = join(root, id)
     this.ports = ports
@@ -71,18 +72,22 @@ export class UpgradeNode {
   #spawn(release: Release, flags: readonly string[]): HoldfastProcess {
     const ports = Object.entries(this.ports).map(([name, port]) => `--${name}-port=${port}`)
     const words = ['start', `--node-id=${this.id}`, `--data-dir=${this.directory}`, ...ports, ...flags]
-    const started = startHoldfast(this.#t, words, release === 'previous' ? PREVIOUS : {})
+    const started = startHoldfast(this.#t, words, release === 'previous' ? this.#previous : {})
     this.#processes.push(started)
     return started
   }
 }
 
-export async function createNodes(t: TestContext, count: number): Promise<readonly UpgradeNode[]> {
+export async function createNodes(
+  t: TestContext,
+  previous: PreviousRelease,
+  count: number,
+): Promise<readonly UpgradeNode[]> {
   const root = await temporaryDirectory(t)
   const free = await takeFreePorts(4 * count)
   return Array.from({ length: count }, (_, at) => {
     const [redis, milvus, http, peer] = free.slice(4 * at) as [number, number, number, number]
-    return new UpgradeNode(t, `n${at + 1}`, root, { redis, milvus, http, peer })
+    return new UpgradeNode(t, previous, `n${at + 1}`, root, { redis, milvus, http, peer })
   })
 }
 

@@ -1,4 +1,4 @@
-/** Key and vector writes through one node, across its restarts, with a record of every acknowledgement. */
+/** Key, script and vector writes through one node, across its restarts, with a record of every acknowledgement. */
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ConsistencyLevelEnum, DataType, MilvusClient } from '@zilliz/milvus2-sdk-node'
@@ -13,6 +13,11 @@ const WRITES_PER_STEP = 20
 const RETRY_MS = 50
 const PAUSE_MS = 5
 const QUERY_ROWS = 1_000
+/** Writes one id to each aggregate type. The padding makes the trees split into pages early. */
+const ADD_TO_AGGREGATES = `local member = ARGV[1] .. string.rep(' ', 200)
+  redis.call('rpush', KEYS[1], member) redis.call('sadd', KEYS[2], member) redis.call('zadd', KEYS[3], ARGV[1] % 7, member)
+  redis.call('xadd', KEYS[4], '*', 'id', member) redis.call('hset', KEYS[5], member, 1)`
+const AGGREGATES = ['list', 'set', 'zset', 'stream', 'hash'].map((type) => `{aggregates}${type}`)
 
 let lastId = 0
 
@@ -47,16 +52,40 @@ export async function exerciseVersion1(milvus: MilvusClient): Promise<void> {
   await succeeded(milvus.dropCollection({ collection_name }))
 }
 
+/** Every script was applied to all aggregates or to none, and at most once. */
+async function verifyAggregates(redis: Redis, acknowledged: readonly number[]): Promise<void> {
+  const [list = '', set = '', zset = '', stream = '', hash = ''] = AGGREGATES
+  const applied = await redis.lrange(list, 0, -1)
+  const entries = await redis.xrange(stream, '-', '+')
+  assert.deepEqual(
+    entries.map(([, fields]) => fields[1]),
+    applied,
+  )
+  for (const members of [
+    await redis.smembers(set),
+    await redis.zrange(zset, '0', '-1'),
+    await redis.hkeys(hash),
+  ])
+    assert.deepEqual(members.toSorted(), applied.toSorted())
+  const ids = new Set(applied.map(Number))
+  assert.deepEqual(
+    acknowledged.filter((id) => !ids.has(id)),
+    [],
+  )
+}
+
 export class UpgradeLoad {
   readonly keys: number[] = []
   readonly rows: number[] = []
+  /** Empty if the previous release has no scripts. */
+  readonly scripts: number[] = []
   /** Writes that were refused, or whose outcome is unknown. Expected while the node restarts. */
   failures = 0
   #lastError: unknown = null
   readonly #done: Promise<unknown>
   #isStopped = false
 
-  constructor({ ports }: UpgradeNode) {
+  constructor({ ports }: UpgradeNode, hasScripts: boolean) {
     const redis = new Redis({
       host: '127.0.0.1',
       port: ports.redis,
@@ -77,8 +106,14 @@ export class UpgradeLoad {
       channelOptions,
     })
     this.#done = Promise.all([
-      // APPEND shows a write that was applied twice, too.
-      this.#write(this.keys, (id) => redis.append(`key:${id}`, `${id};`)).then(() => redis.disconnect()),
+      Promise.all([
+        // APPEND shows a write that was applied twice, too.
+        this.#write(this.keys, (id) => redis.append(`key:${id}`, `${id};`)),
+        hasScripts &&
+          this.#write(this.scripts, (id) =>
+            redis.eval(ADD_TO_AGGREGATES, AGGREGATES.length, ...AGGREGATES, id),
+          ),
+      ]).then(() => redis.disconnect()),
       this.#write(this.rows, (id) =>
         succeeded(milvus.insert({ collection_name: COLLECTION, data: [{ id, vector: [id, 1] }] })),
       ).then(() => milvus.closeConnection()),
@@ -107,6 +142,7 @@ export class UpgradeLoad {
       values,
       this.keys.map((id) => `${id};`),
     )
+    if (this.scripts.length > 0) await verifyAggregates(redis, this.scripts)
     for (let from = 0; from < this.rows.length; from += QUERY_ROWS) {
       const ids = this.rows.slice(from, from + QUERY_ROWS)
       const query = {
