@@ -4,6 +4,7 @@ import { test } from 'node:test'
 import type { ClientReply } from '../../../sim/cluster/redis-client.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 import { beginStory, type Story } from '../../../sim/cluster/story.ts'
+import { CLUSTER_VERSION_MAX as NEWEST } from '../../base/format-versions.ts'
 import { kvCommands } from '../../kv/command-table.ts'
 import type { NodeOptions } from '../node-options.ts'
 
@@ -61,7 +62,7 @@ test('the version rises only when no member is older, unreachable or held', asyn
   assert.deepEqual(await settledVersions(story), [1, 1, 1])
   assert.deepEqual(blockers(), ['n1 has a hold', 'n2 has a hold'])
   await call(story, n3, 'HOLDFAST.UPGRADE RELEASE')
-  assert.deepEqual(await settledVersions(story), [3, 3, 3])
+  assert.deepEqual(await settledVersions(story), [NEWEST, NEWEST, NEWEST])
 })
 
 test('a joining node is refused if it is too old, and otherwise serves at the cluster version at once', async () => {
@@ -69,9 +70,12 @@ test('a joining node is refused if it is too old, and otherwise serves at the cl
   n3.crash('reset', true)
   n3.wipe([{ host: 'n1', port: 7400 }])
   await restart(story, n3, {}, 1)
-  assert.match(String(n3.startFailure), /at version 3, but node n3 supports only cluster versions up to 1/)
+  assert.match(
+    String(n3.startFailure),
+    new RegExp(`at version ${NEWEST}, but node n3 supports only cluster versions up to 1`),
+  )
   await restart(story, n3, {})
-  assert.equal(n3.running?.status().upgrade?.clusterVersion, 3)
+  assert.equal(n3.running?.status().upgrade?.clusterVersion, NEWEST)
 })
 
 test('a command above the cluster version is refused, and so is its whole transaction', async (t) => {
