@@ -67,6 +67,7 @@ export const ALERT_SCENARIOS: readonly AlertScenario[] = [
     good: 0,
     bad: 1,
   },
+  { alert: 'HoldfastPasswordMissing', metric: 'holdfast_password_missing', labels: {}, good: 0, bad: 1 },
   { alert: 'HoldfastBackupFailed', metric: 'holdfast_backup_failed', labels: {}, good: 0, bad: 1 },
   {
     alert: 'HoldfastSnapshotStoreFailing',

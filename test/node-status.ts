@@ -5,6 +5,7 @@ import { createSimRandom } from '../sim/world/random.ts'
 import { createScheduler } from '../sim/world/scheduler.ts'
 import { makeGroupId, makeNodeId, makeReplicaId } from '../src/base/ids.ts'
 import { makeLogIndex, makeTerm } from '../src/base/log-entry.ts'
+import { missingPasswordMetric } from '../src/server/access/missing-password.ts'
 import { snapshotMetrics } from '../src/server/collections/snapshots/snapshot-metrics.ts'
 import { createMeasurements, type Measurements } from '../src/server/monitoring/measurements.ts'
 import { NodeMonitor } from '../src/server/monitoring/node-monitor.ts'
@@ -109,7 +110,10 @@ export function nodeWith(
     measurements,
     status.nodeId,
     () => status,
-    () => snapshotMetrics(NO_SNAPSHOTS, { stalledMs: 0, isGcFailing: false }, 0),
+    () => [
+      ...snapshotMetrics(NO_SNAPSHOTS, { stalledMs: 0, isGcFailing: false }, 0),
+      missingPasswordMetric(false),
+    ],
   )
   return { status: () => status, metrics: () => monitor.metrics(), health: () => monitor.health() }
 }

@@ -58,6 +58,7 @@ const SWEEPS = [
 ]
 
 const SCENARIOS = [
+  'test/integration/access-warnings.test.ts',
   'test/integration/alerts.test.ts',
   'test/integration/backup-fallback.test.ts',
   'test/integration/bad-input.test.ts',

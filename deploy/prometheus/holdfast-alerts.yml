@@ -45,6 +45,16 @@ groups:
             loss.
           action: Fix the cause shown by `/healthz?format=json`, then send `RESUME`. If that fails, replace
             the node, using an empty data directory.
+      - alert: HoldfastPasswordMissing
+        expr: holdfast_password_missing > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The node has users but no password, so a client that does not log in is an administrator
+          description: Any client that reaches this node can bypass the permissions of the users, and change
+            them.
+          action: Restart the node with `password-file`. Until then, `CONFIG SET requirepass` protects new
+            connections.
       - alert: HoldfastBackupFailed
         expr: holdfast_backup_failed > 0
         labels:

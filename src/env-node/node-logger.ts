@@ -68,6 +68,6 @@ function wrap(logger: Pino): Logger {
     info: (message, fields) => logger.info(fields ?? {}, message),
     warning: (message, fields) => logger.warn(fields ?? {}, message),
     error: (message, fields) => logger.error(fields ?? {}, message),
-    with: (fields) => wrap(logger.child(fields)),
+    with: (fields, level) => wrap(logger.child(fields, level === undefined ? undefined : { level })),
   }
 }

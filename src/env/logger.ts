@@ -6,8 +6,8 @@ export interface Logger {
   info(message: string, fields?: LogFields): void
   warning(message: string, fields?: LogFields): void
   error(message: string, fields?: LogFields): void
-  /** A logger that adds `fields` to each of its lines. */
-  with(fields: LogFields): Logger
+  /** A logger that adds `fields` to each of its lines. `level` replaces the configured minimum level. */
+  with(fields: LogFields, level?: 'info'): Logger
 }
 
 /** The field for text that may contain user data, such as a script's output. Support bundles omit it. */

@@ -22,7 +22,7 @@ export type OpenOptions = {
   readonly password?: string | undefined
   /** Server options by name, for example `{ 'max-memory': '512MiB' }`. */
   readonly settings?: Readonly<Record<string, string | number | boolean | undefined>>
-  /** Receives log entries from the `log-level` setting (default `warning`) up. Default: standard error. */
+  /** Receives log entries from the `log-level` setting (default `warning`) up, and all audit events. Default: standard error. */
   readonly onLog?: (entry: LogEntry) => void
 }
 

@@ -129,6 +129,7 @@ async function start(
   const node = await startNode(restrict(composed.world, listeners), {
     ...options,
     isStandalone: !listeners.peer,
+    hasClientPorts: listeners.redis || listeners.milvus || listeners.http,
     failsOnCorruption: host.failsOnCorruption === true,
     diagnose: (request) => diagnostics.run(request),
   })

@@ -115,6 +115,8 @@ export type NodeOptions = {
   readonly defaultNodeId?: NodeId
   /** The node has no peer listener, so it refuses the data directory of a cluster member. */
   readonly isStandalone?: boolean
+  /** False for an embedded node that only its host application can call. Default: true. */
+  readonly hasClientPorts?: boolean
   /** The only member of a cluster fails on corruption that it cannot repair, instead of serving what is left. */
   readonly failsOnCorruption?: boolean
   readonly roles: readonly Role[]

@@ -17,6 +17,7 @@ import type { Membership } from '../raft/membership.ts'
 import type { Transport } from '../replica/transport/transport.ts'
 import type { Identity } from '../storage/identity.ts'
 import type { SharedLog } from '../storage/log/shared-log.ts'
+import { isPasswordMissing, missingPasswordMetric } from './access/missing-password.ts'
 import type { BackupService } from './backup/backup-service.ts'
 import type { FrozenStates } from './backup/frozen-states.ts'
 import { watchSoleCorruption } from './backup/sole-corruption.ts'
@@ -108,7 +109,10 @@ export class NodeParts implements RunningNode {
       world.measurements,
       this.nodeId,
       () => this.status(),
-      () => node.snapshots?.metrics() ?? [],
+      () => [
+        ...(node.snapshots?.metrics() ?? []),
+        missingPasswordMetric(isPasswordMissing(node.access, options)),
+      ],
     )
     this.#frozen = wireFrozenStates(node)
     this.#backups = wireBackups(node, this.#frozen)
@@ -220,6 +224,8 @@ export class NodeParts implements RunningNode {
     this.#node.refreshUsers()
     host.start()
     this.#monitor.start()
+    this.#reportMissingPassword()
+    this.access.subscribe(() => this.#reportMissingPassword())
     if (this.#node.options.failsOnCorruption === true)
       this.#corruptionWatch = watchSoleCorruption(this.#node, () => this.status().storage)
     // Also after a crash between founding the groups and the first entry.
@@ -289,6 +295,11 @@ export class NodeParts implements RunningNode {
 
   openKeySession(): KeySession {
     return this.#redis.service.openKeySession()
+  }
+
+  /** Raises the alert as soon as the users are known, so that `doctor` cannot miss it right after a start. */
+  #reportMissingPassword(): void {
+    if (isPasswordMissing(this.access, this.#node.options)) this.#monitor.poll()
   }
 
   metrics(): readonly Metric[] {

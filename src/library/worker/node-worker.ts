@@ -78,6 +78,6 @@ function createLogger(lowest: LogEntry['level'], bound: LogFields): Logger {
     info: at('info'),
     warning: at('warning'),
     error: at('error'),
-    with: (fields) => createLogger(lowest, { ...bound, ...fields }),
+    with: (fields, level) => createLogger(level ?? lowest, { ...bound, ...fields }),
   }
 }

@@ -32,7 +32,7 @@ export class RecentLog {
       info: recording('info'),
       warning: recording('warning'),
       error: recording('error'),
-      with: (fields) => this.wrap(logger.with(fields), { ...bound, ...fields }),
+      with: (fields, level) => this.wrap(logger.with(fields, level), { ...bound, ...fields }),
     }
   }
 }

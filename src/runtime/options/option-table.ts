@@ -471,7 +471,7 @@ export const OPTIONS = {
   'log-level': option({
     kind: choiceKind(LOG_LEVELS, { warn: 'warning' }),
     default: 'info',
-    summary: 'Minimum log level',
+    summary: 'Minimum log level; audit events are written at every level',
     section: 'Process',
   }),
   'log-format': option({

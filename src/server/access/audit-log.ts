@@ -1,5 +1,5 @@
 /**
- * Writes logins, denials and administrative actions to the node's log.
+ * Writes logins, denials and administrative actions to the node's log, whatever its level.
  *
  * Within a window, repeats of an event are counted instead of written. Each category has its own budget, so that a flood
  * of failed logins cannot hide an administrator's actions. Committed changes of users are always written.
@@ -28,7 +28,7 @@ export class AuditLog {
 
   constructor(clock: Clock, logger: Logger) {
     this.#clock = clock
-    this.#logger = logger
+    this.#logger = logger.with({}, 'info')
   }
 
   record(category: AuditCategory, event: AuditEvent): void {

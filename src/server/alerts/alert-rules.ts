@@ -79,6 +79,19 @@ const RULE_TABLE: readonly AlertRule[] = [
       'Fix the cause shown by `/healthz?format=json`, then send `RESUME`. If that fails, replace the node, using an empty data directory.',
   },
   {
+    name: 'HoldfastPasswordMissing',
+    severity: 'warning',
+    value: { kind: 'metric', metric: 'holdfast_password_missing' },
+    fires: 'above',
+    threshold: 0,
+    clearsAt: 0,
+    forMs: 0,
+    summary: 'The node has users but no password, so a client that does not log in is an administrator',
+    meaning: 'Any client that reaches this node can bypass the permissions of the users, and change them.',
+    action:
+      'Restart the node with `password-file`. Until then, `CONFIG SET requirepass` protects new connections.',
+  },
+  {
     name: 'HoldfastBackupFailed',
     severity: 'warning',
     value: { kind: 'metric', metric: 'holdfast_backup_failed' },

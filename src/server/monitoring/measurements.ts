@@ -37,6 +37,6 @@ export function countingLogger(logger: Logger, errors: ErrorCounts): Logger {
       count(fields)
       logger.error(message, fields)
     },
-    with: (fields) => countingLogger(logger.with(fields), errors),
+    with: (fields, level) => countingLogger(logger.with(fields, level), errors),
   }
 }

@@ -23,7 +23,7 @@ export class NodeMonitor {
   readonly #clock: Clock
   readonly #measurements: Measurements
   readonly #processMetrics: () => readonly Metric[]
-  readonly #snapshotMetrics: () => readonly Metric[]
+  readonly #serviceMetrics: () => readonly Metric[]
   readonly #status: () => NodeStatus
   readonly #health: HealthHistory
   readonly #alerts: AlertMonitor
@@ -35,13 +35,13 @@ export class NodeMonitor {
     measurements: Measurements,
     nodeId: string,
     status: () => NodeStatus,
-    snapshotMetrics: () => readonly Metric[],
+    serviceMetrics: () => readonly Metric[],
   ) {
     this.#clock = world.clock
     this.#measurements = measurements
     this.#processMetrics = options.processMetrics ?? (() => [])
     this.#status = status
-    this.#snapshotMetrics = snapshotMetrics
+    this.#serviceMetrics = serviceMetrics
     this.#health = new HealthHistory(world.clock)
     this.#alerts = new AlertMonitor(
       world.clock,
@@ -52,15 +52,20 @@ export class NodeMonitor {
   }
 
   start(): void {
-    this.#timer = startPeriodicTask(this.#clock, POLL_MS, () => {
-      const status = this.#status()
-      this.#health.date(healthOf(status))
-      this.#alerts.look(this.#readings(status))
-    })
+    this.#timer = startPeriodicTask(this.#clock, POLL_MS, () => this.poll())
+  }
+
+  /** Evaluates health and alerts now. Does nothing unless the monitor is running. */
+  poll(): void {
+    if (this.#timer === null) return
+    const status = this.#status()
+    this.#health.date(healthOf(status))
+    this.#alerts.look(this.#readings(status))
   }
 
   stop(): void {
     this.#timer?.cancel()
+    this.#timer = null
     this.#alerts.stop()
   }
 
@@ -79,7 +84,7 @@ export class NodeMonitor {
   #readings(status: NodeStatus): readonly Metric[] {
     return [
       ...nodeMetrics(status),
-      ...this.#snapshotMetrics(),
+      ...this.#serviceMetrics(),
       ...measuredMetrics(this.#measurements),
       ...this.#processMetrics(),
     ]

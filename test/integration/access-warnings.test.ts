@@ -1,0 +1,56 @@
+/** What a node reports about access control whatever its configuration: audit events, and users without a password. */
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { Redis } from 'ioredis'
+import { type LogEntry, open } from '../../src/index.ts'
+import { withRedis } from '../fixtures/clients.ts'
+import { runHoldfast, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
+
+const PASSWORD = 'root-secret'
+const ADD_USER = ['SETUSER', 'app', 'on', '>app-secret']
+const MISSING = /has users but no password/
+
+test('a server audits at any log level, and reports users without a password', async (t) => {
+  const directory = join(await temporaryDirectory(t), 'node')
+  const doctor = async (environment = {}): Promise<string> =>
+    (await runHoldfast(t, ['doctor', '--data-dir', directory], { environment })).out
+
+  const guarded = await startNodeProcess(t, directory, ['--password', PASSWORD, '--log-level', 'error'])
+  await withRedis(
+    directory,
+    { password: PASSWORD },
+    async (redis) => void (await redis.call('ACL', ADD_USER)),
+  )
+  await guarded.waitForOutput(/"action":"ACL SETUSER".*"message":"audit"/, 'err')
+  assert.doesNotMatch(await doctor({ HOLDFAST_PASSWORD: PASSWORD }), MISSING)
+  guarded.kill('SIGTERM')
+  await guarded.exited
+  assert.doesNotMatch(guarded.err(), /"level":"info"(?!.*"message":"audit")/)
+
+  const exposed = await startNodeProcess(t, directory)
+  assert.match(await doctor(), /has users but no password.*HoldfastPasswordMissing/s)
+  await exposed.waitForOutput(/"level":"warning".*has users but no password/, 'err')
+  await withRedis(directory, {}, async (redis) => void (await redis.config('SET', 'requirepass', PASSWORD)))
+  await exposed.waitForOutput(/alert resolved: The node has users but no password/, 'err')
+})
+
+test('the library audits at its default log level, and warns of a missing password only if it listens', async (t) => {
+  const dataDir = join(await temporaryDirectory(t), 'node')
+  const entries: LogEntry[] = []
+  const options = { dataDir, onLog: (entry: LogEntry) => void entries.push(entry) }
+  const isWarned = (): boolean => entries.some(({ message }) => MISSING.test(message))
+  {
+    await using db = await open({ ...options, listen: { redis: 0 } })
+    const redis = new Redis({ ...db.endpoints.redis, retryStrategy: () => null })
+    await redis.call('ACL', ADD_USER).finally(() => redis.disconnect())
+  }
+  assert(entries.some(({ message, fields }) => message === 'audit' && fields['action'] === 'ACL SETUSER'))
+  assert(isWarned())
+
+  entries.length = 0
+  await using db = await open(options)
+  await db.collections.create('docs', { dimension: 2 })
+  assert(entries.some(({ fields }) => fields['action'] === 'CreateCollection'))
+  assert(!isWarned())
+})
