@@ -65,7 +65,7 @@ test('state-3: the hold, placement, pins, snapshots and export remain usable', a
   assert.match(await cli('upgrade release'), new RegExp(`^cluster version ${CLUSTER_VERSION_MAX}$`, 'm'))
   await checkState(data)
   assert.match(await cli('cluster show'), /3 +fixture +3001 +0-3000\n/)
-  assert.match(await cli('status'), /resume-balancing/)
+  assert.equal(JSON.parse(await cli('cluster show --json')).isBalancingPaused, true)
   assert.match(await cli('snapshot drop notes pinned --database tenant', 1), /pin/)
 
   const [directory = ''] = globSync('snapshots/*/1', { cwd: data })

@@ -119,7 +119,9 @@ async function upgradeAndRollBack(t: TestContext, previous: PreviousRelease): Pr
   await cluster.restart(n1, 'SIGTERM', 'current')
   assert.match(await n1.cli('upgrade', 'hold'), /n1 has a hold/)
   for (const node of [n2, n3]) await cluster.restart(node, 'SIGTERM', 'current')
-  await untilBlockedBy(n3, 'n1 has a hold')
+  // Release 0.1 has no stored holds.
+  const holders = previous.clusterVersion === 1 ? [n1] : cluster.nodes
+  await untilBlockedBy(n3, holders.map(({ id }) => `${id} has a hold`).join())
   await cluster.restart(n1, 'SIGKILL', 'previous')
   for (const node of [n2, n3]) await cluster.restart(node, 'SIGTERM', 'previous')
 
