@@ -3,7 +3,7 @@ import { readPiece } from '../../read-piece.ts'
 import { memberValue } from '../../record.ts'
 import { garbagePageKey, memberPrefix, pageKey } from '../../record-keys.ts'
 import type { KvTransaction } from '../../transaction.ts'
-import { decodeNode, pageOf } from './pages.ts'
+import { TreeNode } from './packed-node.ts'
 
 export type GarbagePage = { readonly slot: number; readonly version: number; readonly page: number }
 
@@ -24,8 +24,10 @@ export function collectPages(transaction: KvTransaction, garbage: readonly Garba
     transaction.write(slot, recordKey, null, stored)
     const bytes = memberValue(stored)
     const isLeaf = bytes.charCodeAt(0) === 0
-    for (const reference of isLeaf ? [] : decodeNode(bytes).items)
-      transaction.write(slot, garbagePageKey(slot, version, pageOf(reference)), '', null)
+    if (isLeaf) continue
+    const branch = new TreeNode(bytes)
+    for (let index = 0; index < branch.length; index++)
+      transaction.write(slot, garbagePageKey(slot, version, branch.pageOf(index)), '', null)
   }
   return true
 }

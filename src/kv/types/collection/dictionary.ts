@@ -16,13 +16,15 @@ import { COLLECTIONS_VERSION, type CollectionKey } from './collection-key.ts'
 import { loaded, requireReads } from './control-flow.ts'
 import { checkElementCount } from './limits.ts'
 import { type Member, type MemberIndex, memberOf, readWindow } from './member-index.ts'
-import { findPacked, packOne, unpack } from './packing.ts'
+import { findPair, itemAt, longestItem, packOne, skipPacked, unpack } from './packing.ts'
 import { drawRanks, makeDraw } from './random.ts'
 
 const INLINE_FIELDS_MAX = 128
 const INLINE_BYTES_MAX = 4_096
 /** With fields and values up to this length, the byte limit does not apply: Redis keeps their order too. */
 const SHORT_BYTES_MAX = 64
+/** A command with more lookups and edits than this unpacks the inline fields, so that its cost stays linear. */
+const PACKED_SEARCHES_MAX = 16
 /** Up to this many member records are answered in the order of their fields. */
 const SORTED_FIELDS_MAX = 512
 /** A sample is drawn from a window that is this much larger, which evens out the gaps between hashes. */
@@ -37,6 +39,9 @@ export class Dictionary {
   readonly index: MemberIndex | null
   readonly #records = new Map<ByteString, Change>()
   readonly #written = new Set<ByteString>()
+  /** The inline fields, edited in place until they are unpacked. */
+  #packed: ByteString
+  #searches = 0
   #unpacked: Map<ByteString, ByteString> | null = null
   #count: number
 
@@ -47,6 +52,7 @@ export class Dictionary {
       ? { prefix: key.prefix(), end: memberPrefix(slot, key.version() + 1), slot }
       : null
     this.#count = key.stored?.count ?? 0
+    this.#packed = key.stored?.body ?? ''
   }
 
   get count(): number {
@@ -70,27 +76,22 @@ export class Dictionary {
       const { after } = loaded(this.#peek(field))
       return after === null ? null : memberValue(after)
     }
-    return this.#unpacked === null
-      ? findPacked(this.key.stored?.body ?? '', field)
-      : (this.#unpacked.get(field) ?? null)
+    if (!this.#staysPacked()) return this.#inline().get(field) ?? null
+    const at = findPair(this.#packed, field)
+    return at === -1 ? null : itemAt(this.#packed, skipPacked(this.#packed, at))
   }
 
   /** The members of `fields` that exist. */
   filter(fields: readonly ByteString[], isPresent: boolean = true): ByteString[] {
-    if (this.index === null) this.#inline()
-    else this.prefetch(fields)
+    this.prefetch(fields)
     return fields.filter((field) => (this.get(field) !== null) === isPresent)
   }
 
   /** Sets a field, or deletes it if `value` is null. Returns whether it existed. */
   put(field: ByteString, value: ByteString | null): boolean {
     let existed: boolean
-    if (this.index === null) {
-      const fields = this.#inline()
-      existed = fields.has(field)
-      if (value === null) fields.delete(field)
-      else fields.set(field, value)
-    } else {
+    if (this.index === null) existed = this.#putInline(field, value)
+    else {
       const record = loaded(this.#peek(field))
       existed = record.after !== null
       record.after = value === null ? null : makeMember(value)
@@ -179,6 +180,10 @@ export class Dictionary {
   #packInline(): ByteString | null {
     if (this.#count > INLINE_FIELDS_MAX || this.key.transaction.machineVersion < COLLECTIONS_VERSION)
       return null
+    if (this.#unpacked === null) {
+      const packed = this.#packed
+      return packed.length <= INLINE_BYTES_MAX || longestItem(packed) <= SHORT_BYTES_MAX ? packed : null
+    }
     let body = ''
     let isShort = true
     for (const [field, value] of this.#inline()) {
@@ -189,9 +194,33 @@ export class Dictionary {
     return body
   }
 
+  #putInline(field: ByteString, value: ByteString | null): boolean {
+    // A large value leaves the record, and searching past it would copy it.
+    if (field.length + (value?.length ?? 0) > INLINE_BYTES_MAX || !this.#staysPacked()) {
+      const fields = this.#inline()
+      const existed = fields.has(field)
+      if (value === null) fields.delete(field)
+      else fields.set(field, value)
+      return existed
+    }
+    const packed = this.#packed
+    const at = findPair(packed, field)
+    const pair = value === null ? '' : packOne(field) + packOne(value)
+    this.#packed =
+      at === -1
+        ? packed + pair
+        : packed.slice(0, at) + pair + packed.slice(skipPacked(packed, skipPacked(packed, at)))
+    return at !== -1
+  }
+
+  #staysPacked(): boolean {
+    this.#searches += 1
+    return this.#unpacked === null && this.#searches <= PACKED_SEARCHES_MAX
+  }
+
   #inline(): Map<ByteString, ByteString> {
     if (this.#unpacked !== null) return this.#unpacked
-    const items = unpack(this.key.stored?.body ?? '')
+    const items = unpack(this.#packed)
     this.#unpacked = new Map()
     for (let at = 0; at < items.length; at += 2)
       this.#unpacked.set(items[at] as ByteString, items[at + 1] as ByteString)

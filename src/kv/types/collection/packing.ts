@@ -3,7 +3,8 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
 import { readU32, u32Bytes } from '../../record-keys.ts'
 
-const LONG = 0xff
+export const LONG = 0xff
+export const LONG_PREFIX_BYTES = 5
 
 export function packOne(item: ByteString): ByteString {
   return (item.length < LONG ? String.fromCharCode(item.length) : `\xff${u32Bytes(item.length)}`) + item
@@ -37,18 +38,32 @@ export function packedLength(items: readonly ByteString[]): number {
   return bytes
 }
 
-/** The item after `key` in a sequence of pairs, without unpacking the others; null if the key is absent. */
-export function findPacked(bytes: ByteString, key: ByteString): ByteString | null {
-  let isFound = false
-  for (let at = 0, isKey = true; at < bytes.length; isKey = !isKey) {
-    let length = bytes.charCodeAt(at++)
-    if (length === LONG) {
-      length = readU32(bytes, at)
-      at += 4
-    }
-    if (isFound) return bytes.slice(at, at + length)
-    isFound = isKey && length === key.length && bytes.startsWith(key, at)
-    at += length
+/** The offset of the item after the one at `at`. */
+export function skipPacked(bytes: ByteString, at: number): number {
+  const length = bytes.charCodeAt(at)
+  return length === LONG ? at + LONG_PREFIX_BYTES + readU32(bytes, at + 1) : at + 1 + length
+}
+
+export function itemAt(bytes: ByteString, at: number): ByteString {
+  return bytes.slice(at + (bytes.charCodeAt(at) === LONG ? LONG_PREFIX_BYTES : 1), skipPacked(bytes, at))
+}
+
+/** The offset of `key` in a sequence of pairs, or -1. */
+export function findPair(bytes: ByteString, key: ByteString): number {
+  const prefixBytes = key.length < LONG ? 1 : LONG_PREFIX_BYTES
+  for (let at = 0; at < bytes.length; ) {
+    const valueAt = skipPacked(bytes, at)
+    if (valueAt - at === prefixBytes + key.length && bytes.startsWith(key, at + prefixBytes)) return at
+    at = skipPacked(bytes, valueAt)
   }
-  return null
+  return -1
+}
+
+export function longestItem(bytes: ByteString): number {
+  let longest = 0
+  for (let at = 0; at < bytes.length; at = skipPacked(bytes, at)) {
+    const length = bytes.charCodeAt(at)
+    longest = Math.max(longest, length === LONG ? readU32(bytes, at + 1) : length)
+  }
+  return longest
 }

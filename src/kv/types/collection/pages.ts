@@ -5,43 +5,15 @@
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
 import { makeMember, memberValue } from '../../record.ts'
-import { garbagePageKey, pageKey, readU32, readU64, u32Bytes, u64Bytes } from '../../record-keys.ts'
+import { garbagePageKey, pageKey, readU64, u64Bytes } from '../../record-keys.ts'
 import type { CollectionKey } from './collection-key.ts'
 import { loaded, requireReads } from './control-flow.ts'
-import { pack, unpack } from './packing.ts'
-
-/** A leaf (height 0) holds elements. A branch holds one reference per child. */
-export type TreeNode = { readonly height: number; items: ByteString[] }
+import { TreeNode } from './packed-node.ts'
 
 type Page = {
-  readonly node: TreeNode
+  node: TreeNode
   readonly stored: ByteString | null
   state: 'clean' | 'dirty' | 'freed'
-}
-
-export function encodeNode({ height, items }: TreeNode): ByteString {
-  return String.fromCharCode(height) + pack(items)
-}
-
-export function decodeNode(bytes: ByteString): TreeNode {
-  return { height: bytes.charCodeAt(0), items: unpack(bytes, 1) }
-}
-
-/** `count`: the elements in the subtree. `separator`: a lower bound of these elements in an ordered tree. */
-export function makeReference(page: number, count: number, separator: ByteString): ByteString {
-  return u64Bytes(page) + u32Bytes(count) + separator
-}
-
-export function pageOf(reference: ByteString): number {
-  return readU64(reference, 0)
-}
-
-export function countOf(reference: ByteString): number {
-  return readU32(reference, 8)
-}
-
-export function separatorOf(reference: ByteString): ByteString {
-  return reference.slice(12)
 }
 
 export class Pages {
@@ -72,7 +44,7 @@ export class Pages {
     const stored = this.key.transaction.get(this.recordKey(id))
     if (stored === undefined) return undefined
     assert(stored !== null, 'a tree references a missing page')
-    const node = decodeNode(memberValue(stored))
+    const node = new TreeNode(memberValue(stored))
     this.#pages.set(id, { node, stored, state: 'clean' })
     return node
   }
@@ -94,6 +66,13 @@ export class Pages {
     return node
   }
 
+  /** Gives a loaded page new contents. */
+  replace(id: number, node: TreeNode): void {
+    const page = this.#page(id)
+    page.node = node
+    page.state = 'dirty'
+  }
+
   create(node: TreeNode): number {
     this.#pages.set(this.#nextPage, { node, stored: null, state: 'dirty' })
     return this.#nextPage++
@@ -112,7 +91,8 @@ export class Pages {
       return
     }
     page.state = 'freed'
-    if (page.node.height > 0) for (const reference of page.node.items) this.discard(pageOf(reference))
+    const { node } = page
+    if (node.height > 0) for (let index = 0; index < node.length; index++) this.discard(node.pageOf(index))
   }
 
   /** Writes the changed pages and the key record. */
@@ -120,7 +100,7 @@ export class Pages {
     const { transaction, entry } = this.key
     for (const [id, { node, stored, state }] of this.#pages) {
       if (state === 'clean') continue
-      const value = state === 'freed' ? null : makeMember(encodeNode(node))
+      const value = state === 'freed' ? null : makeMember(node.bytes)
       if (value !== stored) transaction.write(entry.slot, this.recordKey(id), value, stored)
     }
     for (const id of this.#discarded)

@@ -11,21 +11,12 @@ import type { Reply } from '../../reply.ts'
 import { answerInParts, isLongRead, walkKeys } from '../../whole-range.ts'
 import { requireReads } from './control-flow.ts'
 import { checkElementCount, checkSearchLength } from './limits.ts'
-import {
-  countOf,
-  decodeNode,
-  encodeNode,
-  makeReference,
-  type Pages,
-  pageOf,
-  separatorOf,
-  type TreeNode,
-} from './pages.ts'
+import { makeReference, nodeOf, SEPARATOR_AT, TreeNode } from './packed-node.ts'
+import type { Pages } from './pages.ts'
 import {
   childForKey,
   childForRank,
-  countBefore,
-  elementCount,
+  extentOf,
   fitsPage,
   fitsRoot,
   isSparse,
@@ -38,6 +29,7 @@ import {
 /** Ranks from `from` up to, but not including, `to`. */
 export type RankRange = { readonly from: number; readonly to: number }
 
+const EMPTY_LEAF = '\x00'
 const FIRST_SEARCH_ELEMENTS = 16
 /** What a reply needs for an element in addition to its bytes. */
 const ELEMENT_OVERHEAD_BYTES = 32
@@ -51,11 +43,11 @@ export class Tree {
   constructor(pages: Pages, root: ByteString | null, order: 'ordered' | 'positional') {
     this.#pages = pages
     this.#isOrdered = order === 'ordered'
-    this.#root = root === null ? { height: 0, items: [] } : decodeNode(root)
+    this.#root = new TreeNode(root ?? EMPTY_LEAF)
   }
 
   get count(): number {
-    return elementCount(this.#root)
+    return this.#root.count
   }
 
   get isInline(): boolean {
@@ -63,7 +55,7 @@ export class Tree {
   }
 
   encode(): ByteString {
-    return encodeNode(this.#root)
+    return this.#root.bytes
   }
 
   /** The element at a rank, which must exist. */
@@ -71,11 +63,11 @@ export class Tree {
     let node = this.#root
     let rest = rank
     while (node.height > 0) {
-      const [index, within] = childForRank(node.items, rest)
-      node = this.#pages.load(pageOf(node.items[index] as ByteString))
+      const [index, within] = childForRank(node, rest)
+      node = this.#pages.load(node.pageOf(index))
       rest = within
     }
-    return node.items[rest] as ByteString
+    return node.item(rest)
   }
 
   /** The elements at several ranks, with one fetch per level. */
@@ -83,8 +75,8 @@ export class Tree {
     for (const rank of ranks) {
       let node: TreeNode | undefined = this.#root
       for (let rest = rank; node !== undefined && node.height > 0; ) {
-        const [index, within] = childForRank(node.items, rest)
-        node = this.#pages.peek(pageOf(node.items[index] as ByteString))
+        const [index, within] = childForRank(node, rest)
+        node = this.#pages.peek(node.pageOf(index))
         rest = within
       }
     }
@@ -97,20 +89,28 @@ export class Tree {
     let node = this.#root
     let rank = 0
     while (node.height > 0) {
-      const index = childForKey(node.items, key)
-      rank += countBefore(node.items, index)
-      node = this.#pages.load(pageOf(node.items[index] as ByteString))
+      const index = childForKey(node, key)
+      rank += node.countBefore(index)
+      node = this.#pages.load(node.pageOf(index))
     }
-    return rank + lowerBound(node.items, key)
+    return rank + lowerBound(node, key)
   }
 
   /** The element that starts with `key`. No key of the tree may be a prefix of another. */
   find(key: ByteString): ByteString | null {
     let node = this.#root
-    while (node.height > 0)
-      node = this.#pages.load(pageOf(node.items[childForKey(node.items, key)] as ByteString))
-    const item = node.items[lowerBound(node.items, key)]
+    while (node.height > 0) node = this.#pages.load(node.pageOf(childForKey(node, key)))
+    const index = lowerBound(node, key)
+    const item = index < node.length ? node.item(index) : null
     return item?.startsWith(key) === true ? item : null
+  }
+
+  /** The element of an inline tree whose bytes from `skip` on equal `suffix`. */
+  findInline(skip: number, suffix: ByteString): ByteString | null {
+    const root = this.#root
+    for (let index = 0; index < root.length; index++)
+      if (root.compare(index, skip, suffix) === 0) return root.item(index)
+    return null
   }
 
   /** Loads the leaves of many keys, with one fetch per level. */
@@ -125,7 +125,7 @@ export class Tree {
     for (const key of keys) {
       let node: TreeNode | undefined = this.#root
       while (node !== undefined && node.height > 0)
-        node = this.#pages.peek(pageOf(node.items[childForKey(node.items, key)] as ByteString))
+        node = this.#pages.peek(node.pageOf(childForKey(node, key)))
     }
   }
 
@@ -168,8 +168,8 @@ export class Tree {
     const items: Item[] = []
     let skip = skipped
     const take = (stored: ByteString | null): number => {
-      const leaf = decodeNode(memberValue(stored as ByteString))
-      const wanted = leaf.items.slice(skip, skip + to - from - items.length)
+      const leaf = new TreeNode(memberValue(stored as ByteString))
+      const wanted = leaf.items(skip, skip + to - from - items.length)
       skip = 0
       for (const item of wanted) items.push(convert(item))
       return (stored as ByteString).length + wanted.length * ELEMENT_OVERHEAD_BYTES
@@ -180,8 +180,9 @@ export class Tree {
 
   /** Builds an empty tree bottom-up, from items in their final order. */
   fill(items: readonly ByteString[]): void {
-    this.#root = { height: 0, items: [...items] }
-    while (!fitsRoot(this.#root)) this.#raiseRoot(packNodes(this.#root))
+    let [height, level] = [0, items]
+    for (; !fitsRoot(extentOf(height, level)); height++) level = this.#store(packNodes(height, level))
+    this.#root = nodeOf(height, level)
   }
 
   /** Inserts into a positional tree. */
@@ -203,9 +204,9 @@ export class Tree {
   remove(from: number, to: number): void {
     if (from >= to) return
     this.#remove(this.#root, from, to)
-    if (this.#root.items.length === 0) this.#root = { height: 0, items: [] }
-    while (this.#root.height > 0 && this.#root.items.length === 1) {
-      const id = pageOf(this.#root.items[0] as ByteString)
+    if (this.#root.length === 0) this.#root = new TreeNode(EMPTY_LEAF)
+    while (this.#root.height > 0 && this.#root.length === 1) {
+      const id = this.#root.pageOf(0)
       const child = this.#pages.load(id)
       if (!fitsRoot(child)) return
       this.#pages.free(id)
@@ -221,11 +222,15 @@ export class Tree {
 
   #slice(from: number, to: number): ByteString[] {
     if (from >= to) return []
-    if (this.isInline) return this.#root.items.slice(from, to)
+    if (this.isInline) return this.#root.items(from, to)
     const { leaves, skipped } = this.#leaves(from, to)
     const items: ByteString[] = []
-    for (const leaf of this.#pages.loadAll(leaves)) for (const item of leaf.items) items.push(item)
-    return items.slice(skipped, skipped + to - from)
+    let skip = skipped
+    for (const leaf of this.#pages.loadAll(leaves)) {
+      for (const item of leaf.items(skip, skip + to - from - items.length)) items.push(item)
+      skip = 0
+    }
+    return items
   }
 
   /** The leaf pages of a range, and the number of elements before the range in the first one. Loads only branches. */
@@ -235,12 +240,11 @@ export class Tree {
     for (let height = this.#root.height; ; height--) {
       const ids: number[] = []
       let rank = start
-      for (const { items } of level) {
-        for (let index = 0; index < items.length && rank < to; index++) {
-          const reference = items[index] as ByteString
-          rank += countOf(reference)
+      for (const branch of level) {
+        for (let index = 0; index < branch.length && rank < to; index++) {
+          rank += branch.countOf(index)
           if (rank <= from) start = rank
-          else ids.push(pageOf(reference))
+          else ids.push(branch.pageOf(index))
         }
       }
       if (height === 1) return { leaves: ids, skipped: from - start }
@@ -251,88 +255,89 @@ export class Tree {
   /** Places an item by rank, or by key if `rank` is null. Returns the index of the change in `node`. */
   #put(node: TreeNode, rank: number | null, item: ByteString, replaced: 0 | 1): number {
     if (node.height === 0) {
-      const at = rank ?? lowerBound(node.items, item)
-      node.items.splice(at, replaced, item)
+      const at = rank ?? lowerBound(node, item)
+      node.splice(at, at + replaced, item)
       return at
     }
-    const [index, within] =
-      rank === null ? [childForKey(node.items, item), null] : childForRank(node.items, rank)
-    const reference = node.items[index] as ByteString
-    const id = pageOf(reference)
+    const [index, within] = rank === null ? [childForKey(node, item), null] : childForRank(node, rank)
+    const id = node.pageOf(index)
     const child = this.#pages.change(id)
     const changedAt = this.#put(child, within, item, replaced)
     if (fitsPage(child)) {
-      node.items[index] = makeReference(id, countOf(reference) + 1 - replaced, separatorOf(reference))
+      if (replaced === 0) node.addCount(index, 1)
       return index
     }
     const parts = splitNode(child, changedAt)
     // The part with the old elements keeps the page, so that a large neighbor is not rewritten.
     const kept = parts.at(changedAt === 0 ? -1 : 0) as TreeNode
-    child.items = kept.items
+    this.#pages.replace(id, kept)
     const ids = parts.map((part) => (part === kept ? id : this.#pages.create(part)))
-    node.items.splice(index, 1, ...this.#references(parts, ids, separatorOf(reference)))
+    for (const [at, reference] of this.#references(parts, ids, node.item(index, SEPARATOR_AT)).entries())
+      node.splice(index + at, at === 0 ? index + 1 : index + at, reference)
     return index === 0 ? 0 : index + parts.length - 1
   }
 
   #grow(changedAt: number): void {
-    while (!fitsRoot(this.#root)) this.#raiseRoot(splitNode(this.#root, changedAt))
+    while (!fitsRoot(this.#root))
+      this.#root = nodeOf(this.#root.height + 1, this.#store(splitNode(this.#root, changedAt)))
   }
 
-  #raiseRoot(parts: readonly TreeNode[]): void {
+  /** Creates the pages of a whole level, and returns the references to them. */
+  #store(parts: readonly TreeNode[]): ByteString[] {
     const ids = parts.map((part) => this.#pages.create(part))
-    this.#root = { height: this.#root.height + 1, items: this.#references(parts, ids, '') }
+    return this.#references(parts, ids, '')
   }
 
   #references(parts: readonly TreeNode[], ids: readonly number[], lowest: ByteString): ByteString[] {
     return parts.map((part, index) => {
       const left = parts[index - 1]
       const separator = left === undefined || !this.#isOrdered ? lowest : separatorBetween(left, part)
-      return makeReference(ids[index] as number, elementCount(part), separator)
+      return makeReference(ids[index] as number, part.count, separator)
     })
   }
 
   #remove(node: TreeNode, from: number, to: number): void {
     if (node.height === 0) {
-      node.items.splice(from, to - from)
+      node.splice(from, Math.min(to, node.length), null)
       return
     }
-    const kept: ByteString[] = []
+    // The children that are removed whole are consecutive.
+    let [dropFrom, dropped] = [0, 0]
     let shrunk = -1
-    let start = 0
-    for (const reference of node.items) {
-      const count = countOf(reference)
+    for (let index = 0, start = 0; index < node.length && start < to; index++) {
+      const count = node.countOf(index)
       const low = Math.max(from - start, 0)
       const high = Math.min(to - start, count)
       start += count
-      if (low >= high) kept.push(reference)
-      else if (high - low === count) this.#pages.discard(pageOf(reference))
-      else {
-        this.#remove(this.#pages.change(pageOf(reference)), low, high)
-        shrunk = kept.length
-        kept.push(makeReference(pageOf(reference), count - (high - low), separatorOf(reference)))
+      if (low >= high) continue
+      if (high - low === count) {
+        this.#pages.discard(node.pageOf(index))
+        if (dropped++ === 0) dropFrom = index
+      } else {
+        this.#remove(this.#pages.change(node.pageOf(index)), low, high)
+        node.addCount(index, low - high)
+        shrunk = index - dropped
       }
     }
-    node.items = kept
+    if (dropped > 0) node.splice(dropFrom, dropFrom + dropped, null)
     // A queue empties its outermost pages anyway.
-    if (shrunk > 0 && shrunk < kept.length - 1) this.#mergeIntoLeft(node, shrunk)
+    if (shrunk > 0 && shrunk < node.length - 1) this.#mergeIntoLeft(node, shrunk)
   }
 
   #mergeIntoLeft(parent: TreeNode, index: number): void {
-    const [leftReference, reference] = parent.items.slice(index - 1, index + 1) as [ByteString, ByteString]
-    const node = this.#pages.load(pageOf(reference))
+    const [leftId, id] = [parent.pageOf(index - 1), parent.pageOf(index)]
+    const node = this.#pages.load(id)
     if (!isSparse(node)) return
     // On a miss the command continues, so that one fetch serves all its merges. It then runs again.
-    const left = this.#pages.peek(pageOf(leftReference))
+    const left = this.#pages.peek(leftId)
     if (left === undefined) return
-    const items = [...left.items, ...node.items]
-    if (node.height > 0) {
-      const first = node.items[0] as ByteString
-      items[left.items.length] = makeReference(pageOf(first), countOf(first), separatorOf(reference))
-    }
-    if (!fitsPage({ height: node.height, items })) return
-    this.#pages.change(pageOf(leftReference)).items = items
-    this.#pages.free(pageOf(reference))
-    const count = countOf(leftReference) + countOf(reference)
-    parent.items.splice(index - 1, 2, makeReference(pageOf(leftReference), count, separatorOf(leftReference)))
+    const items = [...left.items(), ...node.items()]
+    if (node.height > 0)
+      items[left.length] = makeReference(node.pageOf(0), node.countOf(0), parent.item(index, SEPARATOR_AT))
+    if (!fitsPage(extentOf(node.height, items))) return
+    this.#pages.replace(leftId, nodeOf(node.height, items))
+    this.#pages.free(id)
+    parent.addCount(index - 1, parent.countOf(index))
+    parent.splice(index, index + 1, null)
   }
 }

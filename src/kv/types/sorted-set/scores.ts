@@ -4,7 +4,7 @@ import { readU32, u32Bytes } from '../../record-keys.ts'
 import type { Reply } from '../../reply.ts'
 import { doubleReply } from '../collection/doubles.ts'
 
-const SCORE_BYTES = 8
+export const SCORE_BYTES = 8
 const SIGN = 0x8000_0000
 const scratch = new DataView(new ArrayBuffer(SCORE_BYTES))
 

@@ -11,7 +11,7 @@ import { loaded, requireReads } from '../collection/control-flow.ts'
 import type { Member, MemberIndex } from '../collection/member-index.ts'
 import { Pages } from '../collection/pages.ts'
 import { type RankRange, Tree } from '../collection/tree.ts'
-import { memberPart, scoreBytes, scoreOf, scorePart } from './scores.ts'
+import { memberPart, SCORE_BYTES, scoreBytes, scoreOf, scorePart } from './scores.ts'
 
 /** The encoded score of a member before the command and now. */
 type Change = { readonly before: ByteString | null; after: ByteString | null }
@@ -24,7 +24,6 @@ export class SortedSet {
   readonly index: MemberIndex | null
   readonly #pages: Pages
   readonly #scores = new Map<ByteString, Change>()
-  #inline: readonly ByteString[] | null = null
 
   constructor(transaction: KvTransaction, entry: KeyEntry, mode?: 'replace') {
     this.key = new CollectionKey(transaction, entry, ValueType.sortedSet, mode)
@@ -126,9 +125,8 @@ export class SortedSet {
       const stored = this.key.transaction.get(memberKey(this.index.prefix, member))
       return typeof stored === 'string' ? memberValue(stored) : stored
     }
-    this.#inline ??= this.elements.slice(0, this.count)
-    const element = this.#inline.find((one) => one.length === member.length + 8 && one.endsWith(member))
-    return element === undefined ? null : scorePart(element)
+    const element = this.elements.findInline(SCORE_BYTES, member)
+    return element === null ? null : scorePart(element)
   }
 }
 
