@@ -4,7 +4,15 @@
  */
 import type { ByteString } from '../../src/base/bytes.ts'
 import { type Clock, sleep } from '../../src/env/clock.ts'
-import type { BackgroundJob, LuaHost, LuaJob, LuaOutcome, LuaRuntime, LuaValue } from '../../src/env/lua.ts'
+import type {
+  BackgroundHost,
+  BackgroundJob,
+  LuaHost,
+  LuaJob,
+  LuaOutcome,
+  LuaRuntime,
+  LuaValue,
+} from '../../src/env/lua.ts'
 import { INLINE_FUEL, LuaEngine } from '../../src/env-node/lua/lua-engine.ts'
 
 /** A job that needs more is treated as endless. */
@@ -23,7 +31,7 @@ export class SimLua implements LuaRuntime {
     return this.#engine.run(job, host, INLINE_FUEL)
   }
 
-  runInBackground(job: LuaJob, host: LuaHost<Promise<LuaValue>>): BackgroundJob {
+  runInBackground(job: LuaJob, host: BackgroundHost): BackgroundJob {
     const stopped = Promise.withResolvers<LuaOutcome>()
     let isStopped = false
     const work = async (): Promise<LuaOutcome> => {

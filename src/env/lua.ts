@@ -58,11 +58,13 @@ export type LuaOutcome =
   /** The interpreter trapped, for example on a stack overflow, and was replaced. */
   | { readonly kind: 'crashed'; readonly reason: string }
 
+/** `call` returns a promise only if it has to wait. */
+export type BackgroundHost = LuaHost<LuaValue | Promise<LuaValue>>
 export type BackgroundJob = { readonly outcome: Promise<LuaOutcome>; stop(): void }
 
 export interface LuaRuntime {
   /** Runs on the caller's thread for a few milliseconds at most. A call that returns undefined interrupts it. */
   run(job: LuaJob, host: LuaHost<LuaValue | undefined>): LuaOutcome
   /** Runs without blocking the event loop, until the job ends or is stopped. */
-  runInBackground(job: LuaJob, host: LuaHost<Promise<LuaValue>>): BackgroundJob
+  runInBackground(job: LuaJob, host: BackgroundHost): BackgroundJob
 }

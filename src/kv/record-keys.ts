@@ -204,9 +204,19 @@ export function pageKey(prefix: ByteString, page: number): ByteString {
   return `${prefix}p${u64Bytes(page)}`
 }
 
+/** Also true for the rare member whose key looks like that of a page. */
+function looksLikePage(key: ByteString): boolean {
+  return key.length === 20 && key.startsWith(MEMBER_PREFIX) && key.startsWith('p\0\0', 11)
+}
+
+/** Whether a command may look the record up without knowing that it exists: a key or a member, but not a page. */
+export function mayBeAbsent(key: ByteString): boolean {
+  return key.startsWith(MEMBER_PREFIX) ? !looksLikePage(key) : isKeyRecord(key)
+}
+
 /** The page keys up to `distance` numbers away, nearest first. None if the key does not look like that of a page. */
 export function* pageKeysAround(key: ByteString, distance: number): Generator<ByteString, void> {
-  if (key.length !== 20 || !key.startsWith(MEMBER_PREFIX) || !key.startsWith('p\0\0', 11)) return
+  if (!looksLikePage(key)) return
   const [prefix, page] = [key.slice(0, 11), readU64(key, 12)]
   for (let step = 1; step <= distance; step++) {
     yield pageKey(prefix, page + step)

@@ -1,13 +1,14 @@
 /**
- * Runs Lua jobs synchronously in one interpreter, which it creates on first use and replaces after a trap.
+ * Runs one Lua job at a time in an interpreter, which it creates on first use and replaces after a trap.
  * Each script and function library is compiled once per interpreter.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import type { LuaCode, LuaHost, LuaJob, LuaOutcome, LuaValue } from '../../env/lua.ts'
-import { LuaInstance } from './lua-instance.ts'
+import { type InstanceHost, LuaInstance } from './lua-instance.ts'
 import { fromTagged, numberText, toResp2, toResp3 } from './lua-values.ts'
 import type { WireValue } from './lua-wire.ts'
+import { andThen, type MaybePromise } from './maybe-promise.ts'
 import { PRELUDE } from './prelude.ts'
 
 /** About 10 ms of CPU time: what a script may use on the event loop. */
@@ -19,14 +20,14 @@ const LOG_LINES_MAX = 100
 const LOG_LINE_BYTES_MAX = 16 * 1024
 /** The prelude takes an empty error for an interruption. */
 const INTERRUPT: WireValue = { kind: 'error', text: '' }
-const OUT_OF_FUEL = new Error('out of fuel')
+const STOP = new Error('the job was stopped')
 const STOPPED: LuaOutcome = { kind: 'stopped' }
 const RADIX: Readonly<Record<string, number>> = { o: 8, u: 10, x: 16, X: 16 }
 const U64_MAX = 2n ** 64n - 1n
 
 type Running = {
-  readonly host: LuaHost<LuaValue | undefined>
-  fuel: number
+  readonly host: LuaHost<MaybePromise<LuaValue | undefined>>
+  readonly charge: (fuel: number) => MaybePromise<void>
   protocol: number
   logLines: number
   isInterrupted: boolean
@@ -35,77 +36,131 @@ type Running = {
 }
 
 export class LuaEngine {
+  readonly #isSuspendable: boolean
   #instance: LuaInstance | null = null
   readonly #compiled = { compile: new Set<string>(), register: new Set<string>() }
   #compiledBytes = 0
   #running: Running | null = null
 
+  /** A blocking engine is used with `run`, a suspendable one with `runSuspending`. */
+  constructor(mode: 'blocking' | 'suspendable' = 'blocking') {
+    this.#isSuspendable = mode === 'suspendable'
+  }
+
   run(job: LuaJob, host: LuaHost<LuaValue | undefined>, fuel: number): LuaOutcome {
-    const running: Running = { host, fuel, protocol: 2, logLines: 0, isInterrupted: false }
+    assert(!this.#isSuspendable)
+    let left = fuel
+    const running = this.#begin(host, (used) => {
+      left -= used
+      if (left < 0) throw STOP
+    })
     try {
-      const instance = this.#instance ?? this.#start()
-      this.#running = running
-      const reply = this.#execute(instance, job)
-      if (instance.hasGrown || this.#compiledBytes > COMPILED_BYTES_MAX) this.#instance = null
-      return running.isInterrupted ? STOPPED : { kind: 'reply', reply }
+      return this.#succeed(running, this.#execute(job) as LuaValue)
     } catch (error) {
-      this.#instance = null
-      if (error === running.failure) throw error
-      if (error === OUT_OF_FUEL || running.isInterrupted) return STOPPED
-      return { kind: 'crashed', reason: error instanceof Error ? error.message : String(error) }
-    } finally {
-      this.#running = null
+      return this.#fail(running, error)
     }
   }
 
-  #execute(instance: LuaInstance, job: LuaJob): LuaValue {
+  /** Awaits `mayContinue` after each `FUEL_PER_TICK`, and stops the job if it returns false. */
+  async runSuspending(
+    job: LuaJob,
+    host: Running['host'],
+    mayContinue: () => MaybePromise<boolean>,
+  ): Promise<LuaOutcome> {
+    assert(this.#isSuspendable)
+    const running = this.#begin(host, () =>
+      andThen(mayContinue(), (isAllowed) => {
+        if (!isAllowed) throw STOP
+      }),
+    )
+    try {
+      return this.#succeed(running, await this.#execute(job))
+    } catch (error) {
+      return this.#fail(running, error)
+    }
+  }
+
+  #begin(host: Running['host'], charge: Running['charge']): Running {
+    assert(this.#running === null, 'one job at a time')
+    this.#running = { host, charge, protocol: 2, logLines: 0, isInterrupted: false }
+    return this.#running
+  }
+
+  #succeed(running: Running, reply: LuaValue): LuaOutcome {
+    this.#running = null
+    if (this.#instance?.hasGrown === true || this.#compiledBytes > COMPILED_BYTES_MAX) this.#instance = null
+    return running.isInterrupted ? STOPPED : { kind: 'reply', reply }
+  }
+
+  #fail(running: Running, error: unknown): LuaOutcome {
+    this.#running = null
+    this.#instance = null
+    if (error === running.failure) throw error
+    if (error === STOP || running.isInterrupted) return STOPPED
+    return { kind: 'crashed', reason: error instanceof Error ? error.message : String(error) }
+  }
+
+  #execute(job: LuaJob): MaybePromise<LuaValue> {
+    const instance = this.#instance
+    if (instance === null) return andThen(this.#start(), () => this.#execute(job))
     if (job.kind === 'compile' || job.kind === 'register') return this.#compile(instance, job.kind, job.code)
     const step = job.kind === 'eval' ? 'compile' : 'register'
-    if (!this.#compiled[step].has(job.code.sha)) {
-      const reply = this.#compile(instance, step, job.code)
-      if (!this.#compiled[step].has(job.code.sha)) return reply
-    }
+    if (!this.#compiled[step].has(job.code.sha))
+      return andThen(this.#compile(instance, step, job.code), (reply) =>
+        this.#compiled[step].has(job.code.sha) ? this.#execute(job) : reply,
+      )
     const name = job.kind === 'fcall' ? job.name : ''
-    return fromTagged(instance.evaluate(entry(job.kind, job.code.sha, name, job.seed), job.keys, job.args))
+    return andThen(
+      instance.evaluate(entry(job.kind, job.code.sha, name, job.seed), job.keys, job.args),
+      fromTagged,
+    )
   }
 
-  #compile(instance: LuaInstance, step: 'compile' | 'register', { sha, source }: LuaCode): LuaValue {
-    const reply = fromTagged(instance.evaluate(entry(step, sha, '', 0), [], [source]))
-    if (reply === null || Array.isArray(reply)) this.#compiled[step].add(sha)
-    this.#compiledBytes += source.length + COMPILED_OVERHEAD_BYTES
-    return reply
+  #compile(
+    instance: LuaInstance,
+    step: 'compile' | 'register',
+    { sha, source }: LuaCode,
+  ): MaybePromise<LuaValue> {
+    return andThen(instance.evaluate(entry(step, sha, '', 0), [], [source]), (tagged) => {
+      const reply = fromTagged(tagged)
+      if (reply === null || Array.isArray(reply)) this.#compiled[step].add(sha)
+      this.#compiledBytes += source.length + COMPILED_OVERHEAD_BYTES
+      return reply
+    })
   }
 
-  #start(): LuaInstance {
-    const instance: LuaInstance = new LuaInstance({
+  #start(): MaybePromise<void> {
+    const host: InstanceHost = {
       command: (args) => this.#command(args),
       control: (args) => this.#control(instance, args),
-      charge: (fuel) => {
-        if (this.#running === null) return
-        this.#running.fuel -= fuel
-        if (this.#running.fuel < 0) throw OUT_OF_FUEL
-      },
+      // Starting the interpreter is not charged to the job.
+      charge: (fuel) => (this.#instance === null ? undefined : (this.#running as Running).charge(fuel)),
+    }
+    const instance: LuaInstance = new LuaInstance(host, this.#isSuspendable)
+    const loaded = andThen(instance.start(), () =>
+      instance.evaluate("assert(loadstring(ARGV[1], '@prelude'))()", [], [PRELUDE]),
+    )
+    return andThen(loaded, (reply) => {
+      assert.deepEqual(reply, null)
+      this.#compiled.compile.clear()
+      this.#compiled.register.clear()
+      this.#compiledBytes = 0
+      this.#instance = instance
     })
-    assert.deepEqual(instance.evaluate("assert(loadstring(ARGV[1], '@prelude'))()", [], [PRELUDE]), null)
-    this.#compiled.compile.clear()
-    this.#compiled.register.clear()
-    this.#compiledBytes = 0
-    this.#instance = instance
-    return instance
   }
 
-  #command(args: ByteString[]): WireValue {
+  #command(args: ByteString[]): MaybePromise<WireValue> {
     const running = this.#running as Running
-    let reply: LuaValue | undefined
     try {
-      reply = running.isInterrupted ? undefined : running.host.call(args)
+      const reply = running.isInterrupted ? undefined : running.host.call(args)
+      if (!(reply instanceof Promise)) return toWire(running, reply)
+      return reply.then(
+        (awaited) => toWire(running, awaited),
+        (error: unknown) => failHost(running, error),
+      )
     } catch (error) {
-      running.failure = error
-      throw error
+      return failHost(running, error)
     }
-    running.isInterrupted = reply === undefined
-    if (reply === undefined) return INTERRUPT
-    return running.protocol === 2 ? toResp2(reply) : toResp3(reply)
   }
 
   /** The prelude's requests. */
@@ -129,6 +184,17 @@ export class LuaEngine {
     running.logLines += 1
     if (running.logLines <= LOG_LINES_MAX) running.host.log(level, message.slice(0, LOG_LINE_BYTES_MAX))
   }
+}
+
+function toWire(running: Running, reply: LuaValue | undefined): WireValue {
+  running.isInterrupted = reply === undefined
+  if (reply === undefined) return INTERRUPT
+  return running.protocol === 2 ? toResp2(reply) : toResp3(reply)
+}
+
+function failHost(running: Running, error: unknown): never {
+  running.failure = error
+  throw error
 }
 
 function entry(operation: LuaJob['kind'], sha: string, name: string, seed: number): string {

@@ -4,7 +4,7 @@
  * Lua's own instruction hook is not enough: `pcall` catches the error that it raises, and it never fires inside
  * C functions such as the pattern matcher. Here every loop iteration costs one unit of fuel, and bulk memory
  * operations cost in proportion to their size. After each `FUEL_PER_TICK` units the module calls the host, which
- * may throw. The memory limit is rewritten in the same pass.
+ * may throw or suspend it. The counter is exported as `fuel`. The memory limit is rewritten in the same pass.
  *
  * Only the instructions that the pinned Lua build uses are known; any other fails an assertion.
  */
@@ -19,7 +19,8 @@ export const TICK = -1
 const BYTES_PER_FUEL_LOG2 = 4
 
 const HEADER_BYTES = 8
-const Section = { memory: 5, global: 6, code: 10 } as const
+const Section = { memory: 5, global: 6, export: 7, code: 10 } as const
+const GLOBAL_EXPORT = 3
 const Op = {
   loop: 0x03,
   if: 0x04,
@@ -55,15 +56,21 @@ export function meterWasm(module: Uint8Array, metering: Metering): Uint8Array {
   const reader = new ByteReader(module.subarray(HEADER_BYTES))
   const writer = new ByteWriter(2 * module.length)
   writer.raw(module.subarray(0, HEADER_BYTES))
-  let snippets: Snippets | null = null
+  let fuel: number | null = null
   while (reader.remaining > 0) {
     const id = reader.u8()
     let body: Uint8Array = reader.raw(reader.varint())
     if (id === Section.memory) body = withMemoryLimit(body, metering.memoryPagesMax)
     else if (id === Section.global) {
-      snippets = makeSnippets(new ByteReader(body).varint(), metering.tickFunction)
+      fuel = new ByteReader(body).varint()
       body = withCounters(body)
-    } else if (id === Section.code) body = meterCode(body, snippets ?? assert.fail('no global section'))
+    } else if (id === Section.export || id === Section.code) {
+      assert(fuel !== null, 'no global section')
+      body =
+        id === Section.export
+          ? withFuelExport(body, fuel)
+          : meterCode(body, makeSnippets(fuel, metering.tickFunction))
+    }
     writer.u8(id)
     writer.varint(body.length)
     writer.raw(body)
@@ -86,6 +93,16 @@ function withCounters(section: Uint8Array): Uint8Array {
   const writer = new ByteWriter(section.length)
   writer.varint(reader.varint() + 2)
   for (const part of [reader.raw(reader.remaining), counter, counter]) writer.raw(part)
+  return writer.takeBytes()
+}
+
+function withFuelExport(section: Uint8Array, fuel: number): Uint8Array {
+  const reader = new ByteReader(section)
+  const name = new TextEncoder().encode('fuel')
+  const writer = new ByteWriter(section.length)
+  writer.varint(reader.varint() + 1)
+  writer.raw(reader.raw(reader.remaining))
+  writer.raw(Uint8Array.of(name.length, ...name, GLOBAL_EXPORT, fuel))
   return writer.takeBytes()
 }
 

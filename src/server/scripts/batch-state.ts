@@ -2,14 +2,16 @@
  * The applied state as a batch of scripts reads it. The state does not change during the batch, so whatever is
  * fetched from the engine stays valid.
  *
- * Most cache misses are keys that a script is about to create. In optimistic mode such a key is assumed to be
- * absent, and all assumptions are verified in one fetch. That saves a fetch and a restart per script.
+ * Most cache misses are keys or members that a script is about to create. In optimistic mode such a record is assumed
+ * to be absent, and the assumptions are verified in bulk. That saves a fetch per record. After a wrong assumption the
+ * results are invalid, but the next attempt finds the fetched records in memory.
  */
+import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import { type KeyRange, type MachineView, partOf, type RangePart } from '../../base/machine.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { KvCommand } from '../../kv/command.ts'
-import { isKeyRecord } from '../../kv/record-keys.ts'
+import { mayBeAbsent, pageKeysAround } from '../../kv/record-keys.ts'
 import { ExecutionView } from '../../replica/execution.ts'
 import type { PreparationBatch } from '../../replica/preparation.ts'
 
@@ -18,8 +20,15 @@ const SLICE_MS = 5
 /** Extra records per range fetch: consecutive scripts that pop from one key each ask for a few more. */
 const READ_AHEAD_RECORDS = 32
 
-/** Thrown when a key that was assumed to be absent exists. */
-export const WRONG_ASSUMPTION = new Error('a key that was assumed to be absent exists')
+/** Tree pages fetched on either side of a missing one, for a script that keeps missing. */
+const READ_AHEAD_PAGES = 16
+const MISSES_BEFORE_READ_AHEAD = 64
+const READ_AHEAD_BYTES_MAX = 64 * 1024 * 1024
+/** Bounds the time for which one fetch blocks the event loop. */
+const FETCH_KEYS_MAX = 2_048
+
+/** Thrown to restart the batch after a wrong assumption. */
+export const WRONG_ASSUMPTION = new Error('a record that was assumed to be absent exists')
 /** Thrown when the proposer has cancelled the batch. */
 export const CANCELLED = new Error('the batch was cancelled')
 
@@ -35,7 +44,9 @@ export class BatchState implements MachineView {
   readonly #missingKeys = new Set<ByteString>()
   readonly #missingRanges = new Map<string, KeyRange>()
   #sliceEndMs: number
-  isOptimistic = true
+  #misses = 0
+  #isOptimistic = true
+  #hasWrongAssumption = false
   /** The size of all that was fetched. */
   bytes = 0
 
@@ -51,9 +62,19 @@ export class BatchState implements MachineView {
     const known = this.#memory.get(key)
     const value = known === undefined ? this.#values.get(key) : known
     if (value !== undefined) return value
-    const isAssumed = this.isOptimistic && isKeyRecord(key)
-    ;(isAssumed ? this.#assumed : this.#missingKeys).add(key)
-    return isAssumed ? null : undefined
+    if (this.#isOptimistic && mayBeAbsent(key)) {
+      this.#assumed.add(key)
+      return null
+    }
+    this.#missingKeys.add(key)
+    this.#misses += 1
+    if (
+      this.#misses > MISSES_BEFORE_READ_AHEAD &&
+      this.bytes < READ_AHEAD_BYTES_MAX &&
+      this.#missingKeys.size === 1
+    )
+      this.#readAhead(key)
+    return undefined
   }
 
   range(range: KeyRange): RangePart | undefined {
@@ -81,26 +102,41 @@ export class BatchState implements MachineView {
 
   /** Fetches what was missed, and verifies the assumptions so far. */
   async fetch(): Promise<void> {
-    while (this.#assumed.size + this.#missingKeys.size + this.#missingRanges.size > 0) {
-      const view = new ExecutionView(this.#batch.store)
-      const keys = [...this.#assumed, ...this.#missingKeys].filter((key) => !this.#values.has(key))
-      await view.fulfil(keys, [...this.#missingRanges.values()])
-      this.resume()
-      view.refresh()
-      this.#keep(view, keys)
-      for (const key of this.#assumed) {
-        const value = this.#values.get(key)
-        if (typeof value === 'string') throw WRONG_ASSUMPTION
-        if (value === null) this.#assumed.delete(key)
-      }
-    }
+    while (this.#assumed.size + this.#missingKeys.size + this.#missingRanges.size > 0) await this.fetchPart()
   }
 
-  /** Starts over without assumptions. */
-  becomeStrict(): void {
-    this.isOptimistic = false
-    for (const key of this.#assumed) if (!this.#values.has(key)) this.#missingKeys.add(key)
-    this.#assumed.clear()
+  /** One round of `fetch`. */
+  async fetchPart(): Promise<void> {
+    const keys = [...this.#missingKeys]
+    for (const key of this.#assumed) if (keys.push(key) >= FETCH_KEYS_MAX) break
+    if (keys.length + this.#missingRanges.size === 0) return
+    const view = new ExecutionView(this.#batch.store)
+    await view.fulfil(keys, [...this.#missingRanges.values()])
+    this.resume()
+    view.refresh()
+    this.#keep(view, keys)
+  }
+
+  /** Whether a fetch has refuted an assumption since `beginAttempt`. */
+  get hasWrongAssumption(): boolean {
+    return this.#hasWrongAssumption
+  }
+
+  get hasManyAssumptions(): boolean {
+    return this.#assumed.size >= FETCH_KEYS_MAX
+  }
+
+  /** As `fetch`, and throws `WRONG_ASSUMPTION` if the results so far are invalid. */
+  async verify(): Promise<void> {
+    await this.fetch()
+    if (this.#hasWrongAssumption) throw WRONG_ASSUMPTION
+  }
+
+  /** Call after `fetch`, when no result rests on a wrong assumption any more. */
+  beginAttempt(mode: 'optimistic' | 'strict'): void {
+    assert(this.#assumed.size === 0, 'an assumption is unverified')
+    this.#isOptimistic = mode === 'optimistic'
+    this.#hasWrongAssumption = false
   }
 
   get isCancelled(): boolean {
@@ -122,6 +158,11 @@ export class BatchState implements MachineView {
     this.#sliceEndMs = this.#clock.monotonicMs() + SLICE_MS
   }
 
+  #readAhead(missing: ByteString): void {
+    for (const key of pageKeysAround(missing, READ_AHEAD_PAGES))
+      if (!this.#values.has(key) && this.#memory.get(key) === undefined) this.#missingKeys.add(key)
+  }
+
   /** The engine may have returned only a part. */
   #keep(view: ExecutionView, keys: readonly ByteString[]): void {
     for (const key of keys) {
@@ -129,6 +170,7 @@ export class BatchState implements MachineView {
       if (value === undefined) continue
       this.#values.set(key, value)
       this.#missingKeys.delete(key)
+      if (this.#assumed.delete(key) && value !== null) this.#hasWrongAssumption = true
       this.bytes += value?.length ?? 0
     }
     for (const [id, range] of this.#missingRanges) {

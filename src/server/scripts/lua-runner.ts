@@ -2,8 +2,9 @@
  * Runs one Lua job to its end without blocking the event loop.
  *
  * A job first runs inline with a small budget, and restarts after each cache miss. If it exceeds the budget or
- * keeps missing, it restarts in the background, where it has `SCRIPT_TIMEOUT_MS`. Restarts are safe because the
- * writes of an attempt are only staged.
+ * keeps missing, it restarts in the background, where it has `SCRIPT_TIMEOUT_MS`. A background attempt continues after
+ * a wrong assumption, to discover the other records that the job reads, and is then repeated. Restarts are safe because
+ * the writes of an attempt are only staged.
  */
 
 import type { ByteString } from '../../base/bytes.ts'
@@ -12,16 +13,19 @@ import type { Logger } from '../../env/logger.ts'
 import { USER_TEXT_FIELD } from '../../env/logger.ts'
 import type { LuaJob, LuaOutcome, LuaRuntime } from '../../env/lua.ts'
 import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
-import type { BatchState } from './batch-state.ts'
+import { type BatchState, CANCELLED } from './batch-state.ts'
 import type { ScriptCalls } from './script-calls.ts'
 
 const SCRIPT_TIMEOUT_MS = 5_000
 const INLINE_ATTEMPTS_MAX = 16
 /** Time in commands is not metered as fuel, so the clock is read after this many calls. */
 const CALLS_PER_CLOCK_READ = 32
-const INLINE_MS_MAX = 40
+const INLINE_MS_MAX = 20
 /** Bounds a loop of calls where the clock does not advance, as in the simulator. */
 const INLINE_CALLS_MAX = 10_000
+/** Limits on the background attempts that are discarded for a wrong assumption. The last attempt makes none. */
+const DISCOVERY_ATTEMPTS_MAX = 3
+const DISCOVERY_MS_MAX = 3_000
 const CANCEL_POLL_MS = 50
 const LOG_LEVELS = ['debug', 'debug', 'info', 'warning'] as const
 
@@ -55,12 +59,20 @@ export class LuaRunner {
     for (let attempt = 0; attempt < INLINE_ATTEMPTS_MAX; attempt++) {
       const result = this.#runInline(job, begin())
       if (typeof result !== 'string') return result
-      await state.fetch()
+      await state.verify()
       if (result === 'overBudget') break
     }
-    // A long job is too costly to repeat for a wrong assumption.
-    state.becomeStrict()
-    return this.#runInBackground(job, state, begin())
+    const { clock } = this.#world
+    const discoveryEndMs = clock.monotonicMs() + DISCOVERY_MS_MAX
+    for (let attempt = 0; ; attempt++) {
+      const mayAssume = attempt < DISCOVERY_ATTEMPTS_MAX && clock.monotonicMs() < discoveryEndMs
+      state.beginAttempt(mayAssume ? 'optimistic' : 'strict')
+      const result = await this.#runInBackground(job, state, begin(), discoveryEndMs)
+      if (result === null) continue
+      // A long job is too costly to repeat for a wrong assumption later in the batch.
+      state.beginAttempt('strict')
+      return result
+    }
   }
 
   #runInline(job: LuaJob, calls: ScriptCalls): JobResult | 'missed' | 'overBudget' {
@@ -84,21 +96,30 @@ export class LuaRunner {
     return this.#resultOf(job, outcome, calls, lines)
   }
 
-  async #runInBackground(job: LuaJob, state: BatchState, calls: ScriptCalls): Promise<JobResult> {
+  /** Null if the attempt made a wrong assumption. */
+  async #runInBackground(
+    job: LuaJob,
+    state: BatchState,
+    calls: ScriptCalls,
+    discoveryEndMs: number,
+  ): Promise<JobResult | null> {
     const { lua, clock } = this.#world
     const lines: LogLine[] = []
-    let pending: Promise<unknown> = Promise.resolve()
-    const call = async (args: readonly ByteString[]): Promise<Reply> => {
-      state.resume()
-      const reply = await state.settle(() => calls.abort ?? calls.call(args))
+    let calling: Promise<unknown> = Promise.resolve()
+    const tryCall = (args: readonly ByteString[]): Reply | undefined => {
+      if (state.isCancelled) throw CANCELLED
+      if (state.hasManyAssumptions) return undefined
+      const reply = calls.abort ?? calls.call(args)
       if (calls.abort !== null) running.stop()
       return reply
     }
     const running = lua.runInBackground(job, {
       call: (args) => {
-        const reply = call(args)
-        pending = reply
-        return reply
+        const reply = tryCall(args)
+        if (reply !== undefined) return reply
+        const fetched = state.fetch().then(() => state.settle(() => tryCall(args)))
+        calling = fetched
+        return fetched
       },
       log: (...line) => lines.push(line),
     })
@@ -107,22 +128,25 @@ export class LuaRunner {
       running.stop()
     }
     const endMs = clock.monotonicMs() + SCRIPT_TIMEOUT_MS
-    const watch = (): void => {
-      if (state.isCancelled || clock.monotonicMs() >= endMs) stop(TIMED_OUT)
-      else timer = clock.setTimer(CANCEL_POLL_MS, watch)
+    // Verifies assumptions too, because a wrong one can send the job into a loop without calls.
+    const watch = async (): Promise<void> => {
+      const isLate = clock.monotonicMs() >= (state.hasWrongAssumption ? discoveryEndMs : endMs)
+      if (state.isCancelled || isLate) stop(TIMED_OUT)
+      else await state.fetchPart()
     }
-    let timer: Timer = clock.setTimer(CANCEL_POLL_MS, watch)
+    const stopPolling = poll(clock, watch, () => running.stop())
     this.#background.add(stop)
-    try {
-      const outcome = await running.outcome
-      // A stopped job may leave a fetch in flight.
-      await pending
-      state.resume()
-      return this.#resultOf(job, outcome, calls, lines)
-    } finally {
-      timer.cancel()
-      this.#background.delete(stop)
-    }
+    const [ended] = await Promise.allSettled([running.outcome])
+    // A stopped job may leave a fetch in flight. If that fails, `fetch` below repeats it and throws.
+    await Promise.allSettled([calling])
+    this.#background.delete(stop)
+    await stopPolling()
+    state.resume()
+    await state.fetch()
+    // A wrong assumption can also surface as a failed assertion.
+    if (state.hasWrongAssumption && calls.abort !== KILLED) return null
+    if (ended.status === 'rejected') throw ended.reason
+    return this.#resultOf(job, ended.value, calls, lines)
   }
 
   #resultOf(job: LuaJob, outcome: LuaOutcome, calls: ScriptCalls, lines: readonly LogLine[]): JobResult {
@@ -135,5 +159,24 @@ export class LuaRunner {
     if (outcome.kind === 'reply') return { reply: outcome.reply, calls }
     const reason = outcome.kind === 'crashed' ? outcome.reason.replaceAll(/\s+/g, ' ') : 'it was stopped'
     return { reply: error(`ERR Script failed: ${reason}; nothing was changed`), calls: null }
+  }
+}
+
+/** Repeats `check` until it fails or the returned function is called, which then throws the failure. */
+function poll(clock: Clock, check: () => Promise<void>, onFailure: () => void): () => Promise<void> {
+  let checking = Promise.resolve()
+  let isOver = false
+  const arm = (): Timer =>
+    clock.setTimer(CANCEL_POLL_MS, () => {
+      checking = check()
+      checking.then(() => {
+        if (!isOver) timer = arm()
+      }, onFailure)
+    })
+  let timer = arm()
+  return () => {
+    isOver = true
+    timer.cancel()
+    return checking
   }
 }

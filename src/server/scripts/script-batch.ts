@@ -10,6 +10,7 @@ import type { ClientCommand, KvCommand, TransactionCommand } from '../../kv/comm
 import { transactionSlot } from '../../kv/command-keys.ts'
 import { kvCommands } from '../../kv/command-table.ts'
 import { REPLY_TOO_LARGE, TRANSACTION_REPLY_BYTES_MAX } from '../../kv/execute-transaction.ts'
+import { readU64, VERSION_COUNTER_KEY } from '../../kv/record-keys.ts'
 import { type ErrorReply, error, type Reply, status } from '../../kv/reply.ts'
 import { replyBytes } from '../../kv/reply-size.ts'
 import { needsLua } from '../../kv/script/script-names.ts'
@@ -24,6 +25,8 @@ import type { ScriptCommands } from './script-commands.ts'
 
 /** A batch ends after this long, so that its first commands are not kept waiting. */
 const BATCH_MS_MAX = 50
+/** Each pass can discover records that the previous one did not reach. */
+const OPTIMISTIC_PASSES_MAX = 2
 const LOGGED_BYTES_MAX = 1024 * 1024
 const MEMORY_BYTES_MAX = 32 * 1024 * 1024
 /** The reply of a probe that would have executed. */
@@ -49,14 +52,16 @@ export async function prepareBatch(
   batch: PreparationBatch<KvCommand>,
 ): Promise<KvCommand[]> {
   const state = new BatchState(batch, parts.clock)
-  try {
-    return await new Pass(parts, batch, state).run()
-  } catch (failure) {
-    // A wrong assumption can also surface as a failed assertion. Any other failure recurs below.
-    if (failure === CANCELLED || batch.isCancelled()) throw failure
-    state.becomeStrict()
-    await state.fetch()
-    return new Pass(parts, batch, state).run()
+  for (let pass = 1; ; pass++) {
+    try {
+      return await new Pass(parts, batch, state).run()
+    } catch (failure) {
+      if (failure === CANCELLED || batch.isCancelled()) throw failure
+      await state.fetch()
+      // A wrong assumption can also surface as a failed assertion.
+      if (!state.hasWrongAssumption) throw failure
+      state.beginAttempt(pass < OPTIMISTIC_PASSES_MAX ? 'optimistic' : 'strict')
+    }
   }
 }
 
@@ -67,6 +72,7 @@ class Pass {
   readonly #staged: StagedView
   readonly #functions = new Map<ByteString, Reply>()
   #loggedBytes = 0
+  #knowsVersions = false
 
   constructor(parts: BatchParts, batch: PreparationBatch<KvCommand>, state: BatchState) {
     this.#parts = parts
@@ -90,10 +96,10 @@ class Pass {
       }
       const isFull =
         this.#loggedBytes > LOGGED_BYTES_MAX || this.#state.bytes + this.#staged.bytes > MEMORY_BYTES_MAX
-      if (isFull || clock.monotonicMs() >= endMs) break
+      if (isFull || this.#state.hasWrongAssumption || clock.monotonicMs() >= endMs) break
       if (this.#state.isSliceOver) await this.#state.yieldLoop()
     }
-    await this.#state.fetch()
+    await this.#state.verify()
     // Commands before the next script need no evaluation. Left behind, they would cost that script another round.
     const rest = commands.slice(prepared.length)
     const nextScript = rest.findIndex((command) => containsScript(command))
@@ -137,6 +143,7 @@ class Pass {
     let reply = isGuarded ? (await this.#execute(logged(WOULD_RUN), context)).reply : WOULD_RUN
     let effects: Effects | null = null
     if (reply === WOULD_RUN) {
+      await this.#skipNewCollections()
       effects = new Effects({ machine, context, limit }, this.#staged)
       reply = await this.#runCommands(request, effects, withScope(ownership, scope))
       if (isOutOfScope(reply)) return refused(SLOTS_ARE_ELSEWHERE)
@@ -145,9 +152,19 @@ class Pass {
     }
     const command = withEffects(logged(reply), effects)
     this.#loggedBytes += (effects?.bytes ?? 0) + replyBytes(reply)
-    if (session !== null) await this.#stage(command, context)
-    else if (effects !== null) this.#staged.stage(effects.staged.writes, effects.staged.clearsData)
+    if (effects !== null) this.#staged.stage(effects.staged.writes, effects.staged.clearsData)
+    // The effects may have changed a watched key, and only the session's records are still to be staged.
+    if (session !== null)
+      await this.#stage(effects === null ? command : { ...logged(reply), watches: [] }, context)
     return command
+  }
+
+  /** Collections that this batch creates have no records in the engine. */
+  async #skipNewCollections(): Promise<void> {
+    if (this.#knowsVersions) return
+    const counter = await this.#state.settle(() => this.#state.get(VERSION_COUNTER_KEY))
+    this.#staged.beginVersionsAfter(counter === null ? 0 : readU64(counter, 0))
+    this.#knowsVersions = true
   }
 
   async #runCommands(request: Request, effects: Effects, ownership: Ownership): Promise<Reply> {
