@@ -74,6 +74,8 @@ export type FaultPlan = {
   readonly ruins: boolean
   /** The nemesis stops after so many: to find the shortest run that fails. */
   readonly strikesMax: number
+  /** The release from which a rolling upgrade starts, as its newest cluster version. */
+  readonly previousRelease: number
 }
 
 const CLOCK_KINDS: readonly FaultKind[] = ['clockJump', 'clockStrobe', 'clockStandsStill']
@@ -98,6 +100,7 @@ export function drawFaultPlan(random: SimRandom): FaultPlan {
     clockJumpMsMax: hasClockFaults ? random.pick([50, 600, 5_000]) : 0,
     disturbsFormation: random.chance(0.2),
     ruins: random.chance(RUIN_SHARE),
+    previousRelease: random.fork('previous release').pick([1, 3]),
     strikesMax: Number.POSITIVE_INFINITY,
   }
 }

@@ -25,7 +25,7 @@ import { NETWORK_FAULTS } from './network-faults.ts'
 import { PROCESS_FAULTS } from './process-faults.ts'
 import { RELEASE_FAULTS } from './release-faults.ts'
 import { REPLICATION_FAULTS } from './replication-faults.ts'
-import { isTooOld, ROLLING_UPGRADE, startOnFirstRelease } from './rolling-upgrade.ts'
+import { isTooOld, ROLLING_UPGRADE, startOnPreviousRelease } from './rolling-upgrade.ts'
 import { SECOND_LOSS } from './second-loss.ts'
 
 const NEMESIS = eventTag('nemesis')
@@ -79,7 +79,7 @@ export class Nemesis implements Harm {
     this.atlas = new Atlas(cluster)
     for (const node of cluster.nodes) this.#facts.set(node, freshFacts())
     if (plan.weights.has('oldProgram')) for (const node of cluster.nodes) node.release = NEWEST_RELEASE
-    if (plan.weights.has('rollingUpgrade')) startOnFirstRelease(this)
+    if (plan.weights.has('rollingUpgrade')) startOnPreviousRelease(this)
     this.#watch()
   }
 
@@ -404,7 +404,7 @@ export class Nemesis implements Harm {
     node.engineDelayMsMax = 0
     node.failEngine(null)
     if (node.release !== null) node.release = NEWEST_RELEASE
-    const isHeld = node.changes.holdClusterVersion === 1
+    const isHeld = node.changes.holdClusterVersion === this.plan.previousRelease
     node.changes = { ...node.changes, holdClusterVersion: null }
     if (node.isUp && (node.isOutdated || isHeld || hasGivenUp(node))) this.crash(node, false, 0)
     if (!node.isUp) facts.restartAtMs = this.#nowMs

@@ -1,5 +1,5 @@
 /**
- * A correct operator's rolling upgrade, amid the other faults: all nodes start on the first release, and are upgraded, held,
+ * A correct operator's rolling upgrade, amid the other faults: all nodes start on an earlier release, and are upgraded, held,
  * released and rolled back one at a time. Every restart also draws another `max-value-size`.
  *
  * Unlike in release-faults.ts, the product decides when the version rises, so no member may ever meet a version it lacks.
@@ -12,16 +12,15 @@ import type { SimNode } from '../cluster/sim-node.ts'
 import { VALUE_LIMITS } from '../workloads/value-limit-client.ts'
 import type { Harm, Performers } from './harm.ts'
 
-const FIRST_RELEASE = 1
 const HOLD_SHARE = 0.2
 const ROLLBACK_SHARE = 0.2
 /** The last node that blocks the upgrade is often down for several polls, and returns unchanged. */
 const OUTAGE_SHARE = 0.6
 const OUTAGE_MS = 2_000
 
-export function startOnFirstRelease({ cluster, random }: Harm): void {
+export function startOnPreviousRelease({ cluster, random, plan }: Harm): void {
   for (const node of cluster.nodes) {
-    node.release = FIRST_RELEASE
+    node.release = plan.previousRelease
     node.changes = { ...node.changes, maxValueBytes: random.pick(VALUE_LIMITS) }
   }
 }
@@ -29,7 +28,10 @@ export function startOnFirstRelease({ cluster, random }: Harm): void {
 export const ROLLING_UPGRADE: Performers = {
   rollingUpgrade: (harm) => {
     const { random, cluster } = harm
-    const pending = cluster.nodes.filter(blocksUpgrade)
+    const { previousRelease } = harm.plan
+    const pending = cluster.nodes.filter(
+      ({ release, changes }) => release === previousRelease || changes.holdClusterVersion === previousRelease,
+    )
     const wantsRollback = random.chance(ROLLBACK_SHARE)
     const node = random.pick(wantsRollback || pending.length === 0 ? cluster.nodes : pending)
     if (!node.isUp) return false
@@ -37,10 +39,13 @@ export const ROLLING_UPGRADE: Performers = {
       harm.crash(node, false, OUTAGE_MS)
       return true
     }
-    const isHeld = node.release === FIRST_RELEASE && random.chance(HOLD_SHARE)
+    const isHeld = node.release === previousRelease && random.chance(HOLD_SHARE)
     const canRollBack = pending.some((other) => other !== node && isFirmMember(harm, other))
-    node.release = wantsRollback && canRollBack ? FIRST_RELEASE : NEWEST_RELEASE
-    const changes = { maxValueBytes: random.pick(VALUE_LIMITS), holdClusterVersion: isHeld ? 1 : null }
+    node.release = wantsRollback && canRollBack ? previousRelease : NEWEST_RELEASE
+    const changes = {
+      maxValueBytes: random.pick(VALUE_LIMITS),
+      holdClusterVersion: isHeld ? previousRelease : null,
+    }
     node.changes = { ...node.changes, ...changes }
     harm.note(node, 'restarts for a rolling upgrade', { release: node.release, ...changes })
     harm.crash(node, false, harm.downMs())
@@ -62,12 +67,12 @@ export function isUpgraded({ nodes }: SimCluster): boolean {
   return nodes.every(({ running }) => (running?.status().upgrade?.clusterVersion ?? 0) >= CLUSTER_VERSION_MAX)
 }
 
-function blocksUpgrade({ release, changes }: SimNode): boolean {
-  return release === FIRST_RELEASE || changes.holdClusterVersion === 1
-}
-
-/** It serves at version 1 and is certainly a member, so the cluster is at version 1 too. */
+/** The node serves at the previous version and is certainly a member, so the cluster is at that version too. */
 function isFirmMember(harm: Harm, node: SimNode): boolean {
   const { mayBeRemoved, mayBeDisplacedUntilMs } = harm.factsOf(node)
-  return node.running?.status().upgrade?.clusterVersion === 1 && !mayBeRemoved && mayBeDisplacedUntilMs === 0
+  return (
+    node.running?.status().upgrade?.clusterVersion === harm.plan.previousRelease &&
+    !mayBeRemoved &&
+    mayBeDisplacedUntilMs === 0
+  )
 }
