@@ -40,17 +40,19 @@ test('the library audits at its default log level, and warns of a missing passwo
   const entries: LogEntry[] = []
   const options = { dataDir, onLog: (entry: LogEntry) => void entries.push(entry) }
   const isWarned = (): boolean => entries.some(({ message }) => MISSING.test(message))
-  {
-    await using db = await open({ ...options, listen: { redis: 0 } })
-    const redis = new Redis({ ...db.endpoints.redis, retryStrategy: () => null })
-    await redis.call('ACL', ADD_USER).finally(() => redis.disconnect())
-  }
+  const listening = await open({ ...options, listen: { redis: 0 } })
+  t.after(() => listening.close())
+  const redis = new Redis({ ...listening.endpoints.redis, retryStrategy: () => null })
+  await redis.call('ACL', ADD_USER).finally(() => redis.disconnect())
+  await listening.close()
   assert(entries.some(({ message, fields }) => message === 'audit' && fields['action'] === 'ACL SETUSER'))
   assert(isWarned())
 
   entries.length = 0
-  await using db = await open(options)
+  const db = await open(options)
+  t.after(() => db.close())
   await db.collections.create('docs', { dimension: 2 })
   assert(entries.some(({ fields }) => fields['action'] === 'CreateCollection'))
   assert(!isWarned())
+  await db.close()
 })
