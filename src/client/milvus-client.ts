@@ -4,9 +4,10 @@ import { EventEmitter } from 'node:events'
 import type * as Sdk from '@zilliz/milvus2-sdk-node'
 import type { Request } from './call.ts'
 import { Failover, SYSTEM_CLOCK } from './failover.ts'
-import type { Endpoint, FailoverEvents, HostState } from './host-pool.ts'
+import type { FailoverEvents, HostState } from './host-pool.ts'
 import { loadPeer } from './load-peer.ts'
 import { classifyMilvus } from './milvus-errors.ts'
+import { type Arguments, type Method, MilvusHost } from './milvus-host.ts'
 import { DEADLINE_MS_MAX, type FailoverOptions, parseHosts, resolvePolicy } from './policy.ts'
 import { type HostTls, resolveTls } from './tls.ts'
 
@@ -24,9 +25,6 @@ type MethodName = {
 
 export type FailoverMilvus = Pick<Sdk.MilvusClient, Exclude<NonNullable<MethodName>, PerHostName>> &
   EventEmitter<{ [Name in keyof FailoverEvents]: [FailoverEvents[Name]] }> & { hosts(): readonly HostState[] }
-
-type Arguments = { readonly timeout?: number; readonly [name: string]: unknown }
-type Method = (this: unknown, data?: Arguments, ...rest: unknown[]) => Promise<unknown>
 
 const SDK = '@zilliz/milvus2-sdk-node'
 const MILVUS_PORT = 19_530
@@ -51,7 +49,7 @@ export async function connectMilvus(options: MilvusClientOptions): Promise<Failo
   const hosts = addresses.map(({ name, host }) => {
     const config = sdkConfig(name, options, policy.deadlineMs)
     const sdk = tlsOf === null ? new MilvusClient(config) : createSecured(MilvusClient, config, tlsOf(host))
-    return new MilvusHost(name, sdk, version)
+    return new MilvusHost(name, sdk, version, policy.attemptTimeoutMs)
   })
   const client = new EventEmitter()
   const emit = (name: string, event: object): void => queueMicrotask(() => client.emit(name, event))
@@ -60,7 +58,7 @@ export async function connectMilvus(options: MilvusClientOptions): Promise<Failo
     hosts: () => failover.states,
     closeConnection: async () => {
       await failover.drain()
-      return (await Promise.all(hosts.map((host) => host.sdk.closeConnection())))[0]
+      return (await Promise.all(hosts.map((host) => host.close())))[0]
     },
   }
   const template = (hosts[0] as MilvusHost).sdk as unknown as Record<string, Method>
@@ -70,14 +68,16 @@ export async function connectMilvus(options: MilvusClientOptions): Promise<Failo
     else if (name === 'use' || name === 'useDatabase')
       methods[name] = async (data: Arguments) =>
         (await Promise.all(hosts.map((host) => host.invoke(name, data))))[0]
-    else methods[name] = (data?: Arguments, ...rest: unknown[]) => call(failover, hosts, name, data, rest)
+    else
+      methods[name] = (data?: Arguments | Arguments[], ...rest: unknown[]) =>
+        call(failover, hosts, name, data, rest)
   }
   const milvus = Object.assign(client, methods) as unknown as FailoverMilvus
   try {
     await failover.run({
       operation: 'connect',
       kind: 'read',
-      send: (host) => host.probe(),
+      send: (host, remainingMs) => host.probe(remainingMs),
       classify: classifyMilvus,
     })
   } catch (error) {
@@ -91,23 +91,32 @@ async function call(
   failover: Failover<MilvusHost>,
   hosts: readonly MilvusHost[],
   operation: string,
-  data: Arguments | undefined,
+  data: Arguments | Arguments[] | undefined,
   rest: readonly unknown[],
 ): Promise<unknown> {
   const kind = kindOf(operation)
-  const deadlineMs = data?.timeout
-  if (deadlineMs !== undefined && !(deadlineMs >= 1 && deadlineMs <= DEADLINE_MS_MAX))
-    throw new RangeError(`timeout must be a number from 1 to ${DEADLINE_MS_MAX}`)
-  const id = kind === 'once' ? { client_request_id: requestId(data) } : {}
+  // `createIndex` also takes an array of requests.
+  const requests = Array.isArray(data) ? data : [data]
+  const deadlineMs = deadlineOf(requests)
+  const id = kind === 'once' ? { client_request_id: requestId(requests[0]) } : {}
   const send = async (host: MilvusHost, timeout: number): Promise<unknown> => {
     await host.connect()
-    return host.invoke(operation, { ...data, ...id, timeout }, rest)
+    const attempts = requests.map((request) => ({ ...request, ...id, timeout }))
+    return host.invoke(operation, Array.isArray(data) ? attempts : attempts[0], rest)
   }
   try {
     return await failover.run({ operation, kind, deadlineMs, send, classify: classifyMilvus })
   } finally {
     if (kind === 'unsafe' || kind === 'idempotent') for (const host of hosts) host.forgetSchemas()
   }
+}
+
+/** The longest `timeout` of the requests. */
+function deadlineOf(requests: readonly (Arguments | undefined)[]): number | undefined {
+  const timeouts = requests.map((request) => request?.timeout).filter((timeout) => timeout !== undefined)
+  if (!timeouts.every((timeout) => timeout >= 1 && timeout <= DEADLINE_MS_MAX))
+    throw new RangeError(`timeout must be a number from 1 to ${DEADLINE_MS_MAX}`)
+  return timeouts.length === 0 ? undefined : Math.max(...timeouts)
 }
 
 function kindOf(operation: string): Request<unknown, unknown>['kind'] {
@@ -147,6 +156,10 @@ function sdkConfig(
     channelOptions: {
       'grpc.initial_reconnect_backoff_ms': 50,
       'grpc.max_reconnect_backoff_ms': 500,
+      // A name is resolved again when its connection fails, but by default at most every 30 s.
+      'grpc.dns_min_time_between_resolutions_ms': 500,
+      // Each resolution would also query a TXT record.
+      'grpc.service_config_disable_resolution': 1,
       'grpc.keepalive_time_ms': 2_000,
       'grpc.keepalive_timeout_ms': 3_000,
       ...milvus?.channelOptions,
@@ -173,45 +186,4 @@ function createSecured(
   })
   const channelOptions = { ...config.channelOptions, 'grpc.ssl_target_name_override': servername }
   return new Secured({ ...config, ssl: true, channelOptions })
-}
-
-class MilvusHost implements Endpoint {
-  readonly name: string
-  readonly sdk: Sdk.MilvusClient
-  readonly #version: string
-  #connected: Promise<unknown> | null = null
-
-  constructor(name: string, sdk: Sdk.MilvusClient, version: string) {
-    this.name = name
-    this.sdk = sdk
-    this.#version = version
-  }
-
-  /** The SDK keeps a failed handshake and fails later calls with it, so the handshake is repeated here. */
-  connect(): Promise<unknown> {
-    if (this.#connected === null) {
-      this.sdk.connect(this.#version)
-      this.#connected = this.sdk.connectPromise.catch((error: unknown) => {
-        this.#connected = null
-        throw error
-      })
-    }
-    return this.#connected
-  }
-
-  invoke(method: string, data: Arguments, rest: readonly unknown[] = []): Promise<unknown> {
-    return ((this.sdk as unknown as Record<string, Method>)[method] as Method).call(this.sdk, data, ...rest)
-  }
-
-  async probe(): Promise<unknown> {
-    await this.connect()
-    const reply = await this.sdk.listDatabases()
-    if (reply.status.error_code !== 'Success') throw new Error(reply.status.reason)
-    return reply
-  }
-
-  /** Each SDK client caches schemas, and invalidates them only for the changes that it made itself. */
-  forgetSchemas(): void {
-    ;(this.sdk as unknown as { collectionInfoCache: { clear(): void } }).collectionInfoCache.clear()
-  }
 }

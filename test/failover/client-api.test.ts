@@ -4,9 +4,15 @@ import { execFileSync } from 'node:child_process'
 import { cpSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
+import { DataType, MilvusClient } from '@zilliz/milvus2-sdk-node'
 import { Redis } from 'ioredis'
 import { takeFreePorts } from '../../src/cli/demo/free-ports.ts'
-import { connectMilvus, connectRedis, type FailoverRedis } from '../../src/client/index.ts'
+import {
+  connectMilvus,
+  connectRedis,
+  type FailoverMilvus,
+  type FailoverRedis,
+} from '../../src/client/index.ts'
 import { PROJECT_ROOT } from '../../tools/source-files.ts'
 import { readEndpointsJson, temporaryDirectory } from '../integration/holdfast-process.ts'
 import { startMilvusNode, succeeded } from '../integration/milvus-client.ts'
@@ -70,6 +76,13 @@ test('the failover client behaves like the clients that it wraps', async (t) => 
     assert.equal(missing.status.code, 100)
     await milvus.closeConnection()
     await assert.rejects(milvus.listCollections(), { code: 'closed' })
+  })
+
+  await t.test('Milvus methods that take an array or no argument answer as the SDK does', async (inner) => {
+    const milvus = await connectMilvus({ hosts: [dead, node.address], password })
+    const sdk = new MilvusClient({ address: node.address, username: 'root', password })
+    inner.after(() => Promise.all([milvus.closeConnection(), sdk.closeConnection()]))
+    await checkArgumentShapes(milvus, sdk)
   })
 
   await t.test('it loads no native module, and a closed client lets the process exit', () => {
@@ -204,4 +217,40 @@ function checkOwnProcess(hosts: readonly string[], milvusHosts: readonly string[
 function runProgram(program: string, cwd: string): string {
   const words = ['--conditions=holdfast-source', '--input-type=module', '--eval', program]
   return execFileSync(process.execPath, words, { cwd, encoding: 'utf8', timeout: 60_000 })
+}
+
+async function checkArgumentShapes(milvus: FailoverMilvus, sdk: MilvusClient): Promise<void> {
+  const collection_name = 'indexed'
+  const vectors = ['first', 'second']
+  const fields = [
+    { name: 'id', data_type: DataType.Int64, is_primary_key: true },
+    ...vectors.map((name) => ({ name, data_type: DataType.FloatVector, dim: 2 })),
+  ]
+  await succeeded(milvus.createCollection({ collection_name, fields }))
+  const indexOf = (field_name: string) => ({
+    collection_name,
+    field_name,
+    index_type: 'HNSW',
+    metric_type: 'L2',
+  })
+  await succeeded(milvus.createIndex(vectors.map(indexOf)))
+  assert.deepEqual((await sdk.listIndexes({ collection_name })).indexes.toSorted(), vectors)
+  for (const requests of [[], [indexOf('first'), { ...indexOf('missing'), timeout: 60_000 }]])
+    assert.deepEqual(await milvus.createIndex(requests), await sdk.createIndex(requests))
+  await assert.rejects(milvus.createIndex([{ ...indexOf('first'), timeout: -1 }]), RangeError)
+  const withoutArguments = [
+    'backupRBAC',
+    'checkCompatibility',
+    'checkHealth',
+    'getVersion',
+    'listCollections',
+    'listDatabases',
+    'listPrivilegeGroups',
+    'listRestoreSnapshotJobs',
+    'listRoles',
+    'listUsers',
+    'use',
+  ] as const
+  for (const name of withoutArguments) assert.deepEqual(await milvus[name](), await sdk[name](), name)
+  assert.equal(await milvus.getPkFieldName({ collection_name }), 'id')
 }

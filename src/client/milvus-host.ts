@@ -1,0 +1,81 @@
+/** One host of the Milvus failover client: an SDK client, its handshake and its gRPC channels. */
+import type * as Sdk from '@zilliz/milvus2-sdk-node'
+import type { Endpoint } from './host-pool.ts'
+
+export type Arguments = { readonly timeout?: number; readonly [name: string]: unknown }
+export type Method = (this: unknown, data?: Arguments | Arguments[], ...rest: unknown[]) => Promise<unknown>
+
+/** A probe's timeout, as a multiple of `attemptTimeoutMs`. */
+const PROBE_TIMEOUT_FACTOR = 5
+/** How grpc-js describes a call that timed out while its channel was still connecting. */
+const STILL_CONNECTING = /^Deadline exceeded .*Waiting for LB pick/
+
+export class MilvusHost implements Endpoint {
+  readonly name: string
+  readonly sdk: Sdk.MilvusClient
+  readonly #version: string
+  readonly #probeTimeoutMs: number
+  #connected: Promise<unknown> | null = null
+  #isClosed = false
+
+  constructor(name: string, sdk: Sdk.MilvusClient, version: string, attemptTimeoutMs: number) {
+    this.name = name
+    this.sdk = sdk
+    this.#version = version
+    this.#probeTimeoutMs = PROBE_TIMEOUT_FACTOR * attemptTimeoutMs
+  }
+
+  /** The SDK keeps a failed handshake and fails later calls with it, so the handshake is repeated here. */
+  connect(): Promise<unknown> {
+    this.#connected ??= this.#replaceStuckChannels(() => {
+      this.sdk.connect(this.#version)
+      return this.sdk.connectPromise
+    }).catch((error: unknown) => {
+      this.#connected = null
+      throw error
+    })
+    return this.#connected
+  }
+
+  invoke(method: string, data: Parameters<Method>[0], rest: readonly unknown[] = []): Promise<unknown> {
+    const run = (this.sdk as unknown as Record<string, Method>)[method] as Method
+    return this.#replaceStuckChannels(() => run.call(this.sdk, data, ...rest))
+  }
+
+  async probe(timeout: number = this.#probeTimeoutMs): Promise<unknown> {
+    await this.connect()
+    const reply = await this.#replaceStuckChannels(() => this.sdk.listDatabases({ timeout }))
+    if (reply.status.error_code !== 'Success') throw new Error(reply.status.reason)
+    return reply
+  }
+
+  /** Each SDK client caches schemas, and invalidates them only for the changes that it made itself. */
+  forgetSchemas(): void {
+    ;(this.sdk as unknown as { collectionInfoCache: { clear(): void } }).collectionInfoCache.clear()
+  }
+
+  close(): Promise<unknown> {
+    this.#isClosed = true
+    return this.sdk.closeConnection()
+  }
+
+  /**
+   * grpc-js has no connect timeout, and does not resolve a name again while it is connecting. An old address that drops packets
+   * would hold the channels for minutes, so they are replaced with new ones, which resolve the name.
+   */
+  async #replaceStuckChannels<Result>(call: () => Promise<Result>): Promise<Result> {
+    const pool = this.sdk.channelPool
+    try {
+      return await call()
+    } catch (error) {
+      const isStuck = STILL_CONNECTING.test((error as { details?: string } | null)?.details ?? '')
+      if (isStuck && !this.#isClosed && this.sdk.channelPool === pool) {
+        this.sdk.channelPool = (
+          this.sdk as unknown as { createChannelPool(): typeof pool }
+        ).createChannelPool()
+        void pool.drain().then(() => pool.clear())
+      }
+      throw error
+    }
+  }
+}
