@@ -1,4 +1,5 @@
 /** The embedded library: `import { open } from 'holdfast'`. See docs/library.md. */
+import { guardExit, nativeCall } from './env-node/exit-gate.ts'
 import type { Database, OpenOptions } from './library/api.ts'
 import { openDatabase } from './library/database.ts'
 import { HoldfastError } from './library/holdfast-error.ts'
@@ -38,9 +39,12 @@ export type {
 } from './server/collections/snapshots/snapshot-info.ts'
 export { HoldfastError }
 
+// On import rather than in open(), so that a main thread can protect the databases that its worker threads open.
+guardExit()
+
 /** Opens a data directory, creating it if necessary, and resolves when the database accepts requests. */
 export async function open(options: OpenOptions): Promise<Database> {
-  const problem = findPlatformProblem()
+  const problem = nativeCall(findPlatformProblem)
   if (problem !== null) throw new HoldfastError({ code: 'unsupportedPlatform', message: problem })
   return openDatabase(options)
 }

@@ -84,6 +84,7 @@ const SCENARIOS = [
   'test/integration/full-disk.test.ts',
   'test/integration/full-text.test.ts',
   'test/integration/history-checker.test.ts',
+  'test/integration/library-exit.test.ts',
   'test/integration/library-lifecycle.test.ts',
   'test/integration/library-snapshots.test.ts',
   'test/integration/limits-under-load.test.ts',

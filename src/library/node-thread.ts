@@ -58,7 +58,10 @@ export class NodeThread {
     try {
       if (!this.#hasExited) await this.#send('stop', [])
     } finally {
-      await this.#worker.terminate()
+      if (!this.#hasExited) {
+        this.#worker.postMessage({ id: 0, operation: 'exit', args: [] } satisfies ToWorker)
+        await new Promise((resolve) => this.#worker.once('exit', resolve))
+      }
     }
   }
 

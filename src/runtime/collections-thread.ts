@@ -13,6 +13,7 @@ import { Worker } from 'node:worker_threads'
 import type { ByteString } from '../base/bytes.ts'
 import { storageError } from '../base/errors.ts'
 import type { Logger } from '../env/logger.ts'
+import { guardExit } from '../env-node/exit-gate.ts'
 import { workerUrl } from '../env-node/worker-url.ts'
 import type { CollectionViews } from '../server/collections/collection-views.ts'
 import { isLongSearch, searchInSlices } from '../server/collections/search-in-slices.ts'
@@ -197,6 +198,7 @@ export class ThreadViews implements CollectionViews {
   }
 
   #start(): Worker {
+    guardExit()
     const worker = new Worker(workerUrl(import.meta.url, 'collections-worker'), { workerData: this.#data })
     worker.on('message', (answers: readonly FromCollectionsThread[]) => {
       // Requests that shutdown cancels fail with a temporary error when the worker exits.

@@ -35,7 +35,7 @@ async function startServer(t: TestContext, dataDir: string, ...flags: string[]) 
   return { ...(await readEndpoints(dataDir))!, stop }
 }
 
-test('two databases coexist, open no socket, add no process listener and leave nothing open', () => {
+test('two databases coexist, open no socket, add no signal handler and leave nothing open', () => {
   const { status, stdout, stderr } = runApplication(`
     import assert from 'node:assert/strict'
     const listeners = process.eventNames()

@@ -18,6 +18,7 @@ import type {
   VectorBatch,
 } from '../../env/nearest-index.ts'
 import { INDEX_SETTINGS } from '../../env/nearest-index.ts'
+import { guardExit } from '../exit-gate.ts'
 import { workerUrl } from '../worker-url.ts'
 import { canQuantize } from './scalar-quantizer.ts'
 
@@ -50,6 +51,7 @@ export function createIndexBuilder(
       const fileBytes = estimateFileBytes(order)
       const refusal = findRefusal(fileBytes)
       if (refusal !== null) return reject(refusal)
+      guardExit()
       const builder = new Worker(workerUrl(import.meta.url, 'index-builder-worker'), { workerData: order })
       exited = new Promise((onExit) => builder.once('exit', onExit))
       const signal = new Int32Array(order.signal)

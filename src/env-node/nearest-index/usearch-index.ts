@@ -15,7 +15,7 @@ import assert from 'node:assert/strict'
 import { closeSync, fsyncSync, openSync, renameSync, rmSync, statSync } from 'node:fs'
 import path from 'node:path'
 import { threadId } from 'node:worker_threads'
-import { type BatchMatches, Index, type Matches, MetricKind, ScalarKind } from 'usearch'
+import type { BatchMatches, Matches } from 'usearch'
 import { storageError } from '../../base/errors.ts'
 import {
   type BuildOptions,
@@ -33,13 +33,14 @@ import {
 import { checkIndexFile, sealIndexFile } from './index-file.ts'
 import { canQuantize, ScalarQuantizer } from './scalar-quantizer.ts'
 import { SelfSearch } from './self-search.ts'
+import { Index, MetricKind, ScalarKind } from './usearch-binding.ts'
 
 const METRIC_KINDS = {
   L2: MetricKind.L2sq,
   IP: MetricKind.IP,
   COSINE: MetricKind.Cos,
   HAMMING: MetricKind.Hamming,
-} as const satisfies Record<IndexMetric, MetricKind>
+} as const satisfies Record<IndexMetric, unknown>
 
 const SCALAR_KINDS = { bf16: ScalarKind.BF16, f16: ScalarKind.F16, f32: ScalarKind.F32 } as const
 

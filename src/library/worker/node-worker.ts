@@ -4,6 +4,7 @@ import { parentPort } from 'node:worker_threads'
 import { toStorageError } from '../../base/errors.ts'
 import { redact } from '../../base/redaction.ts'
 import type { LogFields, Logger } from '../../env/logger.ts'
+import { exitIfAncestorExits, exitWithAncestors } from '../../env-node/exit-gate.ts'
 import { MilvusError } from '../../milvus/status.ts'
 import { type Runtime, startRuntime } from '../../runtime/start-runtime.ts'
 import { ChangeRefused } from '../../server/collections/collection-catalog.ts'
@@ -21,6 +22,7 @@ import { snapshotOperations } from './snapshot-operations.ts'
 
 const LEVELS = ['debug', 'info', 'warning', 'error'] as const
 
+exitWithAncestors()
 const port = parentPort ?? assert.fail('this module runs in a worker thread')
 const post = (message: FromWorker): void => port.postMessage(message)
 let runtime: Runtime | null = null
@@ -37,6 +39,8 @@ const operations = {
     return { redis: listeners.redis ? redis : null, milvus, http: listeners.http ? http : null }
   },
   stop: async (): Promise<void> => runtime?.stop(),
+  /** The thread ends itself, because termination inside a RocksDB call crashes the process. */
+  exit: (): Promise<never> => process.exit(),
   ...keyOperations(node),
   ...collectionOperations(milvus),
   ...rowOperations(milvus),
@@ -49,6 +53,7 @@ export type Operations = typeof operations
 port.on('message', (request: ToWorker) => void execute(request))
 
 async function execute({ id, operation, args }: ToWorker): Promise<void> {
+  exitIfAncestorExits()
   const run = operations[operation as keyof Operations] as (...args: readonly unknown[]) => Promise<unknown>
   try {
     post({ kind: 'result', id, value: await run(...args) })

@@ -1,0 +1,95 @@
+/**
+ * Keeps Node.js from terminating a worker thread inside a native addon. A thread that exits terminates every thread below it,
+ * and the Node-API calls of a terminated thread fail: usearch then aborts the process, and RocksDB's binding dereferences null.
+ *
+ * A thread that starts such workers owns a gate in shared memory, which all its descendants inherit. Its `exit` listener closes
+ * the gate and waits until no descendant is inside. A descendant is inside either for one synchronous call (`nativeCall`), or,
+ * if it uses an asynchronous addon, until it has ended itself between two callbacks (`exitWithAncestors`).
+ *
+ * Failure model: a thread that is terminated from outside, or runs out of heap, runs no `exit` listener. It does not protect its
+ * descendants, and it may never leave the gates above it, so every wait has a timeout.
+ */
+import assert from 'node:assert/strict'
+import { getEnvironmentData, isMainThread, setEnvironmentData, threadId } from 'node:worker_threads'
+
+/** Several copies of the package may share a process. Change the key with the layout. */
+const GATES_KEY = 'holdfast:exit-gates:1'
+const [CLOSED, CALLS, THREADS] = [0, 1, 2]
+/** Generous, because Node.js would wait for the call anyway before it could end the thread. */
+const CALLS_TIMEOUT_MS = 60_000
+/** A thread that does not return to its event loop in this time is running JavaScript, where termination is safe. */
+const THREADS_TIMEOUT_MS = 3_000
+
+type Gate = { readonly owner: number; readonly cells: Int32Array<SharedArrayBuffer> }
+
+const ancestors = readGates().flatMap(({ owner, cells }) => (owner === threadId ? [] : [cells]))
+
+/** Call this before starting a worker that uses an addon, itself or through workers of its own. Idempotent. */
+export function guardExit(): void {
+  const gates = readGates()
+  if (gates.some(({ owner }) => owner === threadId)) return
+  const cells = new Int32Array(new SharedArrayBuffer(3 * Int32Array.BYTES_PER_ELEMENT))
+  setEnvironmentData(GATES_KEY, [...gates, { owner: threadId, cells }])
+  process.on('exit', () => {
+    Atomics.store(cells, CLOSED, 1)
+    Atomics.notify(cells, CLOSED)
+    waitUntilZero(cells, THREADS, THREADS_TIMEOUT_MS)
+    waitUntilZero(cells, CALLS, CALLS_TIMEOUT_MS)
+  })
+}
+
+/** Runs a synchronous call into an addon. If an ancestor is exiting, this blocks until the thread is terminated. Do not nest. */
+export function nativeCall<Result>(call: () => Result): Result {
+  // Entering before the check, while the owner closes before it counts, means that one of them sees the other.
+  enter(CALLS)
+  const closed = ancestors.find(isClosed)
+  if (closed !== undefined) {
+    leave(CALLS)
+    for (;;) Atomics.wait(closed, CLOSED, 1)
+  }
+  try {
+    return call()
+  } finally {
+    leave(CALLS)
+  }
+}
+
+/** Makes this worker end itself when an ancestor exits. Call it once, before the worker first uses an addon. */
+export function exitWithAncestors(): void {
+  assert(!isMainThread)
+  enter(THREADS)
+  process.on('exit', () => leave(THREADS))
+  for (const cells of ancestors)
+    void Promise.resolve(Atomics.waitAsync(cells, CLOSED, 0).value).then(exitIfAncestorExits)
+  exitIfAncestorExits()
+}
+
+/** For a worker with a backlog of messages, which would otherwise handle them all first. */
+export function exitIfAncestorExits(): void {
+  if (ancestors.some(isClosed)) process.exit()
+}
+
+function readGates(): readonly Gate[] {
+  return (getEnvironmentData(GATES_KEY) as readonly Gate[] | undefined) ?? []
+}
+
+function isClosed(cells: Int32Array): boolean {
+  return Atomics.load(cells, CLOSED) === 1
+}
+
+function enter(counter: number): void {
+  for (const cells of ancestors) Atomics.add(cells, counter, 1)
+}
+
+function leave(counter: number): void {
+  for (const cells of ancestors) {
+    Atomics.sub(cells, counter, 1)
+    if (isClosed(cells)) Atomics.notify(cells, counter)
+  }
+}
+
+function waitUntilZero(cells: Int32Array, counter: number, timeoutMs: number): void {
+  const deadlineMs = performance.now() + timeoutMs
+  for (let count = Atomics.load(cells, counter); count > 0; count = Atomics.load(cells, counter))
+    if (Atomics.wait(cells, counter, count, deadlineMs - performance.now()) === 'timed-out') return
+}
