@@ -83,11 +83,11 @@ function spoilAnything({ sim }: LogRun, random: SimRandom, isBeforeStart: boolea
 async function scrub(run: LogRun): Promise<boolean> {
   const { log } = run
   assert(log !== null)
-  const { rotten, groups } = await log.verify(() => undefined)
-  if (rotten.length === 0) return false
+  const { corrupt, groups } = await log.verify(() => undefined)
+  if (corrupt.length === 0) return false
   for (const group of groups) assert(await run.append([wholeOf(run, group)]))
   await log.collectGarbage()
-  assert.deepEqual((await log.verify(() => undefined)).rotten, [], 'what was repaired is found again')
+  assert.deepEqual((await log.verify(() => undefined)).corrupt, [], 'what was repaired is found again')
   return true
 }
 

@@ -43,8 +43,8 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         'src/storage/log/log-recovery.ts',
-        '    info.isDamaged = true\n    this.#lose(piece.groups, { path: segment.path, offset: piece.offset, detail: piece.detail })',
-        '    info.isDamaged = piece.offset < 0 && segment === null',
+        '    info.isDamaged = true\n    this.#recordLoss(region.groups, { path: segment.path, offset: region.offset, detail: region.detail })',
+        '    info.isDamaged = region.offset < 0 && segment === null',
       ),
     ],
   },
@@ -54,7 +54,7 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         'src/storage/log/segment-scan.ts',
-        "if (missing === 0) return { kind: 'rotten', detail: `wrong checksum of frame ${number}, all of it written` }",
+        "if (missing === 0)\n    return { kind: 'corrupt', detail: `wrong checksum of frame ${number}, all of it written` }",
         "if (missing === 0) return { kind: 'torn' }",
       ),
     ],

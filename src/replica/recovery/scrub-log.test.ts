@@ -75,11 +75,11 @@ for (const size of [1, 3]) {
         // Writes go on while the log is read and written again.
         const writing = append(cluster, 10, round * 10)
         for (const node of cluster.nodes) {
-          const { rotten, waiting } = await scrub(node)
+          const { corrupt, waiting } = await scrub(node)
           assert.deepEqual(waiting, [])
-          if (rotten.length > 0) found += 1
+          if (corrupt.length > 0) found += 1
           // What hit the frame under way is found by the next one.
-          if ((await scrub(node)).rotten.length > 0) assert.deepEqual((await scrub(node)).rotten, [])
+          if ((await scrub(node)).corrupt.length > 0) assert.deepEqual((await scrub(node)).corrupt, [])
         }
         await writing
         const last = await cluster.execute({ kind: 'count' })

@@ -7,11 +7,11 @@
  * the moment leaves the damage as it is: the next pass finds it again.
  */
 import type { GroupId } from '../../base/ids.ts'
-import type { Pace, RottenPlace, SharedLog } from '../../storage/log/shared-log.ts'
+import type { CorruptLocation, Pace, SharedLog } from '../../storage/log/shared-log.ts'
 import type { AnyGroup } from '../group-factory.ts'
 
 export type LogScrub = {
-  readonly rotten: readonly RottenPlace[]
+  readonly corrupt: readonly CorruptLocation[]
   /** Whose records still lie in damaged segments, or for whose repair no segment is removed. */
   readonly waiting: readonly GroupId[]
 }
@@ -21,17 +21,17 @@ export async function scrubLog(
   groups: ReadonlyMap<GroupId, AnyGroup>,
   pace: Pace,
 ): Promise<LogScrub> {
-  const { rotten, groups: hit } = await log.verify(pace)
+  const { corrupt, groups: hit } = await log.verify(pace)
   const waiting = new Set<GroupId>()
   for (const id of hit) {
     const replica = groups.get(id)
     const isInUse = replica !== undefined && replica.health.kind !== 'renewing'
     if (!isInUse || !(await replica.rewriteLog())) waiting.add(id)
   }
-  if (rotten.length > 0) {
+  if (corrupt.length > 0) {
     for (const { id, raft } of groups.values()) if (raft.isRepairing) waiting.add(id)
     // The first may be one that was under way, and had seen the damaged segment in use.
     for (let round = 0; round < 2; round++) await log.collectGarbage()
   }
-  return { rotten, waiting: [...waiting] }
+  return { corrupt, waiting: [...waiting] }
 }

@@ -329,8 +329,8 @@ test('damage that stays on the disk for the sake of a repair is not called repai
     const { victim, places } = await replaceEntryAmidRepair(cluster)
     rot(victim, places.at(-1) as Place)
     for (let pass = 0; pass < 2; pass++) {
-      const { rotten, waiting } = await scrubLog(victim.log, victim.groups.groups, () => undefined)
-      assert.deepEqual([rotten.length, waiting], [1, [CLUSTER_GROUP]])
+      const { corrupt, waiting } = await scrubLog(victim.log, victim.groups.groups, () => undefined)
+      assert.deepEqual([corrupt.length, waiting], [1, [CLUSTER_GROUP]])
     }
   })
 })

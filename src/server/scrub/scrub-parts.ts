@@ -46,9 +46,9 @@ async function checkIdentity(disk: Disk, identity: Identity): Promise<readonly F
 
 async function checkLog(log: SharedLog, host: GroupHost, pace: Pace): Promise<readonly FoundDamage[]> {
   if (log.status.kind === 'failed') throw log.status.error
-  const { rotten, waiting } = await scrubLog(log, host.groups, pace)
+  const { corrupt, waiting } = await scrubLog(log, host.groups, pace)
   const fate = waiting.length === 0 ? 'repaired' : 'replacing'
-  return rotten.map(({ path, offset, detail }) => ({ what: `${path} at ${offset}: ${detail}`, fate }))
+  return corrupt.map(({ path, offset, detail }) => ({ what: `${path} at ${offset}: ${detail}`, fate }))
 }
 
 /** A damaged one has become its replica's trouble when this returns: the leader's state takes its place. */

@@ -1,12 +1,12 @@
 /**
- * Tells a disk that is ill for a moment from one that has lost something, for a process that lives on. A start knows
- * only what it reads; here an attempt that fails is repeated later, and what never can be read is damage in the end.
+ * Distinguishes transient read errors from data loss in a running process. Startup must decide on a single
+ * read. A running process retries later, and treats data as corrupt only if it stays unreadable.
  */
 import { StorageError } from '../../base/errors.ts'
 import { DiskFault } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
 
-/** The pauses between them double: a few seconds. */
+/** The backoff between attempts doubles, for a total of a few seconds. */
 const ATTEMPTS_MAX = 5
 
 export class FailedReads {
@@ -17,8 +17,11 @@ export class FailedReads {
     this.#logger = logger
   }
 
-  /** The path of a file that failed once too often; null: what happened says nothing about the bytes, or not yet. */
-  verdict(error: unknown): string | null {
+  /**
+   * Returns the file's path once it has failed `ATTEMPTS_MAX` times. Returns null before that, and for errors
+   * that say nothing about the file's contents.
+   */
+  recordFailure(error: unknown): string | null {
     const path = unreadablePath(error)
     if (path === null) return null
     const attempts = (this.#byPath.get(path) ?? 0) + 1
@@ -28,7 +31,7 @@ export class FailedReads {
     return path
   }
 
-  /** All that counts could be read. */
+  /** Call after all live data was read successfully. */
   clear(): void {
     this.#byPath.clear()
   }

@@ -1,8 +1,8 @@
 /**
- * Encodes one frame: the records of one batch of group commit, in one growing buffer.
+ * Encodes one frame, the records of one group commit batch, into a growing buffer.
  *
- * Hot path: no object per record or entry, one copy of each payload, one CRC pass. The bytes
- * `finish` returns are the writer's own and valid until `reset`.
+ * This is a hot path: no allocation per record or entry, one copy of each payload, one CRC pass. The buffer
+ * that `finish` returns belongs to the writer and is valid until `reset`.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -27,12 +27,12 @@ import {
 import type { Cause, LogDamage } from './shared-log.ts'
 
 const INITIAL_BYTES = 16 * 1024
-/** A buffer that grew beyond this for one large batch is given back. */
+/** A buffer that grew beyond this size for one large batch is released. */
 const KEPT_BYTES_MAX = 4 * 1024 * 1024
 const VARINT_BYTES_MAX = 8
-/** Upper bound of the numbers of any record, its byte strings apart. */
+/** Upper bound on the size of a record's numeric fields, excluding its byte strings. */
 const RECORD_NUMBERS_BYTES_MAX = 1 + 6 * VARINT_BYTES_MAX
-/** So that a `loss` fits into the sector of its `start`. */
+/** Ensures that a `loss` record fits in the same sector as its `start` record. */
 const LOSS_DETAIL_LENGTH_MAX = 100
 
 export type SegmentStart = {
@@ -65,7 +65,7 @@ export class FrameWriter {
     return sectorsFor(frameEnd(this.recordBytes, listedGroups(this.#groupCount()))) * SECTOR_BYTES
   }
 
-  /** Of the finished frame: seeds the next one's. */
+  /** The CRC of the finished frame, which seeds the next frame's CRC. */
   get frameCrc(): number {
     return this.#frameCrc
   }
@@ -103,10 +103,10 @@ export class FrameWriter {
     this.#cause({ ...cause, detail: cause.detail.slice(0, LOSS_DETAIL_LENGTH_MAX) })
   }
 
-  /** `previousTerm` is the term of the entry before `entries[0]`; terms never fall. */
+  /** `previousTerm` is the term of the entry before `entries[0]`; terms never decrease. */
   entries(group: GroupId, previousTerm: number, entries: readonly Entry[]): void {
     const first = entries[0]
-    assert(first !== undefined, 'an entries record has entries')
+    assert(first !== undefined, 'an entries record must not be empty')
     this.#beginOf(RecordTag.entries, group)
     this.#varint(first.index)
     this.#varint(previousTerm)
@@ -157,7 +157,7 @@ export class FrameWriter {
     this.#varint(term)
   }
 
-  /** A record of `group` in its encoded form, as read from another frame. */
+  /** Appends an already encoded record of `group`, read from another frame. */
   copy(group: number, record: Uint8Array): void {
     this.#list(group)
     this.#records++
@@ -166,7 +166,7 @@ export class FrameWriter {
     this.#at += record.length
   }
 
-  /** The whole frame, tagged, checksummed and padded. Nothing may be added to it any more. */
+  /** Returns the complete frame, tagged, checksummed and padded. No records may be added afterwards. */
   finish(segment: SegmentIdentity, frameNumber: number, previousCrc: number): Buffer {
     assert(frameNumber >= 1 && frameNumber <= 0xffff_ffff)
     const recordBytes = this.recordBytes
@@ -184,7 +184,7 @@ export class FrameWriter {
     const header = { groupCount, number: frameNumber, previousCrc, frameCrc, groupsCrc, recordBytes }
     encodeFrameHeader(frame, segment, header)
     this.#frameCrc = frameCrc
-    // The group list is not a record: sizes stay what they were.
+    // Rewind past the group list, which is not a record, so that the size getters are unaffected.
     this.#at = FRAME_HEADER_BYTES + recordBytes
     return frame
   }
@@ -253,7 +253,7 @@ export class FrameWriter {
   #reserve(bytes: number): void {
     const needed = this.#at + bytes
     if (needed <= this.#buffer.length) return
-    // With room for all that `finish` adds: it would copy a large batch once more otherwise.
+    // Also reserve space for what `finish` adds, or it would copy a large batch again.
     const framed = sectorsFor(frameEnd(needed - FRAME_HEADER_BYTES, LISTED_GROUPS_MAX)) * SECTOR_BYTES
     const grown = Buffer.allocUnsafeSlow(Math.max(framed, this.#buffer.length * 2))
     this.#buffer.copy(grown, 0, 0, this.#at)

@@ -1,9 +1,9 @@
 /**
- * What the log knows of its groups while it is written to: encodes records into frames, and refuses
- * those that don't follow from the group's earlier ones (a gap, a term that falls, a vote that changes).
+ * Tracks each group's state while the WAL is being written. Encodes records into frames, and rejects a record
+ * that is inconsistent with the group's earlier ones (an index gap, a decreasing term, a changed vote).
  *
- * Failure model: a record that does not follow is a mistake of the caller. It throws, and the process
- * must end: part of the append may already be in the frame.
+ * Failure model: an inconsistent record is a bug in the caller. `put` throws and the process must exit,
+ * because part of the append may already be in the frame.
  */
 import assert from 'node:assert/strict'
 import type { GroupId } from '../../base/ids.ts'
@@ -14,13 +14,15 @@ import { GroupIndex } from './group-index.ts'
 import { FRAME_BYTES_MAX } from './log-format.ts'
 import type { LogDamage, LogRecord, RecoveredGroup } from './shared-log.ts'
 
-/** Upper bound of a record's bytes besides payloads, its share of tags and group list included. */
+/**
+ * Upper bound on a record's size excluding payloads, including its share of sector tags and the group list.
+ */
 export const RECORD_OVERHEAD_BYTES = 96
 const ENTRY_OVERHEAD_BYTES = 20
 
 export class GroupBook {
   readonly groups: Map<number, GroupIndex>
-  /** No segment goes before they are repaired. */
+  /** No segment is removed until these groups are repaired. */
   readonly damagedGroups: Map<number, LogDamage>
 
   constructor(groups: Map<number, GroupIndex>, damagedGroups: Map<number, LogDamage>) {
@@ -35,7 +37,7 @@ export class GroupBook {
       .map(({ group }) => group)
   }
 
-  /** No fewer bytes than the records will take in a frame, if they are put next. */
+  /** Upper bound on the frame space that the records need if they are the next to be `put`. */
   boundOf(records: readonly LogRecord[]): number {
     let bytes = 0
     let newDamageBytes = 0
@@ -55,13 +57,16 @@ export class GroupBook {
         bytes += newDamageBytes + (known === undefined ? 0 : boundOfDamage(known))
       }
     }
-    // One tag per sector, and the tags of the list of what they displaced.
+    // One tag per sector, including the sectors that hold the displaced bytes.
     bytes += Math.ceil(bytes / 256)
     assert(bytes <= FRAME_BYTES_MAX / 2, `an append of ${bytes} bytes`)
     return bytes
   }
 
-  /** In all that `put` holds the next records to. Entries that end alike are alike (Raft §5.3). */
+  /**
+   * Compares every field that `put` validates later records against. Logs whose last entries match are
+   * identical (Raft §5.3).
+   */
   agreesWith({ group, base, entries, hardState }: RecoveredGroup): boolean {
     const index = this.groups.get(group)
     if (index === undefined) return false
@@ -72,7 +77,7 @@ export class GroupBook {
     return hasEntries && hardState.term === term && hardState.vote === vote
   }
 
-  /** `segment`: the one that `writer`'s frame goes into. */
+  /** `segment` is the segment that `writer`'s frame will be written to. */
   put(writer: FrameWriter, segment: number, record: LogRecord): void {
     switch (record.kind) {
       case 'entries':
@@ -84,7 +89,7 @@ export class GroupBook {
         const { group, position, membership, discardsTail } = record
         const index = this.#indexOf(group)
         const isNew = index.baseSegment === 0 && index.last === 0
-        assert(position.index >= index.base.index, `group ${group}: base falls to ${position.index}`)
+        assert(position.index >= index.base.index, `group ${group}: base regresses to ${position.index}`)
         const isKnown = index.termAt(position.index) === position.term
         assert(
           isNew || discardsTail || isKnown,
@@ -98,7 +103,7 @@ export class GroupBook {
         this.damagedGroups.delete(record.group)
         return writer.dropGroup(record.group)
       case 'damaged': {
-        // Only a repair ends the doubt about a vote.
+        // Only a repair clears `isVoteLost`.
         const isVoteLost =
           record.damage.isVoteLost || this.damagedGroups.get(record.group)?.isVoteLost === true
         const damage = { ...record.damage, isVoteLost }
@@ -123,9 +128,9 @@ export class GroupBook {
     const { group, base, membership, entries, hardState } = record
     const index = this.#indexOf(group)
     const damage = this.damagedGroups.get(group)
-    // The loss may have taken the record by which the group began anew: then the base that the log shows is of its earlier life.
+    // The record that reset the group may be among those lost. The indexed base then predates the reset.
     if (damage !== undefined) index.setBase(base, membership, segment, false)
-    // A lost vote may have become readable again. The replica never saw it, and the doubt about it stays.
+    // A lost vote may have become readable again. The replica never saw it, so it still counts as lost.
     if (damage?.isVoteLost === true) index.hardState = null
     this.put(writer, segment, { kind: 'base', group, position: base, membership, discardsTail: true })
     this.put(writer, segment, { kind: 'entries', group, entries })
@@ -136,13 +141,14 @@ export class GroupBook {
     const index = this.#indexOf(group)
     const before = index.hardState
     const { term, vote } = hardState
-    assert(before === null || term >= before.term, `group ${group}: term falls to ${term}`)
+    assert(before === null || term >= before.term, `group ${group}: term regresses to ${term}`)
     const votesAgain = before !== null && term === before.term && before.vote !== null && vote !== before.vote
     assert(!votesAgain, `group ${group}: vote changes in term ${term}`)
     index.setHardState(hardState, segment)
     writer.hardState(group, hardState)
-    // Replay takes a hard state behind a loss for proof that the group is whole. One that a damaged replica wrote
-    // is none, so it never stands without the damage: the loss may have taken every earlier record of that.
+    // Replay treats a hard state after a loss as proof that the group is intact. A hard state written by a
+    // corrupt replica proves nothing, so repeat the damage record after it: a later loss could destroy every
+    // earlier damage record.
     const damage = this.damagedGroups.get(group)
     if (damage !== undefined) writer.damage(group, index.last, damage)
   }
@@ -159,7 +165,7 @@ export class GroupBook {
     index.beginEntries(first, segment, 0)
     for (let at = 0; at < entries.length; at++) {
       const entry = entries[at] as Entry
-      assert(entry.index === first + at, 'entries of one record follow each other')
+      assert(entry.index === first + at, 'the entries of a record must be consecutive')
       index.extend(entry.term)
     }
     writer.entries(group, previousTerm, entries)
@@ -184,7 +190,7 @@ function boundOfEntries(entries: readonly Entry[]): number {
   return bytes
 }
 
-/** No character takes more than four bytes. */
+/** UTF-8 needs at most four bytes per character. */
 function boundOfDamage({ path, detail }: LogDamage): number {
   return RECORD_OVERHEAD_BYTES + 4 * (path.length + detail.length)
 }

@@ -1,9 +1,9 @@
 /**
- * What the log remembers of a group without its entries: latest hard state and base, the terms of
- * its live entries, and which segments hold them. Recovery fills it, every append updates it,
- * garbage collection asks it what is still needed.
+ * The WAL's in-memory metadata for one group: the latest hard state and base, the terms of its live entries,
+ * and the segments that hold them. Recovery builds it, every append updates it, and garbage collection uses
+ * it to find the segments that are still needed.
  *
- * Terms and segments are kept as runs, so memory grows with elections and segments, not entries.
+ * Terms and segments are run-length encoded, so memory grows with elections and segments, not with entries.
  */
 import assert from 'node:assert/strict'
 import type { GroupId } from '../../base/ids.ts'
@@ -22,7 +22,7 @@ export class GroupIndex {
   hardStateSegment = 0
   base: LogPosition = { term: TERM_ZERO, index: INDEX_ZERO }
   membership: Uint8Array = NO_MEMBERSHIP
-  /** 0: no base record was seen. */
+  /** 0 if no base record was seen. */
   baseSegment = 0
   #last = 0
   #lastTerm = 0
@@ -42,12 +42,12 @@ export class GroupIndex {
     return this.#lastTerm
   }
 
-  /** Changes with every change to the group. */
+  /** Incremented on every change to the group. */
   get version(): number {
     return this.#version
   }
 
-  /** Upper bound of what the live entries take in the log. */
+  /** Upper bound on the WAL space used by the live entries. */
   get entryBytes(): number {
     let bytes = 0
     for (const run of this.#runs) bytes += run.bytes
@@ -72,7 +72,7 @@ export class GroupIndex {
     this.#version++
   }
 
-  /** The group's log starts after `position`; of the entries only those behind it may stay. */
+  /** Moves the start of the group's log to just after `position`. Only later entries can be kept. */
   setBase(position: LogPosition, membership: Uint8Array, segment: number, keepsTail: boolean): void {
     this.base = position
     this.membership = membership
@@ -82,14 +82,14 @@ export class GroupIndex {
     else this.#clear()
   }
 
-  /** For a group whose entries begin after `position`, whatever its base record will say. */
+  /** Sets a provisional base for entries that begin after `position`, before any base record is seen. */
   implyBase(position: LogPosition): void {
     assert(this.baseSegment === 0 && this.#last === 0)
     this.base = position
     this.#clear()
   }
 
-  /** Entries from `first` on are gone. */
+  /** Removes the entries from `first` onwards. */
   truncate(first: number): void {
     assert(first > this.base.index)
     this.#version++
@@ -102,7 +102,7 @@ export class GroupIndex {
     this.#lastTerm = term
   }
 
-  /** Announces that entries from `first` on follow, in `segment`; then `extend` once per entry. */
+  /** Begins a run of entries at `first` in `segment`. Call `extend` once per entry afterwards. */
   beginEntries(first: number, segment: number, bytes: number): void {
     if (first <= this.#last) this.truncate(first)
     assert(first === this.#last + 1, `group ${this.group}: entry ${first} does not follow ${this.#last}`)
@@ -125,7 +125,7 @@ export class GroupIndex {
     this.#lastTerm = term
   }
 
-  /** The oldest segment with anything of the group that is still needed; Infinity: none. */
+  /** The oldest segment that holds a live record of the group, or Infinity if there is none. */
   oldestSegment(): number {
     let oldest = this.oldestEntrySegment()
     if (this.baseSegment !== 0) oldest = Math.min(oldest, this.baseSegment)
@@ -134,7 +134,7 @@ export class GroupIndex {
   }
 
   oldestEntrySegment(): number {
-    // Entries written anew lie in later segments than those before them, so runs ascend in both.
+    // Rewritten entries are in later segments than their predecessors, so runs ascend by index and segment.
     return this.#runs[0]?.segment ?? Number.POSITIVE_INFINITY
   }
 

@@ -1,12 +1,12 @@
 /**
- * Rebuilds one group from its records, in order, and decides whether what is there can be all that
- * there was (docs/internals/formats/log.md, "Torn writes and corruption").
+ * Rebuilds one group by replaying its records in order, and decides whether the result is complete
+ * (docs/internals/formats/log.md, "Torn writes and corruption").
  *
- * Nothing is believed because it came later: entries join only where the entry before them is at
- * hand with the right term (two logs that agree there agree on all before). What does not join is
- * kept apart as an island: after garbage collection the log may begin in the middle of a group, and
- * a later base record then shows that an island is all there is. A group is whole when one island
- * is left, begins at the base, and no loss since leaves it in doubt.
+ * Position in the WAL alone proves nothing: entries are joined only if the preceding entry is present with
+ * the expected term (logs that match there match on all earlier entries). Entries that do not join form a
+ * separate fragment. After garbage collection the WAL may begin in the middle of a group's log, and a later
+ * base record then shows that one fragment is the entire log. A group is intact if a single fragment remains,
+ * it begins at the base, and no later loss could have affected it.
  */
 
 import assert from 'node:assert/strict'
@@ -23,11 +23,11 @@ export type Place = { readonly path: string; readonly segment: number; readonly 
 
 type Record<Kind extends GroupRecord['kind']> = Extract<GroupRecord, { kind: Kind }>
 
-/** Consecutive entries behind `index.base`, which is here only where the island begins. */
-type Island = {
+/** Consecutive entries after `index.base`, which here only marks the start of the fragment. */
+type Fragment = {
   readonly index: GroupIndex
   entries: Entry[]
-  /** Records that change it may have been lost since it was written. */
+  /** Later records that modify this fragment may have been lost. */
   isSuspect: boolean
 }
 
@@ -35,21 +35,24 @@ type Base = { readonly position: LogPosition; readonly membership: Buffer; reado
 
 const FRESH: HardState = { term: TERM_ZERO, vote: null, commit: INDEX_ZERO }
 const ORIGIN: LogPosition = { term: TERM_ZERO, index: INDEX_ZERO }
-/** A group whose records join nowhere this often is beyond recognition; the newest islands count. */
-const ISLANDS_MAX = 64
+/** A group with this many fragments cannot be reconstructed. The newest fragments are kept. */
+const FRAGMENTS_MAX = 64
 
 export class GroupReplay {
   readonly #group: GroupId
-  #islands: Island[] = []
+  #fragments: Fragment[] = []
   #base: Base | null = null
   #hardState: { readonly value: HardState; readonly segment: number } | null = null
   #hadLoss = false
-  /** This replay came past a loss. The base record may have been in it; unlike entries and votes, no peer's help brings that back. */
-  #metLoss = false
+  /**
+   * This replay passed a loss, which may have included the base record. Unlike entries and votes, the base
+   * cannot be recovered from peers.
+   */
+  #hasReplayedLoss = false
   #lacksHardState = false
-  /** Reported as damaged at an earlier start and not repaired since. */
+  /** An earlier startup reported the group as corrupt, and it has not been repaired since. */
   #wasDamaged = false
-  /** So reported then; a hard state that was written since knows no more of it. */
+  /** That report included a lost vote. A hard state written since does not recover it. */
   #wasVoteLost = false
   #cause: Cause | null = null
   #highestSeen = 0
@@ -58,11 +61,11 @@ export class GroupReplay {
     this.#group = group
   }
 
-  /** Records of this group may be lost at this point of the log. */
+  /** Notes that records of this group may have been lost at this point of the WAL. */
   markLoss(cause: Cause): void {
-    for (const island of this.#islands) island.isSuspect = true
+    for (const fragment of this.#fragments) fragment.isSuspect = true
     this.#hadLoss = true
-    this.#metLoss = true
+    this.#hasReplayedLoss = true
     this.#lacksHardState = true
     this.#cause = this.#wasDamaged ? this.#cause : cause
   }
@@ -84,17 +87,17 @@ export class GroupReplay {
     }
   }
 
-  /** The group as the host gets it, and the log's own index of it. */
+  /** Returns the recovered group for the replica host, and the WAL's own index of it. */
   finish(): { readonly recovered: RecoveredGroup; readonly index: GroupIndex } {
-    const damage = this.#isWhole() ? null : this.#damage()
-    const { index, entries } = this.#mainland() ?? this.#newIsland(this.#base?.position ?? ORIGIN)
+    const damage = this.#isIntact() ? null : this.#damage()
+    const { index, entries } = this.#baseFragment() ?? this.#newFragment(this.#base?.position ?? ORIGIN)
     assert(entries.length === index.last - index.base.index)
     const hardState = this.#hardState?.value ?? FRESH
     if (this.#hardState !== null) index.setHardState(hardState, this.#hardState.segment)
     if (this.#base !== null) {
       index.setBase(this.#base.position, this.#base.membership, this.#base.segment, true)
     }
-    // What was committed may be what is lost.
+    // The lost entries may include committed ones.
     const isBeyond = damage !== null && hardState.commit > index.last
     const recovered = {
       group: this.#group,
@@ -107,25 +110,25 @@ export class GroupReplay {
     return { recovered, index }
   }
 
-  #isWhole(): boolean {
+  #isIntact(): boolean {
     if (this.#wasDamaged || this.#lacksHardState) return false
-    if (this.#base === null && (this.#hadLoss || this.#metLoss)) return false
-    const main = this.#mainland()
-    if (main === null) return this.#islands.length === 0 && this.#base === null
-    return this.#islands.length === 1 && !main.isSuspect
+    if (this.#base === null && (this.#hadLoss || this.#hasReplayedLoss)) return false
+    const main = this.#baseFragment()
+    if (main === null) return this.#fragments.length === 0 && this.#base === null
+    return this.#fragments.length === 1 && !main.isSuspect
   }
 
-  /** The island that begins at the base. */
-  #mainland(): Island | null {
+  /** The fragment that begins at the base. */
+  #baseFragment(): Fragment | null {
     const { index, term } = this.#base?.position ?? ORIGIN
-    const found = this.#islands.find((island) => island.index.base.index === index)
+    const found = this.#fragments.find((fragment) => fragment.index.base.index === index)
     return found?.index.base.term === term ? found : null
   }
 
   #damage(): LogDamage {
-    const last = this.#islands.at(-1)?.index.base.index ?? 0
+    const last = this.#fragments.at(-1)?.index.base.index ?? 0
     const cause = this.#cause ?? { ...UNKNOWN_PLACE, detail: `no records before entry ${last + 1}` }
-    const highest = Math.max(this.#highestSeen, this.#islands.at(-1)?.index.last ?? 0)
+    const highest = Math.max(this.#highestSeen, this.#fragments.at(-1)?.index.last ?? 0)
     const isVoteLost = this.#wasVoteLost || this.#lacksHardState
     return { ...cause, lastSyncedIndex: highest as LogIndex, isVoteLost }
   }
@@ -133,32 +136,32 @@ export class GroupReplay {
   #applyEntries(record: Record<'entries'>, place: Place): void {
     const { previous, entries } = record
     this.#highestSeen = Math.max(this.#highestSeen, previous.index + entries.length)
-    const at = this.#islands.findLastIndex(({ index }) => index.termAt(previous.index) === previous.term)
-    let island = this.#islands[at]
-    if (island === undefined) {
+    const at = this.#fragments.findLastIndex(({ index }) => index.termAt(previous.index) === previous.term)
+    let fragment = this.#fragments[at]
+    if (fragment === undefined) {
       this.#forgetFrom(previous.index + 1)
-      island = this.#newIsland(previous)
-      this.#islands.push(island)
-      if (this.#islands.length > ISLANDS_MAX) this.#islands.splice(1, 1)
+      fragment = this.#newFragment(previous)
+      this.#fragments.push(fragment)
+      if (this.#fragments.length > FRAGMENTS_MAX) this.#fragments.splice(1, 1)
     } else {
-      // What came after is replaced.
-      this.#islands.length = at + 1
+      // These entries replace all later fragments.
+      this.#fragments.length = at + 1
     }
     let bytes = 0
     for (const entry of entries) bytes += entry.payload.length
-    island.entries.length = previous.index - island.index.base.index
-    island.index.beginEntries(previous.index + 1, place.segment, bytes)
+    fragment.entries.length = previous.index - fragment.index.base.index
+    fragment.index.beginEntries(previous.index + 1, place.segment, bytes)
     for (const entry of entries) {
-      island.index.extend(entry.term)
-      island.entries.push(entry)
+      fragment.index.extend(entry.term)
+      fragment.entries.push(entry)
     }
-    island.isSuspect = false
+    fragment.isSuspect = false
   }
 
-  /** Entries from `first` on are replaced by others. */
+  /** Discards the entries from `first` onwards, which are being replaced. */
   #forgetFrom(first: number): void {
-    this.#islands = this.#islands.filter(({ index }) => index.base.index < first)
-    for (const { index, entries } of this.#islands) {
+    this.#fragments = this.#fragments.filter(({ index }) => index.base.index < first)
+    for (const { index, entries } of this.#fragments) {
       if (index.last < first) continue
       index.truncate(first)
       entries.length = index.last - index.base.index
@@ -170,22 +173,22 @@ export class GroupReplay {
     this.#highestSeen = Math.max(this.#highestSeen, position.index)
     this.#base = { position, membership: Buffer.from(membership), segment: place.segment }
     if (discardsTail) {
-      this.#islands = [this.#newIsland(position)]
+      this.#fragments = [this.#newFragment(position)]
       this.#hadLoss = this.#wasDamaged
       return
     }
-    const at = this.#islands.findLastIndex(({ index }) => index.termAt(position.index) === position.term)
-    const island = this.#islands[at]
-    if (island === undefined) {
-      const main = this.#newIsland(position)
+    const at = this.#fragments.findLastIndex(({ index }) => index.termAt(position.index) === position.term)
+    const fragment = this.#fragments[at]
+    if (fragment === undefined) {
+      const main = this.#newFragment(position)
       main.isSuspect = this.#hadLoss
-      const later = this.#islands.filter(({ index }) => index.base.index > position.index)
-      this.#islands = [main, ...later]
+      const later = this.#fragments.filter(({ index }) => index.base.index > position.index)
+      this.#fragments = [main, ...later]
       return
     }
-    island.entries.splice(0, position.index - island.index.base.index)
-    island.index.setBase(position, membership, place.segment, true)
-    this.#islands.splice(0, at)
+    fragment.entries.splice(0, position.index - fragment.index.base.index)
+    fragment.index.setBase(position, membership, place.segment, true)
+    this.#fragments.splice(0, at)
   }
 
   #applyDamage(record: Record<'damage'>): void {
@@ -195,26 +198,28 @@ export class GroupReplay {
     this.#hadLoss = true
     this.#cause = { path, offset, detail }
     this.#highestSeen = Math.max(this.#highestSeen, lastSyncedIndex ?? 0)
-    // The host was given the entries up to here; a sector that can be read again changes nothing.
+    // The replica only received the entries up to here. Ignore later ones even if their sector is readable
+    // again.
     this.#forgetFrom(record.lastKept + 1)
   }
 
-  /** Vouches for what is at hand, if that ends where the group ended then. */
+  /** Marks the replayed entries as intact if they end at the position where the group was repaired. */
   #applyRepaired(record: Record<'repaired'>): void {
     const { position } = record
-    const last = this.#islands.at(-1)
-    // Nothing at hand, or too little although nothing was lost: it went with removed segments, and a later base shows that.
-    const isCollected = last === undefined || (!this.#metLoss && last.index.last < position.index)
-    if (isCollected) this.#islands.push(this.#newIsland(position))
+    const last = this.#fragments.at(-1)
+    // If entries are missing although no loss was seen, their segments were garbage collected. A later base
+    // record confirms that.
+    const isCollected = last === undefined || (!this.#hasReplayedLoss && last.index.last < position.index)
+    if (isCollected) this.#fragments.push(this.#newFragment(position))
     else if (last.index.last !== position.index || last.index.lastTerm !== position.term) return
-    for (const island of this.#islands) island.isSuspect = false
+    for (const fragment of this.#fragments) fragment.isSuspect = false
     this.#wasDamaged = false
     this.#wasVoteLost = false
     this.#hadLoss = false
     this.#lacksHardState = false
   }
 
-  #newIsland(origin: LogPosition): Island {
+  #newFragment(origin: LogPosition): Fragment {
     const index = new GroupIndex(this.#group)
     index.implyBase(origin)
     return { index, entries: [], isSuspect: false }

@@ -35,7 +35,7 @@ function finished(fill: (writer: FrameWriter) => void, number: number = 1): Buff
   fill(writer)
   const padded = writer.paddedBytes
   const frame = writer.finish(IDENTITY, number, 99)
-  assert.equal(frame.length, padded, 'the size was known before')
+  assert.equal(frame.length, padded, 'paddedBytes predicts the frame size')
   assert.equal(writer.paddedBytes, padded)
   return Buffer.from(frame)
 }
@@ -51,7 +51,7 @@ function recordsOf(frame: Buffer): ReturnType<typeof readRecords> {
   return readRecords(copy.subarray(FRAME_HEADER_BYTES, FRAME_HEADER_BYTES + header.recordBytes))
 }
 
-test('names sort as numbers, and only segments have one', () => {
+test('segment names are zero-padded numbers, and other file names are not parsed as segments', () => {
   assert.equal(segmentName(7), '0000000007.segment')
   assert.equal(segmentNumber(segmentName(4_294_967_295)), 4_294_967_295)
   for (const name of [
@@ -65,18 +65,18 @@ test('names sort as numbers, and only segments have one', () => {
   }
 })
 
-test('a segment header is read back, and any flipped bit of it is noticed', () => {
+test('a segment header round-trips, and any bit flip is detected', () => {
   const sector = Buffer.alloc(SECTOR_BYTES)
   const crc = encodeSegmentHeader(sector, IDENTITY)
   assert.deepEqual(decodeSegmentHeader(sector), { identity: IDENTITY, crc })
   for (let bit = 0; bit < 28 * 8; bit++) {
-    const spoilt = Buffer.from(sector)
-    spoilt[bit >> 3] = (spoilt[bit >> 3] as number) ^ (1 << (bit & 7))
-    assert.equal(decodeSegmentHeader(spoilt), null)
+    const corrupted = Buffer.from(sector)
+    corrupted[bit >> 3] = (corrupted[bit >> 3] as number) ^ (1 << (bit & 7))
+    assert.equal(decodeSegmentHeader(corrupted), null)
   }
 })
 
-test('tags: every sector starts with its own, and every byte comes back', () => {
+test('every sector starts with a tag, and removing the tags restores the original bytes', () => {
   fc.assert(
     fc.property(
       fc.oneof(
@@ -101,14 +101,14 @@ test('tags: every sector starts with its own, and every byte comes back', () => 
   assert.notEqual(firstTag(1), otherTag(1))
 })
 
-test('no sector of a frame of zeros is zero', () => {
+test('a frame with a zero payload has no all-zero sector', () => {
   const payload = Buffer.alloc(5000)
   const entry: Entry = { index: 1 as LogIndex, term: 1 as Term, kind: 1, payload }
   const frame = finished((writer) => writer.entries(GROUP, 0, [entry]), 64)
   for (let at = 0; at < frame.length; at += SECTOR_BYTES) assert((frame[at] as number) >= 0x80)
 })
 
-test('records are read back as they were written', () => {
+test('records round-trip', () => {
   const number = fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER - 1000 })
   const bytes = fc.uint8Array({ maxLength: 700 })
   fc.assert(
@@ -188,14 +188,14 @@ test('a frame lists its groups, up to a limit', () => {
   assert.equal(recordsOf(many).length, 2000)
 })
 
-test('a frame belongs to its segment and its number', () => {
+test('a frame header is rejected in another segment or after any bit flip', () => {
   const frame = finished((writer) => writer.floor(1))
   assert.equal(decodeFrameHeader(frame, { ...IDENTITY, low: 1 }), null)
   assert.equal(decodeFrameHeader(frame, { ...IDENTITY, number: 8 }), null)
   for (let bit = 0; bit < FRAME_HEADER_BYTES * 8; bit++) {
-    const spoilt = Buffer.from(frame)
-    spoilt[bit >> 3] = (spoilt[bit >> 3] as number) ^ (1 << (bit & 7))
-    assert.equal(decodeFrameHeader(spoilt, IDENTITY), null, `bit ${bit}`)
+    const corrupted = Buffer.from(frame)
+    corrupted[bit >> 3] = (corrupted[bit >> 3] as number) ^ (1 << (bit & 7))
+    assert.equal(decodeFrameHeader(corrupted, IDENTITY), null, `bit ${bit}`)
   }
 })
 

@@ -1,6 +1,6 @@
 /**
- * Rot: whatever byte, sector or file of a small log goes bad, each group is found exactly as it was
- * or reported as damaged, and a damaged one shows nothing that was never written.
+ * Corrupts each byte, sector or file of a small WAL. Every group must be recovered exactly or reported as
+ * corrupt, and a corrupt group must contain only records that were written.
  */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
@@ -14,7 +14,7 @@ import type { Entry, LogIndex, Term } from '../../base/log-entry.ts'
 import { SECTOR_BYTES } from './log-format.ts'
 import type { LogRecord, RecoveredGroup, SharedLog } from './shared-log.ts'
 
-/** `LOG_SEEDS=2 node --test …` flips a bit of every single byte. */
+/** `LOG_SEEDS=2 node --test …` flips a bit in every byte. */
 const IS_FULL_SWEEP = process.env['LOG_SEEDS'] !== undefined
 
 describe('a flipped bit', () => {
@@ -48,8 +48,8 @@ describe('a flipped bit', () => {
   }
 })
 
-describe('a sector', () => {
-  test('of zeros is damage everywhere but in a last frame that no later one proves', async () => {
+describe('a bad sector', () => {
+  test('is reported as corruption if zeroed, except in a last frame that is not known to be synced', async () => {
     for (const seed of [3, 4, 5]) {
       const built = await buildLog(seed, 14, true)
       for (const path of segmentsOf(built.sim)) {
@@ -62,7 +62,7 @@ describe('a sector', () => {
     }
   })
 
-  test('that can not be read is damage', async () => {
+  test('is reported as corruption if unreadable', async () => {
     const built = await buildLog(6, 12, true)
     for (const path of segmentsOf(built.sim)) {
       const used = usedBytes(built.sim, path)
@@ -72,7 +72,7 @@ describe('a sector', () => {
     }
   })
 
-  test('of the last frame, acknowledged: a flip is damage, zeros look torn', async () => {
+  test('in the last acknowledged frame is corruption if a bit flips, but looks torn if zeroed', async () => {
     const { sim, log, put } = await simpleLog()
     await put(entries(1, 1, 1, 1400))
     await put(entries(1, 2, 1, 1400))
@@ -87,13 +87,13 @@ describe('a sector', () => {
     assert.equal(damaged.entries.length, 1)
     const zeroed = sim.fork(createSimRandom(1))
     zeroed.zeroSector(path, lastSector)
-    const cut = (await openLogOn(zeroed)).takeRecovered()[0]
-    // The one gap that the format knows of: see docs/internals/formats/log.md.
-    assert.equal(cut?.damage, null)
-    assert.equal(cut?.entries.length, 1)
+    const truncated = (await openLogOn(zeroed)).takeRecovered()[0]
+    // The format's one known blind spot: see docs/internals/formats/log.md.
+    assert.equal(truncated?.damage, null)
+    assert.equal(truncated?.entries.length, 1)
   })
 
-  test('of the last frame before a clean stop is damage, zeros too', async () => {
+  test('in the last frame before a clean shutdown is corruption even if zeroed', async () => {
     const { sim, log, put } = await simpleLog()
     await put(entries(1, 1, 1, 1400))
     await log.close()
@@ -106,14 +106,14 @@ describe('a sector', () => {
 })
 
 describe('a missing file', () => {
-  test('is noticed, whichever it is, unless it was never used', async () => {
+  test('is detected for every segment that was used', async () => {
     for (const seed of [7, 8, 9]) {
       const built = await buildLog(seed, 20, false)
       const paths = segmentsOf(built.sim)
       assert(paths.length >= 4)
       for (const path of paths.slice(0, -1)) {
         const noticed = await spoil(built, `seed ${seed}: ${path} lost`, (copy) => copy.loseFile(path))
-        assert(noticed.losses > 0, `${path} lost without a word`)
+        assert(noticed.losses > 0, `the loss of ${path} was not reported`)
       }
       const unused = await spoil(built, 'the prepared segment lost', (copy) =>
         copy.loseFile(paths.at(-1) as string),
@@ -123,7 +123,7 @@ describe('a missing file', () => {
   })
 })
 
-test('nothing more goes into a segment that could not be read back (seed 549306)', async () => {
+test('a segment that could not be read back receives no more appends (seed 549306)', async () => {
   const sim = createSimDisk({ random: createSimRandom('unreadable') })
   const log = await openLogOn(sim, DAMAGE_SEGMENT_BYTES)
   await append(log, entries(1 as GroupId, 1, 1, 10))
@@ -138,7 +138,7 @@ test('nothing more goes into a segment that could not be read back (seed 549306)
   assert.deepEqual([found?.damage, found?.entries], [null, whole.entries])
 })
 
-describe('the file in use, removed under a process that lives on,', () => {
+describe('deleting the active segment of a running WAL', () => {
   const GROUP = 1 as GroupId
   const running = async (): Promise<{ sim: SimDisk; log: SharedLog; whole: RecoveredGroup }> => {
     const sim = createSimDisk({ random: createSimRandom('removed') })
@@ -153,10 +153,10 @@ describe('the file in use, removed under a process that lives on,', () => {
     return { sim, log, whole: whole as RecoveredGroup }
   }
 
-  test('is damage when everything is read again, and nothing more goes into it', async () => {
+  test('is reported by verify, and later appends go to a new segment', async () => {
     const { sim, log, whole } = await running()
-    const { rotten, groups } = await log.verify(async () => {})
-    assert.match(rotten[0]?.detail ?? '', /missing/)
+    const { corrupt, groups } = await log.verify(async () => {})
+    assert.match(corrupt[0]?.detail ?? '', /missing/)
     assert.deepEqual(groups, [GROUP])
     await append(log, [{ kind: 'whole', ...whole }])
     sim.kill()
@@ -164,7 +164,7 @@ describe('the file in use, removed under a process that lives on,', () => {
     assert.deepEqual([found?.damage, found?.entries.length], [null, 20])
   })
 
-  test('is damage for who reads the log back', async () => {
+  test('is reported by readBack', async () => {
     const { log, whole } = await running()
     assert.ok((await log.readBack())[0]?.damage)
     await append(log, [{ kind: 'whole', ...whole }])
@@ -172,7 +172,7 @@ describe('the file in use, removed under a process that lives on,', () => {
     assert.deepEqual([found?.damage, found?.entries.length], [null, 20])
   })
 
-  test('does not keep the log from being opened again', async () => {
+  test('does not prevent a reopen', async () => {
     const { sim, log, whole } = await running()
     let writes = false
     sim.setFaults(({ operation }) =>
@@ -192,7 +192,7 @@ describe('the file in use, removed under a process that lives on,', () => {
   })
 })
 
-test('segments that a seal announces are missed, even all of them', async () => {
+test('the loss of the segment named by a seal is detected, even if all later segments are lost too', async () => {
   const { sim, put } = await simpleLog(DAMAGE_SEGMENT_BYTES)
   for (let index = 1; index <= 3; index++) await put(entries(1, index, 1, 1000))
   for (let turn = 0; turn < 3; turn++) await new Promise(setImmediate)
@@ -205,7 +205,7 @@ test('segments that a seal announces are missed, even all of them', async () => 
   assert(log.takeRecovered()[0]?.damage)
 })
 
-test('segments are missed when only the one prepared behind them is left, at every open', async () => {
+test('every open detects lost segments when only the preallocated one remains', async () => {
   const { sim, put } = await simpleLog()
   await put(entries(1, 1, 1, 100))
   for (let turn = 0; turn < 3; turn++) await new Promise(setImmediate)
@@ -222,11 +222,11 @@ test('segments are missed when only the one prepared behind them is left, at eve
   }
 })
 
-test('the newest is missed although the header of the one prepared behind it can not be read, at every open', async () => {
+test('every open detects the loss of the newest segment, even if the preallocated one has an unreadable header', async () => {
   for (const harm of ['breakSector', 'zeroSector', 'flipBit'] as const) {
     const { sim, put } = await simpleLog()
     await put(entries(1, 1, 1, 100))
-    // A start goes on in a segment that the one before it does not announce.
+    // Startup continues in a new segment that no seal names.
     sim.crash()
     const log = await openLogOn(sim)
     await append(log, entries(1, 2, 1, 100))
@@ -247,7 +247,7 @@ test('the newest is missed although the header of the one prepared behind it can
 })
 
 describe('repair', () => {
-  test('lasts, after the gap was filled; until then the damage stays, even when entries came in', async () => {
+  test('corruption is reported until a repaired record is durable, even after new entries arrive', async () => {
     const { sim, put } = await simpleLog()
     for (let index = 1; index <= 6; index++) await put(entries(1, index, 1, 100))
     sim.kill()
@@ -269,7 +269,7 @@ describe('repair', () => {
     sim.crash()
     log = await openLogOn(sim)
     found = log.takeRecovered()[0] as RecoveredGroup
-    assert(found.damage, 'entries alone repair nothing')
+    assert(found.damage, 'entries alone must not clear the corruption')
     assert.equal(found.entries.length, 4)
     await append(log, entries(1, 5, 2, 100))
     await append(log, [{ kind: 'repaired', group: 1 as GroupId }])
@@ -284,7 +284,7 @@ describe('repair', () => {
     )
   })
 
-  test('known damage is noted again when the record that tells of it rots', async () => {
+  test('a damage record is rewritten when it becomes corrupt itself', async () => {
     const { sim, put } = await simpleLog()
     for (let index = 1; index <= 6; index++) await put(entries(1, index, 1, 100))
     sim.kill()
@@ -302,7 +302,7 @@ describe('repair', () => {
     assert.deepEqual(again.entries.length, found.entries.length)
   })
 
-  test('garbage collection waits for it, then keeps the damaged segment as evidence', async () => {
+  test('garbage collection waits for the repair, then keeps the corrupt segment as evidence', async () => {
     const { sim, put } = await simpleLog(DAMAGE_SEGMENT_BYTES)
     for (let index = 1; index <= 12; index++) await put(entries(1, index, 1, 600))
     sim.kill()
@@ -315,7 +315,7 @@ describe('repair', () => {
       { kind: 'base', group: 1 as GroupId, position: base, membership: Buffer.from('m'), discardsTail: true },
     ])
     await log.collectGarbage()
-    assert(sim.paths().includes(path), 'still there')
+    assert(sim.paths().includes(path), 'the segment is kept until the repair')
     await append(log, [{ kind: 'repaired', group: 1 as GroupId }])
     await log.collectGarbage()
     assert(!sim.paths().includes(path))
@@ -323,7 +323,7 @@ describe('repair', () => {
     assert(log.metrics().segments <= 2)
   })
 
-  test('that can not be read holds up neither garbage collection nor a reopen once it is repaired', async () => {
+  test('a repaired unreadable sector blocks neither garbage collection nor a reopen', async () => {
     const { sim, put } = await simpleLog(DAMAGE_SEGMENT_BYTES)
     for (let index = 1; index <= 12; index++) await put(entries(1, index, 1, 20))
     sim.kill()
@@ -354,7 +354,7 @@ describe('repair', () => {
     assert.deepEqual([again?.damage, again?.entries.length], [null, 12])
   })
 
-  test('of a header that can not be read loses nothing, and holds up neither a reopen nor garbage collection', async () => {
+  test('an unreadable segment header loses no data, and blocks neither a reopen nor garbage collection', async () => {
     const { sim, put } = await simpleLog(DAMAGE_SEGMENT_BYTES)
     for (let index = 1; index <= 12; index++) await put(entries(1, index, 1, 20))
     sim.kill()
@@ -375,7 +375,7 @@ describe('repair', () => {
     assert(!sim.paths().includes(path))
   })
 
-  test('is not needed of what counts no more: it holds up neither a reopen nor garbage collection', async () => {
+  test('unreadable sectors without live data need no repair, and block neither a reopen nor garbage collection', async () => {
     const { sim, put } = await simpleLog(DAMAGE_SEGMENT_BYTES)
     for (let index = 1; index <= 6; index++) await put(entries(1, index, 1, 20))
     sim.kill()
@@ -383,13 +383,14 @@ describe('repair', () => {
     let log = await openLogOn(sim, DAMAGE_SEGMENT_BYTES)
     assert.equal(log.takeRecovered()[0]?.entries.length, 6)
     sim.kill()
-    // The last frame of the first process: the next segment has its records, this copy counts no more.
+    // The first process's last frame is obsolete: its records were copied to the next segment.
     sim.breakSector(path, Math.floor((usedBytes(sim, path) - 1) / SECTOR_BYTES))
     log = await openLogOn(sim, DAMAGE_SEGMENT_BYTES)
     assert.deepEqual([log.takeRecovered()[0]?.damage, log.losses], [null, []])
     for (let index = 7; index <= 12; index++) await append(log, entries(1, index, 1, 20))
 
-    // Nor what is behind the last synced frame of the file that failed, and in the one prepared next.
+    // So are the sectors after the last synced frame of the failed segment, and those of the preallocated
+    // one.
     for (let turn = 0; turn < 3; turn++) await new Promise(setImmediate)
     const active = lastUsedSegment(sim)
     const prepared = segmentsOf(sim).at(-1) as string
@@ -411,7 +412,7 @@ describe('repair', () => {
     assert.deepEqual([again?.damage, again?.entries.length], [null, 12])
   })
 
-  test('met by a process that lives on is tried again, and is damage when it stays', async () => {
+  test('a running process retries failed reads, and reports corruption only if they keep failing', async () => {
     for (const heals of [true, false]) {
       const { sim, put } = await simpleLog(DAMAGE_SEGMENT_BYTES)
       for (let index = 1; index <= 12; index++) await put(entries(1, index, 1, 20))
@@ -438,7 +439,7 @@ describe('repair', () => {
     }
   })
 
-  test('that takes the members of a group is damage, whatever was repaired before', async () => {
+  test('losing the membership of a group is corruption, even after an earlier repair', async () => {
     const { sim, put } = await simpleLog()
     await put(entries(1, 1, 1, 100))
     await put(entries(1, 2, 1, 100))
@@ -457,7 +458,7 @@ describe('repair', () => {
     assert.equal(found.membership.length, 0)
   })
 
-  test('of one group leaves the others alone, and a dropped group needs none', async () => {
+  test('corruption in one group does not affect the others, and a dropped group needs no repair', async () => {
     const { sim, put } = await simpleLog()
     await put(entries(1, 1, 1, 100))
     await put([...base(2), ...entries(2, 1, 1, 100)])

@@ -1,6 +1,6 @@
 /**
- * Walks a log folder and says in words what is in it, damage included. Reads only, believes
- * nothing, repairs nothing: for `holdfast log-dump`, on a node that is stopped or on a copy.
+ * Prints the contents of a WAL directory, including corrupt regions, for `holdfast log-dump`. It is
+ * read-only, trusts no stored value and repairs nothing. Use it on a stopped node or on a copy.
  */
 import { Buffer } from 'node:buffer'
 import { MalformedBytes } from '../../base/byte-reader.ts'
@@ -14,7 +14,9 @@ import { readOpening, SegmentBytes, scanSegment } from './segment-scan.ts'
 
 const KIND_NAMES = new Map<number, string>(Object.entries(EntryKind).map(([name, kind]) => [kind, name]))
 
-/** One line per segment, frame and record; `withEntries`: one more per entry; `only`: of this file. */
+/**
+ * Yields one line per segment, frame and record. `withEntries` adds one per entry; `only` selects one file.
+ */
 export async function* dumpLog(
   disk: Disk,
   directory: string,
@@ -38,25 +40,25 @@ async function* dumpSegment(
 ): AsyncGenerator<string, void, undefined> {
   const file = await disk.open(path, 'read')
   try {
-    const bytes = new SegmentBytes(file, await file.size(), 'rotten')
+    const bytes = new SegmentBytes(file, await file.size(), 'corrupt')
     const opening = await readOpening(bytes, number)
     if (opening === null) {
       yield `segment ${number}: ${bytes.size} bytes, NO READABLE HEADER`
       return
     }
     const { low, high } = opening.identity
-    const header = opening.headerIsRotten ? ', HEADER DAMAGED' : ''
+    const header = opening.isHeaderCorrupt ? ', HEADER DAMAGED' : ''
     yield `segment ${number}: ${bytes.size} bytes, identity ${hex(low)} ${hex(high)}${header}`
-    for await (const piece of scanSegment(bytes, opening, null)) {
-      if (piece.kind === 'rotten') {
-        const groups = piece.groups === null ? 'unknown' : piece.groups.join(', ')
-        yield `  ${piece.offset}: DAMAGED: ${piece.detail}; groups ${groups}`
-      } else if (piece.kind === 'end') {
-        yield `  ${piece.offset}: end${piece.isTorn ? ', with a torn frame behind it' : ''}`
+    for await (const region of scanSegment(bytes, opening, null)) {
+      if (region.kind === 'corrupt') {
+        const groups = region.groups === null ? 'unknown' : region.groups.join(', ')
+        yield `  ${region.offset}: DAMAGED: ${region.detail}; groups ${groups}`
+      } else if (region.kind === 'end') {
+        yield `  ${region.offset}: end${region.isTorn ? ', with a torn frame behind it' : ''}`
       } else {
-        const size = piece.endOffset - piece.offset
-        yield `  ${piece.offset}: frame ${piece.number}, ${size} bytes, crc ${hex(piece.frameCrc)}`
-        yield* dumpRecords(piece.records, withEntries)
+        const size = region.endOffset - region.offset
+        yield `  ${region.offset}: frame ${region.number}, ${size} bytes, crc ${hex(region.frameCrc)}`
+        yield* dumpRecords(region.records, withEntries)
       }
     }
   } finally {

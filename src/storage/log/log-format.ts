@@ -1,27 +1,27 @@
 /**
- * The bytes of a log segment: names, header, frame header, tags (docs/internals/formats/log.md).
+ * The on-disk format of a WAL segment: file names, segment header, frame header and sector tags
+ * (docs/internals/formats/log.md).
  *
- * Failure model: everything read is checked before it is believed. A decoder answers null for
- * bytes that are not what they should be; what that means (torn, rotten) is decided by
- * `segment-scan.ts`, which knows the surroundings.
+ * Failure model: decoders validate everything they read and return null for invalid bytes. `segment-scan.ts`
+ * has the context to decide whether that means a torn write or corruption.
  */
 import assert from 'node:assert/strict'
 import type { Buffer } from 'node:buffer'
 import { crc32OfRange } from '../../base/checksum.ts'
 import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 
-/** A disk that gives other bytes than were expected is asked again, that often in all. */
+/** Total read attempts when the disk returns unexpected bytes. */
 export const READS_MAX = 3
 export const SECTOR_BYTES = 512
 export const FRAME_HEADER_BYTES = 40
 export const LOG_VERSION = FORMAT_VERSIONS.wal
-/** A frame's group list is left out beyond this many. */
+/** A frame with more groups than this omits its group list. */
 export const LISTED_GROUPS_MAX = 1024
 export const GROUPS_UNLISTED = 0xffff
-/** More in one batch than this is a bug of the caller, who limits what it queues. */
+/** A larger batch is a bug in the caller, which must limit how much it queues. */
 export const FRAME_BYTES_MAX = 1024 * 1024 * 1024
 
-/** First bytes of a segment: eight letters. */
+/** The first eight bytes of a segment: "HFLOGSEG". */
 const MAGIC = 0x4846_4c4f_4753_4547n
 const FIRST_TAG = 0xc0
 const OTHER_TAG = 0x80
@@ -67,7 +67,7 @@ export function segmentNumber(name: string): number | null {
   return number >= 1 && number <= 0xffff_ffff ? number : null
 }
 
-/** Fills `sector`; returns the crc with which the segment's chain begins. */
+/** Fills `sector` and returns the CRC that seeds the segment's checksum chain. */
 export function encodeSegmentHeader(sector: Buffer, identity: SegmentIdentity): number {
   assert(sector.length === SECTOR_BYTES)
   sector.fill(0)
@@ -93,7 +93,7 @@ export function decodeSegmentHeader(sector: Buffer): { identity: SegmentIdentity
   return { identity, crc }
 }
 
-/** It was written as the header of this segment, and is not as it was. */
+/** Whether an invalid sector looks like a corrupted header of this segment. */
 export function resemblesHeader(sector: Buffer, number: number): boolean {
   return sector.readBigUInt64BE(0) === MAGIC || sector.readUInt32LE(12) === number
 }
@@ -133,7 +133,10 @@ export function listedGroups(groupCount: number): number {
   return groupCount === GROUPS_UNLISTED ? 0 : groupCount
 }
 
-/** Moves the bytes at sector starts behind the frame's content and puts the tags there. Returns the frame's end. */
+/**
+ * Moves the first byte of each later sector to the end of the frame and replaces it with a tag. Returns the
+ * frame's end offset.
+ */
 export function putTags(frame: Buffer, start: number, frameNumber: number): number {
   const tag = otherTag(frameNumber)
   let at = start
@@ -142,11 +145,11 @@ export function putTags(frame: Buffer, start: number, frameNumber: number): numb
     frame[at++] = frame[sector] as number
     frame[sector] = tag
   }
-  // The list may end exactly where a sector begins: then nothing of the frame is in that sector.
+  // If the list ends exactly on a sector boundary, the next sector is not part of the frame.
   return at
 }
 
-/** Undoes `putTags` in a copy of the frame whose checksum was found right, or is known to be wrong. */
+/** Undoes `putTags` in a copy of the frame. Check the frame's checksum first, because it covers the tags. */
 export function takeTags(frame: Buffer, start: number): void {
   let at = start
   for (let sector = SECTOR_BYTES; sector < start; sector += SECTOR_BYTES) {
@@ -173,7 +176,7 @@ export function encodeFrameHeader(frame: Buffer, segment: SegmentIdentity, heade
   frame.writeUInt32LE(headerCrc(frame), 4)
 }
 
-/** Null unless the sector begins with the header of a frame of this very segment. */
+/** Returns null unless the sector begins with a valid frame header that belongs to `segment`. */
 export function decodeFrameHeader(sector: Buffer, segment: SegmentIdentity): FrameHeader | null {
   if (sector.length < FRAME_HEADER_BYTES || sector[1] !== 0) return null
   if (sector.readUInt32LE(4) !== headerCrc(sector)) return null

@@ -1,8 +1,8 @@
 /**
- * Removes the log's oldest segments, one by one, once no group needs anything in them.
+ * Removes the oldest WAL segments, one at a time, once no group needs their records.
  *
- * Order, so that a crash at any point loses nothing: copies of what is still needed are durable →
- * the floor is durable → the file goes → the folder is synced → the next one.
+ * For crash safety, each step is durable before the next begins: copy the live records forward, raise the
+ * floor, then remove each file and sync the directory.
  */
 import assert from 'node:assert/strict'
 import type { Entry } from '../../base/log-entry.ts'
@@ -15,20 +15,23 @@ import type { SegmentFiles } from './segment-files.ts'
 import { readOpening, SegmentBytes, scanSegment } from './segment-scan.ts'
 import type { LogRecord } from './shared-log.ts'
 
-/** A segment this close to the active one is not copied out of: its groups will soon have cut their logs themselves. */
+/**
+ * Records are not copied out of a segment this close to the active one: its groups will soon compact their
+ * logs anyway.
+ */
 const YOUNG_SEGMENTS = 2
 
 export type GarbageContext = {
   readonly disk: Disk
   readonly files: SegmentFiles
   readonly logger: Logger
-  /** What may be copied to free one segment. */
+  /** The most bytes that may be copied to free one segment. */
   readonly rewriteBytesMax: number
   /** Ascending; the last is the active one. */
   readonly segments: () => SegmentInfo[]
   readonly groups: () => ReadonlyMap<number, GroupIndex>
   readonly mayCollect: () => boolean
-  /** Resolves when all that was appended before the call is on the disk. */
+  /** Resolves when all earlier appends are durable. */
   readonly synced: () => Promise<void>
   readonly append: (records: readonly LogRecord[]) => Promise<void>
   readonly raiseFloor: (floor: number) => Promise<void>
@@ -46,7 +49,7 @@ export async function collectSegments(context: GarbageContext): Promise<void> {
       if (!(await copyForward(context, oldest))) return
       if (!context.mayCollect() || pinnedBy(context, oldest).length > 0) return
     }
-    // Others may have been begun behind `active` while the copies were written: the next round has those.
+    // The WAL may have rotated past `active` during the copy. The next iteration handles those segments.
     const before = segments.slice(0, segments.indexOf(active))
     const free = before.filter((segment) => pinnedBy(context, segment).length === 0)
     assert(free[0] === oldest)
@@ -59,9 +62,9 @@ export async function collectSegments(context: GarbageContext): Promise<void> {
 }
 
 async function removeOldest(context: GarbageContext, oldest: SegmentInfo): Promise<void> {
-  assert(context.segments()[0] === oldest, 'segments go oldest first')
+  assert(context.segments()[0] === oldest, 'segments must be removed oldest first')
   assert(pinnedBy(context, oldest).length === 0, `segment ${oldest.number} is needed again`)
-  // A removal whose folder sync failed is found done.
+  // The file is already gone if an earlier attempt failed to sync the directory.
   if (await context.disk.exists(context.files.path(oldest.number))) {
     if (oldest.isDamaged) await context.files.keepAsEvidence(oldest.number)
     else await context.files.remove(oldest.number)
@@ -77,7 +80,7 @@ function pinnedBy(context: GarbageContext, segment: SegmentInfo): GroupIndex[] {
   return [...context.groups().values()].filter((index) => index.oldestSegment() <= segment.number)
 }
 
-/** False when the groups hold too much in the segment, or changed meanwhile. */
+/** Returns false if the live entries are too large to copy or unreadable, or if collection must stop. */
 async function copyForward(context: GarbageContext, segment: SegmentInfo): Promise<boolean> {
   const pinned = pinnedBy(context, segment)
   const byEntries = pinned.filter((index) => index.oldestEntrySegment() <= segment.number)
@@ -91,7 +94,7 @@ async function copyForward(context: GarbageContext, segment: SegmentInfo): Promi
   const records: LogRecord[] = []
   for (const index of pinned) {
     const { group, base, membership, hardState } = index
-    // Changed while its entries were read, or dropped: the next collection sees it as it then is.
+    // Skip a group that was dropped or changed during the read. The next collection sees its new state.
     if (context.groups().get(group) !== index) continue
     if (!versions.has(index)) {
       if (index.baseSegment !== 0 && index.baseSegment <= segment.number) {
@@ -118,7 +121,7 @@ async function copyForward(context: GarbageContext, segment: SegmentInfo): Promi
   return true
 }
 
-/** The live entries of `groups`, by group and index. An index and a term make an entry unique. */
+/** The live entries of `groups`, by group and index. Index and term identify an entry. */
 async function readLive(
   context: GarbageContext,
   groups: readonly GroupIndex[],
@@ -126,24 +129,24 @@ async function readLive(
   const wanted = new Map(groups.map((index) => [index.group as number, index]))
   const numbers = new Set(groups.flatMap((index) => index.entrySegments()))
   const found = new Map<number, Map<number, Entry>>(groups.map((index) => [index.group, new Map()]))
-  // The indexes know of entries from the moment of their append.
+  // The indexes include entries that are appended but not yet written.
   await context.synced()
   for (const segment of [...context.segments()]) {
     if (!numbers.has(segment.number)) continue
     const path = context.files.path(segment.number)
     const file = await context.disk.open(path, 'read')
     try {
-      // What can't be read in a segment known to be damaged is no news, and nothing that is needed.
-      // Behind the end nothing counts, nor whether it can be read.
+      // In a segment known to be corrupt, unreadable sectors are expected and hold nothing that is needed.
+      // Bytes after `end` are ignored, readable or not.
       const sizeBytes = Math.min(segment.sizeBytes, segment.end)
-      const bytes = new SegmentBytes(file, sizeBytes, segment.isDamaged ? 'rotten' : 'throw')
+      const bytes = new SegmentBytes(file, sizeBytes, segment.isDamaged ? 'corrupt' : 'throw')
       const opening = await readOpening(bytes, segment.number)
       if (opening === null && segment.isDamaged) continue
       if (opening === null) throw new Error(`${path}: no readable header`)
-      for await (const piece of scanSegment(bytes, opening, segment.end)) {
-        // What is missing shows in the count of what was found.
-        if (piece.kind === 'rotten') segment.isDamaged = true
-        if (piece.kind === 'frame') collectEntries(piece.records, wanted, found)
+      for await (const region of scanSegment(bytes, opening, segment.end)) {
+        // The caller detects missing entries by counting them.
+        if (region.kind === 'corrupt') segment.isDamaged = true
+        if (region.kind === 'frame') collectEntries(region.records, wanted, found)
       }
     } finally {
       await file.close()

@@ -1,4 +1,7 @@
-/** A loss whose groups can't be told may hide a whole group: it is told at every open, until it is settled. */
+/**
+ * A loss that cannot be attributed to groups may hide an entire group, so every open reports it until it is
+ * settled.
+ */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimDisk, type SimDisk } from '../../../sim/disk/disk.ts'
@@ -21,7 +24,10 @@ function begin(log: SharedLog, group: GroupId): Promise<void> {
   return append(log, records)
 }
 
-/** Opened for the first time after the segment with all of `LOST` vanished. Only a gap in the numbers shows it. */
+/**
+ * The first open after losing the segment with all records of `LOST`. Only a gap in the segment numbers
+ * reveals the loss.
+ */
 async function afterLoss(seed: number = 0): Promise<{ sim: SimDisk; log: SharedLog }> {
   const sim = createSimDisk({ random: createSimRandom(`losses ${seed}`) })
   for (const group of [KEPT, LOST]) {
@@ -36,7 +42,7 @@ async function afterLoss(seed: number = 0): Promise<{ sim: SimDisk; log: SharedL
   return { sim, log }
 }
 
-test('a lost segment is told at every open, and damages no group a second time (seed 602846)', async () => {
+test('every open reports a lost segment, without marking repaired groups as corrupt again (seed 602846)', async () => {
   const { sim } = await afterLoss()
   for (let open = 2; open <= 4; open++) {
     sim.crash()
@@ -47,7 +53,7 @@ test('a lost segment is told at every open, and damages no group a second time (
   }
 })
 
-test('and after a failure, and when every segment of that time has been collected', async () => {
+test('a loss is still reported after a reopen, and after all segments from that time are garbage collected', async () => {
   const { sim, log } = await afterLoss()
   const then = segmentsOf(sim)
   sim.setFaults(({ operation }) => (operation === 'datasync' ? { kind: 'error', errno: 'EIO' } : null))
@@ -62,7 +68,7 @@ test('and after a failure, and when every segment of that time has been collecte
   assert.equal((await openLogOn(sim)).losses.length, 1)
 })
 
-test('and after a crash amid the open that found it, where only a seal told of it', async () => {
+test('a loss that only a seal reveals is still reported after a crash during the open that found it', async () => {
   for (let calls = 0, isOpened = false; !isOpened; calls++) {
     const sim = createSimDisk({ random: createSimRandom(`seal ${calls}`) })
     const log = await openLogOn(sim)
@@ -80,7 +86,7 @@ test('and after a crash amid the open that found it, where only a seal told of i
   }
 })
 
-test('it is settled only when the log holds each group that can have been here, and then for good', async () => {
+test('a loss is settled, permanently, only when the WAL holds every group that may have been on this node', async () => {
   const { sim, log } = await afterLoss()
   assert.equal(await log.settleLosses([KEPT, LOST]), false)
   assert.equal(log.losses.length, 1)
@@ -91,11 +97,11 @@ test('it is settled only when the log holds each group that can have been here, 
   assert.deepEqual((await openLogOn(sim)).losses, [])
 })
 
-test('a failure while it is settled leaves the loss, or the group that it hid', async () => {
+test('a failure while settling leaves either the loss or the group that it hid', async () => {
   const outcomes = new Set<string>()
   for (let calls = 0; calls < 60; calls++) {
     const { sim, log } = await afterLoss(calls)
-    // Until the first record of the group is the one that begins a segment, in some of the rounds.
+    // Pad the segment, so that in some rounds the group's first record starts a new one.
     for (let round = 0; round < calls % 6; round++) await begin(log, KEPT)
     let left = Math.floor(calls / 6)
     sim.setFaults(() => (left-- > 0 ? null : { kind: 'error', errno: 'EIO' }))

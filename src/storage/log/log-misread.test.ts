@@ -1,6 +1,6 @@
 /**
- * A disk that answers a read with bytes from elsewhere, and says nothing: zeros among them must not pass for
- * the end of the log, nor the middle of a segment for its beginning.
+ * Misdirected reads: the disk silently returns bytes from another offset. Zeros must not be mistaken for the
+ * end of the WAL, nor the middle of a segment for its start.
  */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
@@ -22,16 +22,16 @@ import { SECTOR_BYTES } from './log-format.ts'
 import type { LogRecord } from './shared-log.ts'
 
 const SECTORS = DAMAGE_SEGMENT_BYTES / SECTOR_BYTES
-/** Within the segment and beyond its end, where zeros are. */
+/** Sector shifts within the segment and into the zeros beyond its end. */
 const SHIFTS = [-2, -1, ...Array.from({ length: SECTORS + 1 }, (_, at) => at + 1), 64]
-/** More than is read at once. */
+/** Larger than one read window. */
 const LARGE_SEGMENT_BYTES = 4 * 1024 * 1024
 const LARGE_ENTRY_BYTES = 256 * 1024
 const LARGE_ENTRIES = 9
 
-describe('a read from elsewhere', () => {
+describe('a misdirected read', () => {
   for (const isClosed of [false, true]) {
-    test(`once, whichever of a start's reads it is, changes nothing${isClosed ? ' after a clean stop' : ''}`, async () => {
+    test(`has no effect if it happens once, at any read during startup${isClosed ? ' after a clean stop' : ''}`, async () => {
       const built = await buildLog(isClosed ? 11 : 12, 14, isClosed)
       const reads = await countReads(built.sim)
       assert(reads > 10)
@@ -46,7 +46,7 @@ describe('a read from elsewhere', () => {
     })
   }
 
-  test('once, where a segment is read in several pieces, changes nothing', async () => {
+  test('has no effect if it happens once in a segment that spans several read windows', async () => {
     const sim = createSimDisk({ random: createSimRandom('large') })
     const written = await openLogOn(sim, LARGE_SEGMENT_BYTES)
     for (let index = 1; index <= LARGE_ENTRIES; index++) await append(written, [largeEntry(index)])
@@ -63,13 +63,13 @@ describe('a read from elsewhere', () => {
     }
   })
 
-  test('again and again is damage or a refusal, never a shorter log', async () => {
+  test('causes a corruption report or a failed open if it persists, never a shorter log', async () => {
     const built = await buildLog(13, 14, false)
     let reported = 0
     let refused = 0
     for (const path of segmentsOf(built.sim)) {
       for (const shift of SHIFTS) {
-        // From the first read of the file on, or only after its header was found right.
+        // Start with the file's first read, or only after its header was validated.
         for (const from of [1, 2, 3]) {
           const copy = built.sim.fork(createSimRandom(`${path} ${shift} ${from}`))
           let seen = 0

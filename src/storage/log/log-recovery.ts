@@ -1,10 +1,10 @@
 /**
- * Reads the log folder at start: which segments count, in what order, and what each group's state
- * was (docs/internals/formats/recovery.md, "Log"). Reads only; what follows from it is written by the new
+ * Reads the WAL directory at startup to determine the live segments, their order and each group's state
+ * (docs/internals/formats/recovery.md, "Log"). Recovery is read-only: its results are written to the new
  * segment that `open-shared-log.ts` starts.
  *
- * Failure model: whatever can't be read or doesn't join becomes damage of the groups concerned, or
- * of all. A failure that says nothing about the bytes (no file handles, say) is thrown.
+ * Failure model: unreadable or inconsistent data marks the affected groups as corrupt, or all groups if they
+ * are unknown. An error that says nothing about the data, such as running out of file descriptors, is thrown.
  */
 import assert from 'node:assert/strict'
 import type { Buffer } from 'node:buffer'
@@ -18,11 +18,11 @@ import { GroupReplay } from './group-replay.ts'
 import { SECTOR_BYTES, segmentName, segmentNumber } from './log-format.ts'
 import type { GroupRecord, StoredRecord } from './record-reader.ts'
 import { isGroupRecord, readRecords } from './record-reader.ts'
-import type { FramePiece, ReadErrors, RottenPiece, SegmentOpening, SegmentPiece } from './segment-scan.ts'
-import { isUnusedForSure, readOpening, SegmentBytes, scanSegment } from './segment-scan.ts'
+import type { CorruptRegion, FrameRegion, ReadErrors, ScannedRegion, SegmentOpening } from './segment-scan.ts'
+import { isCertainlyUnused, readOpening, SegmentBytes, scanSegment } from './segment-scan.ts'
 import type { Cause, LogDamage } from './shared-log.ts'
 
-/** Where a segment ended: what its successor's `start` says about it. */
+/** The end of a segment, as recorded in its successor's `start` record. */
 export type SegmentLink = Omit<SegmentStart, 'floor'>
 
 export const NO_PREDECESSOR: SegmentLink = { predecessor: 0, low: 0, high: 0, end: 0, crc: 0 }
@@ -30,9 +30,9 @@ export const NO_PREDECESSOR: SegmentLink = { predecessor: 0, low: 0, high: 0, en
 export type SegmentInfo = {
   readonly number: number
   sizeBytes: number
-  /** Nothing beyond it counts. */
+  /** Bytes after this offset are ignored. */
   end: number
-  /** Damage was found in it: kept as evidence. */
+  /** Corruption was found in the segment, so it is kept as evidence. */
   isDamaged: boolean
 }
 
@@ -40,54 +40,56 @@ export type CarriedRecord = { readonly group: number; readonly bytes: Buffer }
 
 export type LogContents = {
   readonly groups: Map<number, GroupReplay>
-  /** Ascending; each joins the one before. */
+  /** In ascending order; each segment links to the previous one. */
   readonly segments: SegmentInfo[]
-  /** Segments that hold nothing; to be removed once the next segment's start is durable. */
+  /** Segments without live data. Remove them once the next segment's start frame is durable. */
   readonly obsolete: readonly number[]
-  /** What the next segment continues. */
+  /** The position from which the next segment continues. */
   readonly link: SegmentLink
   /**
-   * Records of the last frame, already applied as part of segment `nextNumber`: nothing proves that
-   * the frame is on the disk and not only in its cache, so they go into the next segment's first
-   * frame, and `link` ends before the frame.
+   * The records of the last frame, already applied as part of segment `nextNumber`. That frame may exist only
+   * in the page cache, so its records are copied into the next segment's first frame and `link` ends before
+   * it.
    */
   readonly carried: readonly CarriedRecord[]
-  /** A complete segment of zeros that can be used next. */
+  /** A fully preallocated, unused segment that can become the next one. */
   readonly reusable: number | null
   readonly nextNumber: number
   readonly floor: number
-  /** Losses whose groups can't be told: those that were found, or else an earlier one that is not settled. */
+  /** Losses that cannot be attributed to groups: the newly found ones, or else an earlier unsettled one. */
   readonly losses: readonly LogDamage[]
-  /** What may be cut off once the next segment's start is durable. */
-  readonly unusedRest: UnusedRest | null
+  /** The tail that may be truncated once the next segment's start frame is durable. */
+  readonly unusedTail: UnusedTail | null
 }
 
-/** The segment that was found last, and where its last whole frame ends. */
-export type UnusedRest = { readonly segment: SegmentInfo; readonly usedBytes: number }
+/** The last recovered segment, and the end of its last complete frame. */
+export type UnusedTail = { readonly segment: SegmentInfo; readonly usedBytes: number }
 
 type Inspected = {
   readonly number: number
   readonly path: string
   readonly sizeBytes: number
   readonly opening: SegmentOpening | null
-  /** What every later read of it must begin with. */
+  /** Every later read of the segment must begin with these bytes. */
   readonly header: Buffer | null
   readonly readErrors: ReadErrors
   readonly start: SegmentStart | null
-  /** `void`: nothing in it was ever acknowledged. */
+  /** `void` means that nothing in the segment was ever acknowledged. */
   readonly state: 'unused' | 'void' | 'used'
 }
 
-/** The last synced position of a log whose process lives on after a failure: nothing behind it counts. */
+/**
+ * The last synced position of a WAL that a running process reopens after a failure. Later bytes are ignored.
+ */
 export type SyncedTail = {
   readonly number: number
   readonly end: number
   readonly crc: number
-  /** What is known of those that count, by number: the end of each, and whether damage was found in it. */
+  /** The live segments by number, each with its end offset and whether it is corrupt. */
   readonly segments: ReadonlyMap<number, SegmentInfo>
 }
 
-/** `tail` is null after a start of the process. */
+/** `tail` is null at process startup. */
 export async function readLog(
   disk: Disk,
   directory: string,
@@ -98,27 +100,28 @@ export async function readLog(
   for (const name of await disk.list(directory)) {
     const number = segmentNumber(name)
     if (number === null) continue
-    // A process that lives on tries again later (failed-reads.ts): an unreadable sector is a verdict at a start, where
-    // damage was found before, and in files that count no more. Behind the end nothing is read: it counts nowhere.
+    // A running process retries failed reads (failed-reads.ts). An unreadable sector counts as corruption at
+    // once only at startup, in segments already known to be corrupt, and in obsolete files. Bytes after a
+    // segment's end are irrelevant and are not read.
     const known = tail?.segments.get(number)
-    const isWhole = known !== undefined && !known.isDamaged
-    const readErrors = isWhole ? 'throw' : 'rotten'
-    const end = isWhole ? known.end : null
+    const isIntact = known !== undefined && !known.isDamaged
+    const readErrors = isIntact ? 'throw' : 'corrupt'
+    const end = isIntact ? known.end : null
     inspected.push(await inspect(disk, `${directory}/${name}`, number, logger, readErrors, end))
   }
   inspected.sort((left, right) => left.number - right.number)
   const last = tail === null ? undefined : inspected.find((segment) => segment.number === tail.number)
-  // The file that was in use may have been removed: then what there is is read as after a start.
+  // If the active segment was deleted, read the remaining ones as at startup.
   const head = last ?? inspected.findLast((segment) => segment.state === 'used')
   const lost = tail !== null && last === undefined ? tail.number : 0
   const highest = inspected.at(-1)
-  // After a failure no file is used again that may have been written to.
+  // After a failure, never reuse a file that may have been written to.
   const isReusable = tail === null && highest !== undefined && highest.state === 'unused'
   const nextNumber = isReusable ? highest.number : Math.max(highest?.number ?? 0, lost) + 1
   const replay = new LogReplay(disk, nextNumber, lost > 0 ? null : tail)
   if (head !== undefined) await replay.run(inspected, head)
-  else replay.noticeLostBeginning(inspected[0])
-  if (lost > 0) replay.noticeLostEnd(`${directory}/${segmentName(lost)}`, lost)
+  else replay.recordLostBeginning(inspected[0])
+  if (lost > 0) replay.recordLostEnd(`${directory}/${segmentName(lost)}`, lost)
   const losses = replay.losses.length > 0 ? replay.losses : replay.unsettled
   const kept = new Set(replay.segments.map((segment) => segment.number))
   const reusable = isReusable ? highest.number : null
@@ -130,11 +133,11 @@ export async function readLog(
     link: replay.link,
     carried: replay.carried,
     reusable,
-    // An empty file of that number, left by a crash, would look as if nothing were missing.
+    // Skip a missing segment's number: an empty file with that number, left by a crash, would hide the loss.
     nextNumber: nextNumber === replay.announced ? nextNumber + 1 : nextNumber,
     floor: replay.floor,
     losses: losses.map((loss) => ({ ...loss, lastSyncedIndex: null, isVoteLost: true })),
-    unusedRest: replay.unusedRest,
+    unusedTail: replay.unusedTail,
   }
 }
 
@@ -154,29 +157,29 @@ async function inspect(
     const header = bytes.header
     const found = { number, path, sizeBytes, opening, header, readErrors }
     if (opening === null) {
-      // The header was synced before the file got its name. A header that is only damaged, with
-      // nothing behind it, opened a segment that was never used; a file of zeros was emptied.
-      const isUnused = await isUnusedForSure(bytes, number)
+      // The header is synced before the file gets its final name. A corrupt header followed by zeros
+      // therefore means an unused segment, whereas an all-zero file was wiped.
+      const isUnused = await isCertainlyUnused(bytes, number)
       logger.warning('log segment has no readable header', { path, isUnused })
       return { ...found, start: null, state: isUnused ? 'void' : 'used' }
     }
-    if (opening.headerIsRotten)
+    if (opening.isHeaderCorrupt)
       logger.warning('log segment header is damaged, its first frame is not', { path })
-    for await (const piece of scanSegment(bytes, opening, null)) {
-      if (piece.kind === 'end') return { ...found, start: null, state: piece.isTorn ? 'void' : 'unused' }
-      const first = piece.kind === 'frame' ? decode(piece)?.[0]?.record : undefined
+    for await (const region of scanSegment(bytes, opening, null)) {
+      if (region.kind === 'end') return { ...found, start: null, state: region.isTorn ? 'void' : 'unused' }
+      const first = region.kind === 'frame' ? decode(region)?.[0]?.record : undefined
       return { ...found, start: first?.kind === 'start' ? first.start : null, state: 'used' }
     }
-    throw new Error(`${path}: a scan without an end`)
+    throw new Error(`${path}: the scan yielded no end marker`)
   } finally {
     await file.close()
   }
 }
 
-/** Null when checksums are right and the bytes make no sense all the same. */
-function decode(piece: FramePiece): StoredRecord[] | null {
+/** Returns null if the records are malformed despite a valid checksum. */
+function decode(region: FrameRegion): StoredRecord[] | null {
   try {
-    return readRecords(piece.records)
+    return readRecords(region.records)
   } catch (error) {
     if (error instanceof MalformedBytes) return null
     throw error
@@ -190,13 +193,16 @@ class LogReplay {
   readonly groups = new Map<number, GroupReplay>()
   readonly segments: SegmentInfo[] = []
   readonly losses: Cause[] = []
-  /** An earlier open found it, and has marked the groups that it knew: it damages none now. */
+  /** Losses found by an earlier open, which already marked the groups it knew. They mark no groups now. */
   readonly unsettled: Cause[] = []
   carried: CarriedRecord[] = []
   link: SegmentLink = NO_PREDECESSOR
-  unusedRest: UnusedRest | null = null
+  unusedTail: UnusedTail | null = null
   floor = 1
-  /** The segment that a seal announces, if it is missing. Nothing is carried then: a seal is alone in its frame. */
+  /**
+   * The number of a missing segment that a seal names. No records are carried in that case, because a seal is
+   * alone in its frame.
+   */
   announced: number | null = null
 
   constructor(disk: Disk, nextNumber: number, tail: SyncedTail | null) {
@@ -210,48 +216,50 @@ class LogReplay {
     await this.#readHead(head)
     const chain = this.#chain(byNumber, head)
     for (const { segment, limit, loss } of chain) {
-      if (loss !== null) this.#lose(null, loss)
+      if (loss !== null) this.#recordLoss(null, loss)
       if (segment !== head) await this.#replayWhole(segment, limit)
     }
     if (this.#tail === null) await this.#replayHead(head, byNumber)
     else await this.#replayTo(head, this.#tail)
-    this.#checkWitnesses(inspected, head)
+    this.#checkLaterSegments(inspected, head)
   }
 
   /**
-   * The first segment stays until the start of a later one is durable: where the oldest is not the first and
-   * none was used, all that were are gone. The next segment names one that does not exist, so that every
-   * later open finds the loss again.
+   * Segment 1 is kept until a later segment's start frame is durable. So if no segment is used and the oldest
+   * is not segment 1, all used segments were lost. The next segment names a nonexistent predecessor, so that
+   * every later open detects the loss again.
    */
-  noticeLostBeginning(oldest: Inspected | undefined): void {
+  recordLostBeginning(oldest: Inspected | undefined): void {
     if (oldest === undefined || oldest.number === 1) return
     this.link = { ...NO_PREDECESSOR, predecessor: oldest.number - 1 }
-    this.#lose(null, {
+    this.#recordLoss(null, {
       path: oldest.path,
       offset: 0,
       detail: `every segment before ${oldest.number} is missing`,
     })
   }
 
-  /** Where nothing is left the next segment names what is missing, as above. */
-  noticeLostEnd(path: string, number: number): void {
+  /** If no segment remains, the next one names the missing segment as its predecessor, as above. */
+  recordLostEnd(path: string, number: number): void {
     if (this.link === NO_PREDECESSOR) this.link = { ...NO_PREDECESSOR, predecessor: number }
-    this.#lose(null, { path, offset: 0, detail: 'the segment in use is missing' })
+    this.#recordLoss(null, { path, offset: 0, detail: 'the segment in use is missing' })
   }
 
-  /** The latest floor, and whether a loss is still unsettled, are known to the head alone. */
+  /** Only the head segment records the latest floor and whether a loss is still unsettled. */
   async #readHead(head: Inspected): Promise<void> {
     this.floor = Math.max(this.floor, head.start?.floor ?? 1)
-    await this.#scan(head, this.#tail?.end ?? null, (piece) => {
-      if (piece.kind !== 'frame') return
-      for (const { record } of decode(piece) ?? []) {
+    await this.#scan(head, this.#tail?.end ?? null, (region) => {
+      if (region.kind !== 'frame') return
+      for (const { record } of decode(region) ?? []) {
         if (record.kind === 'floor') this.floor = Math.max(this.floor, record.floor)
         else if (record.kind === 'loss') this.unsettled.push(record.loss)
       }
     })
   }
 
-  /** From the oldest needed segment to the head, each with where its successor says that it ends. */
+  /**
+   * The segments from the oldest live one to the head, each with the end offset that its successor recorded.
+   */
   #chain(
     byNumber: ReadonlyMap<number, Inspected>,
     head: Inspected,
@@ -294,9 +302,9 @@ class LogReplay {
       isDamaged: isHeaderDamaged(segment),
     }
     this.segments.push(info)
-    await this.#scan(segment, limit, (piece) => {
-      if (piece.kind === 'frame') this.#applyFrame(segment, piece, info)
-      else if (piece.kind === 'rotten') this.#rotten(segment, piece, info)
+    await this.#scan(segment, limit, (region) => {
+      if (region.kind === 'frame') this.#applyFrame(segment, region, info)
+      else if (region.kind === 'corrupt') this.#corrupt(segment, region, info)
     })
   }
 
@@ -313,25 +321,25 @@ class LogReplay {
       isDamaged: isHeaderDamaged(head),
     }
     this.segments.push(info)
-    const last: { frame: FramePiece | null; rotten: RottenPiece[] } = { frame: null, rotten: [] }
+    const last: { frame: FrameRegion | null; corrupt: CorruptRegion[] } = { frame: null, corrupt: [] }
     const applyLast = (): void => {
       if (last.frame !== null) this.#applyFrame(head, last.frame, info)
-      for (const rotten of last.rotten) this.#rotten(head, rotten, info)
-      last.rotten = []
+      for (const corrupt of last.corrupt) this.#corrupt(head, corrupt, info)
+      last.corrupt = []
     }
-    await this.#scan(head, null, (piece) => {
-      if (piece.kind === 'rotten') last.rotten.push(piece)
-      if (piece.kind !== 'frame') return
+    await this.#scan(head, null, (region) => {
+      if (region.kind === 'corrupt') last.corrupt.push(region)
+      if (region.kind !== 'frame') return
       applyLast()
-      last.frame = piece
+      last.frame = region
     })
     const { frame } = last
-    if (frame !== null && last.rotten.length === 0 && decode(frame) !== null) {
+    if (frame !== null && last.corrupt.length === 0 && decode(frame) !== null) {
       this.#carry(head, frame, info)
       this.#checkSeal(head, frame, byNumber)
       return
     }
-    // A frame behind it, rotten as it is, proves that the last good one had been synced.
+    // A later frame, even a corrupt one, proves that the last valid frame was synced.
     applyLast()
     info.end = frame?.endOffset ?? SECTOR_BYTES
     info.isDamaged = true
@@ -343,66 +351,70 @@ class LogReplay {
     this.link = { predecessor: head.number, low: identity.low, high: identity.high, end, crc }
   }
 
-  /** The last good frame moves into the next segment; the log now ends before it. */
-  #carry(head: Inspected, held: FramePiece, info: SegmentInfo): void {
-    this.#linkTo(head, held.offset, held.previousCrc)
-    info.end = held.offset
-    const records = decode(held)
+  /** Carries the last valid frame into the next segment, and ends this segment before it. */
+  #carry(head: Inspected, lastFrame: FrameRegion, info: SegmentInfo): void {
+    this.#linkTo(head, lastFrame.offset, lastFrame.previousCrc)
+    info.end = lastFrame.offset
+    const records = decode(lastFrame)
     assert(records !== null)
     const [first] = records
     if (first?.record.kind === 'start') {
-      // All that the head holds moves on: the next segment takes its place.
+      // The head's only frame is carried, so the next segment replaces the head.
       const { floor: _, ...link } = first.record.start
       this.link = link
       this.segments.pop()
-    } else if (!info.isDamaged) this.unusedRest = { segment: info, usedBytes: held.endOffset }
-    const place = { path: head.path, segment: this.#nextNumber, offset: held.offset }
+    } else if (!info.isDamaged) this.unusedTail = { segment: info, usedBytes: lastFrame.endOffset }
+    const place = { path: head.path, segment: this.#nextNumber, offset: lastFrame.offset }
     for (const { record, from, to } of records) {
       if (!isGroupRecord(record)) continue
       this.#applyRecord(record, place)
-      this.carried.push({ group: record.group, bytes: held.records.subarray(from, to) })
+      this.carried.push({ group: record.group, bytes: lastFrame.records.subarray(from, to) })
     }
   }
 
-  #checkSeal(head: Inspected, held: FramePiece, byNumber: ReadonlyMap<number, Inspected>): void {
-    const last = decode(held)?.at(-1)?.record
+  #checkSeal(head: Inspected, lastFrame: FrameRegion, byNumber: ReadonlyMap<number, Inspected>): void {
+    const last = decode(lastFrame)?.at(-1)?.record
     if (last?.kind !== 'seal' || byNumber.has(last.next)) return
     this.announced = last.next
     const detail = `segment ${last.next}, which this one announces, is missing`
-    this.#lose(null, { path: head.path, offset: held.offset, detail })
+    this.#recordLoss(null, { path: head.path, offset: lastFrame.offset, detail })
   }
 
   /**
-   * A segment is prepared only once the one before it is in use, and none behind the newest that was used is
-   * removed before the next one is: so each that is there is a witness of the one before it, whether its
-   * header can be read or not.
+   * A segment is preallocated only once its predecessor is active, and segments after the newest used one are
+   * not removed until the next one is in use. Each file therefore proves that its predecessor existed, even
+   * if its header is unreadable.
    */
-  #checkWitnesses(inspected: readonly Inspected[], head: Inspected): void {
+  #checkLaterSegments(inspected: readonly Inspected[], head: Inspected): void {
     let before = head.number
     for (const { number, path } of inspected) {
       if (number <= head.number) continue
       if (number !== before + 1) {
-        this.#lose(null, { path, offset: 0, detail: `segment ${number - 1}, which was in use, is missing` })
+        this.#recordLoss(null, {
+          path,
+          offset: 0,
+          detail: `segment ${number - 1}, which was in use, is missing`,
+        })
       }
       before = number
     }
   }
 
-  #applyFrame(segment: Inspected, piece: FramePiece, info: SegmentInfo): void {
-    const records = decode(piece)
-    if (records === null) return this.#malformed(segment, piece, info)
-    const place = { path: segment.path, segment: segment.number, offset: piece.offset }
+  #applyFrame(segment: Inspected, region: FrameRegion, info: SegmentInfo): void {
+    const records = decode(region)
+    if (records === null) return this.#malformed(segment, region, info)
+    const place = { path: segment.path, segment: segment.number, offset: region.offset }
     for (const { record } of records) if (isGroupRecord(record)) this.#applyRecord(record, place)
   }
 
-  #malformed(segment: Inspected, piece: FramePiece, info: SegmentInfo): void {
-    const { offset, groups } = piece
-    this.#rotten(segment, { kind: 'rotten', offset, groups, detail: 'records that make no sense' }, info)
+  #malformed(segment: Inspected, region: FrameRegion, info: SegmentInfo): void {
+    const { offset, groups } = region
+    this.#corrupt(segment, { kind: 'corrupt', offset, groups, detail: 'records that make no sense' }, info)
   }
 
-  #rotten(segment: Inspected, piece: RottenPiece, info: SegmentInfo): void {
+  #corrupt(segment: Inspected, region: CorruptRegion, info: SegmentInfo): void {
     info.isDamaged = true
-    this.#lose(piece.groups, { path: segment.path, offset: piece.offset, detail: piece.detail })
+    this.#recordLoss(region.groups, { path: segment.path, offset: region.offset, detail: region.detail })
   }
 
   #applyRecord(record: GroupRecord, place: Place): void {
@@ -419,7 +431,7 @@ class LogReplay {
     this.#group(record.group).apply(record, place)
   }
 
-  #lose(groups: readonly number[] | null, cause: Cause): void {
+  #recordLoss(groups: readonly number[] | null, cause: Cause): void {
     if (groups !== null) {
       for (const group of groups) this.#group(group as GroupId).markLoss(cause)
       return
@@ -433,28 +445,32 @@ class LogReplay {
     if (replay === undefined) {
       replay = new GroupReplay(group)
       this.groups.set(group, replay)
-      // Earlier records of it may have been in what is lost.
+      // An earlier loss may have included records of this group.
       if (this.losses[0] !== undefined) replay.markLoss(this.losses[0])
     }
     return replay
   }
 
-  async #scan(segment: Inspected, limit: number | null, visit: (piece: SegmentPiece) => void): Promise<void> {
+  async #scan(
+    segment: Inspected,
+    limit: number | null,
+    visit: (region: ScannedRegion) => void,
+  ): Promise<void> {
     if (segment.opening === null) return
     const file = await this.#disk.open(segment.path, 'read')
     try {
       const sizeBytes = Math.min(segment.sizeBytes, limit ?? segment.sizeBytes)
       const bytes = new SegmentBytes(file, sizeBytes, segment.readErrors, segment.header)
-      for await (const piece of scanSegment(bytes, segment.opening, limit)) visit(piece)
+      for await (const region of scanSegment(bytes, segment.opening, limit)) visit(region)
     } finally {
       await file.close()
     }
   }
 }
 
-/** Whether or not its frames can be read without it. */
+/** True even if the segment's frames can be read without the header. */
 function isHeaderDamaged({ opening }: Inspected): boolean {
-  return opening === null || opening.headerIsRotten
+  return opening === null || opening.isHeaderCorrupt
 }
 
 function joins(previous: Inspected, start: SegmentStart): boolean {

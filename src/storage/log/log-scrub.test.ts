@@ -1,12 +1,12 @@
-/** Rot under a log that is in use; what must hold is in sim/log/log-scrub.ts. */
+/** Corruption in a running WAL. The invariants are in sim/log/log-scrub.ts. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { runLogScrub } from '../../../sim/log/log-scrub.ts'
 
-/** `LOG_SEEDS=20 node --test …` runs twenty times as many. */
+/** `LOG_SEEDS=20 node --test …` runs twenty times as many seeds. */
 const SEEDS = 16 * Number(process.env['LOG_SEEDS'] ?? 1)
 
-test('damage while the log goes on is found, repaired from memory and gone; crashes amid that lose nothing', async () => {
+test('corruption in a running WAL is detected and repaired from memory, and crashes during the repair lose nothing', async () => {
   const total = { found: 0, harmless: 0, crashedAmid: 0 }
   for (let seed = 1; seed <= SEEDS; seed++) {
     const { found, harmless, crashedAmid } = await runLogScrub(seed, 20)

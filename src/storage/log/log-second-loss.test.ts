@@ -1,4 +1,7 @@
-/** What a replica writes while it is repaired proves nothing of what it lost: its damage outlives any second loss. */
+/**
+ * Records that a replica writes during its repair say nothing about the data it lost, so its damage record
+ * must survive any second loss.
+ */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimDisk, type SimDisk } from '../../../sim/disk/disk.ts'
@@ -23,7 +26,7 @@ function hardState(term: number): LogRecord {
   return { kind: 'hardState', group, hardState: { term: term as Term, vote: null, commit: INDEX_ZERO } }
 }
 
-/** All that makes a group look whole: a snapshot, and a hard state behind it. */
+/** The records that make a group look intact: a snapshot followed by a hard state. */
 function snapshot(term: number): LogRecord[] {
   const position = { index: term as LogIndex, term: term as Term }
   return [
@@ -32,7 +35,10 @@ function snapshot(term: number): LogRecord[] {
   ]
 }
 
-/** The first segment tells of the damage, and so does the start of the second; later ones were begun by rotation. */
+/**
+ * Damage is recorded in the first segment and in the start frame of the second. Later segments come from
+ * rotation.
+ */
 async function underRepair(): Promise<SimDisk> {
   const sim = createSimDisk({ random: createSimRandom('second loss') })
   const first = await openLogOn(sim)
@@ -44,7 +50,7 @@ async function underRepair(): Promise<SimDisk> {
   return sim
 }
 
-test('the vote stays lost whichever sector or segment goes too', async () => {
+test('the vote is still reported as lost after a second loss of any sector or segment', async () => {
   const sim = await underRepair()
   const used = segmentsOf(sim).filter((path) => usedBytes(sim, path) > SECTOR_BYTES)
   assert(used.length > 3)
@@ -64,7 +70,7 @@ test('the vote stays lost whichever sector or segment goes too', async () => {
   }
 })
 
-test('there is room for it in each frame, however long its story is', async () => {
+test('frames reserve enough space for the damage record, however long its detail is', async () => {
   for (let length = 0; length < 3_000; length += 97) {
     const sim = createSimDisk({ random: createSimRandom(`room ${length}`) })
     const log = await openLogOn(sim)
@@ -76,7 +82,7 @@ test('there is room for it in each frame, however long its story is', async () =
   }
 })
 
-test('without a further fault just those groups are damaged that were not repaired, whatever was collected', async () => {
+test('without further faults, exactly the unrepaired groups are reported as corrupt after garbage collection', async () => {
   for (let seed = 1; seed <= 80; seed++) {
     const random = createSimRandom(`repairs ${seed}`)
     const sim = createSimDisk({ random })
@@ -101,15 +107,15 @@ test('without a further fault just those groups are damaged that were not repair
       sim.crash()
       log = await openLogOn(sim)
       const found = log.takeRecovered()
-      const told = found.filter(({ damage }) => damage !== null).map((one) => one.group)
-      assert.deepEqual(new Set(told), damaged, `seed ${seed}, step ${step}`)
+      const reported = found.filter(({ damage }) => damage !== null).map((one) => one.group)
+      assert.deepEqual(new Set(reported), damaged, `seed ${seed}, step ${step}`)
       for (const one of found)
         assert.deepEqual(one.entries.map(entryText), model.get(one.group)?.entries.map(entryText))
     }
   }
 })
 
-test('a damaged group is written again from below the base that the log shows (seed 611663)', async () => {
+test('a corrupt group can be rewritten from below its recorded base (seed 611663)', async () => {
   const sim = await underRepair()
   const log = await openLogOn(sim)
   const term = TERMS as Term

@@ -1,19 +1,19 @@
 /**
- * The segment that the log goes on in when the present one is full: made beside the running log, so that nobody waits
- * for its zeros.
+ * Preallocates the next WAL segment in the background, so that appends do not wait for it to be zero-filled.
  *
- * Failure model: what could not be made is tried again when it is needed, and only then its failure is the log's.
+ * Failure model: a failed preallocation is retried when the segment is needed. Only a failure of that retry
+ * fails the WAL.
  */
 import assert from 'node:assert/strict'
 import type { Logger } from '../../env/logger.ts'
 import { type VerifyContext, verifyPrepared } from './log-verify.ts'
 import { closeSegment, type FreshSegment, type SegmentFiles } from './segment-files.ts'
-import type { RottenPlace } from './shared-log.ts'
+import type { CorruptLocation } from './shared-log.ts'
 
 export class NextSegment {
   readonly #files: SegmentFiles
   readonly #logger: Logger
-  /** Never rejects; null in it: it could not be made. */
+  /** Never rejects. Resolves to null if preallocation failed. */
   #prepared: Promise<FreshSegment | null> | null = null
   #number = 0
 
@@ -35,23 +35,23 @@ export class NextSegment {
 
   async take(number: number): Promise<FreshSegment> {
     const prepared = this.#prepared
-    // At once: whoever verifies it must see that it is in use.
+    // Clear this before awaiting, so that a concurrent `verify` sees that the segment is in use.
     this.#prepared = null
     const next = (await prepared) ?? (await this.#files.create(number))
     assert(next.identity.number === number)
     return next
   }
 
-  /** One that is not as it was made is replaced. */
-  async verify(context: VerifyContext): Promise<RottenPlace | null> {
-    // What an attempt left behind would be there at the next start.
+  /** Verifies the preallocated segment, and replaces it if it is corrupt. */
+  async verify(context: VerifyContext): Promise<CorruptLocation | null> {
+    // Retry a failed preallocation, or the next startup would find its leftovers.
     if ((await this.#prepared) === null && this.#prepared !== null) this.prepare(this.#number)
     const prepared = this.#prepared
     const segment = await prepared
     if (segment === null || this.#prepared !== prepared) return null
     const { number } = segment.identity
     const place = await verifyPrepared(context, this.#files.path(number), number, segment.sizeBytes)
-    // In use meanwhile: the next reading looks at it.
+    // If the segment became active meanwhile, the next scrub checks it.
     if (place === null || this.#prepared !== prepared) return null
     this.prepare(number, closeSegment(segment, this.#logger))
     return place

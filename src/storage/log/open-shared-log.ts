@@ -1,4 +1,4 @@
-/** Opens the node's shared log: reads what is there, starts a new segment, and hands it out ready for appends. */
+/** Opens the node's shared WAL: recovers the existing segments and starts a new one for appends. */
 import { LOG_SEGMENT_BYTES } from '../../base/limits.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
@@ -15,11 +15,11 @@ export type OpenLogOptions = {
   readonly random: Random
   readonly logger: Logger
   readonly directory?: string
-  /** Whole sectors of 512 bytes. */
+  /** Must be a multiple of the 512-byte sector size. */
   readonly segmentBytes?: number
 }
 
-/** Fails with the `DiskFault` that kept it from reading or from starting the new segment. */
+/** Rejects with a `DiskFault` if reading the WAL or starting the new segment fails. */
 export async function openSharedLog(options: OpenLogOptions): Promise<SharedLog> {
   const { directory = LOG_DIRECTORY, segmentBytes = LOG_SEGMENT_BYTES } = options
   const log = new SegmentedLog({ ...options, directory, segmentBytes })

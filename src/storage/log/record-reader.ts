@@ -1,8 +1,8 @@
 /**
- * Decodes the records of a frame whose checksum was right. Bytes that still make no sense
- * (another version's, a bug's) throw `MalformedBytes`; the caller reports the frame as damaged.
+ * Decodes the records of a frame with a valid checksum. Bytes that are still malformed (from another version
+ * or a bug) throw `MalformedBytes`, and the caller reports the frame as corrupt.
  *
- * Payloads are views of `bytes`: copy what outlives it.
+ * Payloads are views of `bytes`; copy any that must outlive it.
  */
 import { ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
@@ -11,7 +11,7 @@ import type { SegmentStart } from './frame-writer.ts'
 import { RecordTag } from './log-format.ts'
 import type { Cause, LogDamage } from './shared-log.ts'
 
-/** What is about the files, not about a group. */
+/** Records that describe the segment files rather than a group. */
 export type FileRecord =
   | { readonly kind: 'start'; readonly start: SegmentStart }
   | { readonly kind: 'seal'; readonly next: number }
@@ -44,7 +44,7 @@ export type GroupRecord =
 
 export type StoredRecord = {
   readonly record: FileRecord | GroupRecord
-  /** Where its bytes are in the frame's records. */
+  /** The record's byte range within the frame's records. */
   readonly from: number
   readonly to: number
 }

@@ -1,8 +1,8 @@
 /**
- * Makes, opens and removes segment files.
+ * Creates, opens and removes segment files.
  *
- * A segment gets its final name only after its zeros and header are synced, and is used only after
- * the folder is synced: whoever finds the name finds a complete file.
+ * A segment gets its final name only after its zeros and header are synced, and is used only after the
+ * directory is synced. A file with a segment name is therefore always complete.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -19,18 +19,18 @@ import {
   SECTOR_BYTES,
   segmentName,
 } from './log-format.ts'
-import type { UnusedRest } from './log-recovery.ts'
+import type { UnusedTail } from './log-recovery.ts'
 
-/** A rest is cut off when it is at least this part of a segment. */
-const CUT_GAIN_SHARE = 8
+/** An unused tail is truncated only if it is at least the segment size divided by this. */
+const TRUNCATION_GAIN_DIVISOR = 8
 const ZERO_CHUNK_BYTES = 1024 * 1024
-/** Zeros are synced in steps, so that the log's own syncs never wait behind all of them. */
+/** Zeros are synced in steps, so that an append's sync never waits for the whole preallocation. */
 const ZERO_SYNC_BYTES = 4 * ZERO_CHUNK_BYTES
 /** A segment preallocates at most this share of the free space. The rest of it is sparse, which leaves space to the engines. */
 const PREALLOCATION_SHARE_MAX = 1 / 8
 const ZERO_CHUNK = Buffer.alloc(ZERO_CHUNK_BYTES)
 
-/** Ready for its first frame. */
+/** An open segment that is ready for its first frame. */
 export type FreshSegment = {
   readonly identity: SegmentIdentity
   readonly file: DiskFile
@@ -42,7 +42,7 @@ export async function closeSegment(segment: FreshSegment, logger: Logger): Promi
   try {
     await segment.file.close()
   } catch (error) {
-    // Everything that counts was synced, or is given up.
+    // All live data was already synced or has been abandoned.
     logger.warning('closing a WAL segment failed', { path: segment.file.path, error })
   }
 }
@@ -111,7 +111,7 @@ export class SegmentFiles {
       }
     }
     await file.close()
-    // It was right a moment ago: the disk reads it wrongly, or lost it. The next start looks again.
+    // The header was valid a moment ago, so the disk misread or lost it. The next startup checks again.
     const path = this.path(number)
     throw storageError('checksumMismatch', {
       message: `the header of the preallocated WAL segment ${path} is corrupt`,
@@ -120,8 +120,8 @@ export class SegmentFiles {
   }
 
   /**
-   * Makes room for a frame that is larger than a segment; the room reads as zeros. Durable before
-   * the frame is written: a frame longer than its file would look rotten, not torn.
+   * Extends the file with zeros for a frame that is larger than a segment. The new size must be durable
+   * before the frame is written, or a frame that extends past its file would look corrupt instead of torn.
    */
   async grow(segment: FreshSegment, sizeBytes: number): Promise<void> {
     assert(sizeBytes % SECTOR_BYTES === 0 && sizeBytes > segment.sizeBytes)
@@ -135,7 +135,7 @@ export class SegmentFiles {
     await this.#disk.syncDirectory(this.directory)
   }
 
-  /** For a file that holds nothing: what stays is removed at the next start. */
+  /** Best-effort removal of a segment without live data. The next startup removes any leftover. */
   async removeIfPossible(number: number, logger: Logger): Promise<void> {
     try {
       await this.remove(number)
@@ -148,12 +148,13 @@ export class SegmentFiles {
   }
 
   /**
-   * Each start begins a segment: without this, a process that dies soon each time would fill the disk. Where it fails the
-   * file is as good as before, only longer.
+   * Every startup begins a new segment, so a crash loop would fill the disk without this truncation. A
+   * failure is harmless: the file only stays longer.
    */
-  async cutOff({ segment, usedBytes }: UnusedRest, logger: Logger): Promise<void> {
-    assert(usedBytes >= segment.end, 'nothing that counts is cut off')
-    if (segment.isDamaged || segment.sizeBytes - usedBytes < this.#segmentBytes / CUT_GAIN_SHARE) return
+  async truncateUnusedTail({ segment, usedBytes }: UnusedTail, logger: Logger): Promise<void> {
+    assert(usedBytes >= segment.end, 'live data must not be truncated')
+    if (segment.isDamaged || segment.sizeBytes - usedBytes < this.#segmentBytes / TRUNCATION_GAIN_DIVISOR)
+      return
     const path = this.path(segment.number)
     try {
       const file = await this.#disk.open(path, 'write')
@@ -169,7 +170,7 @@ export class SegmentFiles {
     }
   }
 
-  /** Takes a damaged segment out of the log and keeps it. */
+  /** Moves a corrupt segment to the evidence directory. */
   async keepAsEvidence(number: number): Promise<void> {
     const evidence = `${this.directory}/evidence`
     await this.#disk.makeDirectory(evidence)

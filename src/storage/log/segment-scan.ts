@@ -1,9 +1,9 @@
 /**
- * Reads a segment front to back and says of each place what it is: a good frame, a rotten one, or
- * the end, with or without a torn frame behind it (the rule: docs/internals/formats/log.md, "Torn writes and corruption").
+ * Scans a segment from start to end and classifies each region as a valid frame, a corrupt frame, or the end,
+ * which a torn frame may follow (docs/internals/formats/log.md, "Torn writes and corruption").
  *
- * Sectors that can't be read (EIO) count as wrong bytes. Any other failure to read is thrown: it
- * says nothing about the bytes.
+ * Unreadable sectors (EIO) count as corrupt bytes. Any other read error says nothing about the data and is
+ * thrown.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -30,10 +30,10 @@ import {
 
 const WINDOW_BYTES = 1024 * 1024
 const ZERO_WINDOW = Buffer.alloc(WINDOW_BYTES)
-/** Stands for a sector that can't be read: never zero, never the tag of a frame's later sector. */
+/** Fills unreadable sectors. It is neither zero nor a valid tag for a frame's later sectors. */
 const UNREADABLE = 0xff
 
-export type SegmentPiece =
+export type ScannedRegion =
   | {
       readonly kind: 'frame'
       readonly offset: number
@@ -41,38 +41,38 @@ export type SegmentPiece =
       readonly number: number
       readonly previousCrc: number
       readonly frameCrc: number
-      /** Null: more than the frame lists. */
+      /** Null if the frame has too many groups to list. */
       readonly groups: readonly number[] | null
       /** A copy, without tags. */
       readonly records: Buffer
     }
-  /** `groups`: those hit, null when that can't be told. */
+  /** `groups` lists the affected groups, or is null if they are unknown. */
   | {
-      readonly kind: 'rotten'
+      readonly kind: 'corrupt'
       readonly offset: number
       readonly groups: readonly number[] | null
       readonly detail: string
     }
   | { readonly kind: 'end'; readonly offset: number; readonly crc: number; readonly isTorn: boolean }
 
-export type FramePiece = Extract<SegmentPiece, { kind: 'frame' }>
-export type RottenPiece = Extract<SegmentPiece, { kind: 'rotten' }>
+export type FrameRegion = Extract<ScannedRegion, { kind: 'frame' }>
+export type CorruptRegion = Extract<ScannedRegion, { kind: 'corrupt' }>
 
-/** What a sector that can't be read is: a verdict, or a failure of the whole reading. */
-export type ReadErrors = 'rotten' | 'throw'
+/** Whether an unreadable sector counts as corruption or fails the whole read. */
+export type ReadErrors = 'corrupt' | 'throw'
 
 /**
- * A segment's bytes by sectors, read in windows; beyond the end of the file there are zeros.
+ * Reads a segment's sectors in windows. Bytes past the end of the file read as zeros.
  *
- * A disk that answers a read with bytes from elsewhere is noticed where a window begins: each begins with
- * a sector that is known, the first with the segment's header, every other one with the last sector of the
- * window before. Otherwise zeros from elsewhere would pass for the end of the log.
+ * To detect misdirected reads, each window begins with a known sector: the segment header for the first
+ * window, and the last sector of the previous window for the others. Otherwise zeros from another offset
+ * could be mistaken for the end of the WAL.
  */
 export class SegmentBytes {
   readonly #file: DiskFile
   readonly #readErrors: ReadErrors
   readonly size: number
-  /** The header as it was read first; null: not yet. */
+  /** The header sector that windows are checked against, or null before it is read. */
   #header: Buffer | null
   #window: Buffer = Buffer.alloc(0)
   #windowAt = 0
@@ -81,11 +81,11 @@ export class SegmentBytes {
     this.#file = file
     this.#readErrors = readErrors
     this.#header = header
-    // A size that is no whole number of sectors is the work of a crash: what is missing is zeros.
+    // A crash can leave a partial last sector. Its missing bytes read as zeros.
     this.size = sectorsFor(sizeBytes) * SECTOR_BYTES
   }
 
-  /** As it was read last. */
+  /** The most recently read header sector. */
   get header(): Buffer | null {
     return this.#header
   }
@@ -101,13 +101,13 @@ export class SegmentBytes {
       if (offset === 0) {
         this.#window = await this.#loadKnown(0, bytes, this.#header)
         this.#windowAt = 0
-      } else await this.#loadBehind(offset, bytes)
+      } else await this.#loadOverlapping(offset, bytes)
       return this.read(offset, length)
     }
     return this.#window.subarray(from, from + length)
   }
 
-  /** The header again and all behind it, from the disk. Null: its segment is shorter than that. */
+  /** Rereads the first window from disk and returns the header sector, or null if the file is empty. */
   async readHeader(): Promise<Buffer | null> {
     if (this.size < SECTOR_BYTES) return null
     this.#header = null
@@ -121,8 +121,8 @@ export class SegmentBytes {
     this.#windowAt = 0
   }
 
-  /** A window that begins with the sector before `offset`, if that is at hand. */
-  async #loadBehind(offset: number, length: number): Promise<void> {
+  /** Loads a window that begins one sector before `offset`, if that sector is in the current window. */
+  async #loadOverlapping(offset: number, length: number): Promise<void> {
     const before = offset - SECTOR_BYTES - this.#windowAt
     const isKnown = before >= 0 && before + SECTOR_BYTES <= this.#window.length
     const known = isKnown ? Buffer.from(this.#window.subarray(before, before + SECTOR_BYTES)) : null
@@ -131,7 +131,7 @@ export class SegmentBytes {
     this.#windowAt = start
   }
 
-  /** Read until it begins with `known`; never, and nothing that it gives is believed. */
+  /** Retries until the data begins with `known`. If it never does, the whole range counts as unreadable. */
   async #loadKnown(offset: number, length: number, known: Buffer | null): Promise<Buffer> {
     for (let attempt = 0; attempt < READS_MAX; attempt++) {
       const bytes = await this.#load(offset, length)
@@ -151,21 +151,21 @@ export class SegmentBytes {
     try {
       return padded(await this.#file.read(offset, length), length)
     } catch (error) {
-      if (!this.#isVerdict(error)) throw error
+      if (!this.#isUnreadableSector(error)) throw error
     }
     const bytes = Buffer.alloc(length, UNREADABLE)
     for (let at = 0; at < length; at += SECTOR_BYTES) {
       try {
         padded(await this.#file.read(offset + at, SECTOR_BYTES), SECTOR_BYTES).copy(bytes, at)
       } catch (error) {
-        if (!this.#isVerdict(error)) throw error
+        if (!this.#isUnreadableSector(error)) throw error
       }
     }
     return bytes
   }
 
-  #isVerdict(error: unknown): boolean {
-    return this.#readErrors === 'rotten' && error instanceof DiskFault && error.errno === 'EIO'
+  #isUnreadableSector(error: unknown): boolean {
+    return this.#readErrors === 'corrupt' && error instanceof DiskFault && error.errno === 'EIO'
   }
 }
 
@@ -175,33 +175,33 @@ function padded(bytes: Buffer, length: number): Buffer {
 
 export type SegmentOpening = {
   readonly identity: SegmentIdentity
-  /** Seeds the first frame. */
+  /** Seeds the first frame's CRC. */
   readonly crc: number
-  /** The segment's header is unreadable; its first frame told what was in it. */
-  readonly headerIsRotten: boolean
+  /** The segment header is unreadable, and its fields were recovered from the first frame. */
+  readonly isHeaderCorrupt: boolean
 }
 
 /** Null when neither the header nor the first frame can be read. */
 export async function readOpening(bytes: SegmentBytes, number: number): Promise<SegmentOpening | null> {
   if (bytes.size < SECTOR_BYTES) return null
-  // What can't be a header may come from elsewhere on the disk.
+  // An invalid header may be a misdirected read, so retry.
   for (let attempt = 0; attempt < READS_MAX; attempt++) {
     const header = decodeSegmentHeader((await bytes.readHeader()) as Buffer)
-    if (header !== null && header.identity.number === number) return { ...header, headerIsRotten: false }
+    if (header !== null && header.identity.number === number) return { ...header, isHeaderCorrupt: false }
   }
   if (bytes.size < 2 * SECTOR_BYTES) return null
   const sector = await bytes.read(SECTOR_BYTES, SECTOR_BYTES)
   const identity = { number, low: sector.readUInt32LE(12), high: sector.readUInt32LE(16) }
   const first = decodeFrameHeader(sector, identity)
   if (first === null || first.number !== 1) return null
-  return { identity, crc: first.previousCrc, headerIsRotten: true }
+  return { identity, crc: first.previousCrc, isHeaderCorrupt: true }
 }
 
 /**
- * The header is damaged, and nothing is behind it: this segment was never used. The sector of a frame in
- * the header's place is no damaged header: the disk reads from elsewhere.
+ * A corrupt header followed only by zeros means that the segment was never used. A frame's sector in place of
+ * the header indicates a misdirected read instead.
  */
-export async function isUnusedForSure(bytes: SegmentBytes, number: number): Promise<boolean> {
+export async function isCertainlyUnused(bytes: SegmentBytes, number: number): Promise<boolean> {
   if (bytes.size <= SECTOR_BYTES || !(await isZero(bytes, SECTOR_BYTES))) return false
   const sector = await bytes.read(0, SECTOR_BYTES)
   return resemblesHeader(sector, number) || sector.every((byte) => byte === UNREADABLE)
@@ -216,36 +216,37 @@ async function isZero(bytes: SegmentBytes, from: number): Promise<boolean> {
 }
 
 /**
- * All pieces in order; the last is `end`. `limit` is where the successor says that the segment
- * ends: everything before it had been synced. Null: no successor, the torn rule applies.
+ * Yields all regions in order; the last is `end`. `limit` is the end offset recorded by the successor
+ * segment, before which everything was synced. If it is null there is no successor, and the last frame may be
+ * torn.
  */
 export async function* scanSegment(
   bytes: SegmentBytes,
   opening: SegmentOpening,
   limit: number | null,
-): AsyncGenerator<SegmentPiece, void, undefined> {
+): AsyncGenerator<ScannedRegion, void, undefined> {
   const bound = Math.min(limit ?? bytes.size, bytes.size)
   let at = SECTOR_BYTES
   let number = 1
   let crc = opening.crc
   while (at < bound) {
     const attempt = await readFrame(bytes, opening.identity, at, bound, number, crc)
-    if (attempt.piece !== null) {
-      yield attempt.piece
-      crc = attempt.piece.frameCrc
-      at = attempt.piece.endOffset
+    if (attempt.region !== null) {
+      yield attempt.region
+      crc = attempt.region.frameCrc
+      at = attempt.region.endOffset
       number++
       continue
     }
     if (limit === null) {
       const tail = await classifyTail(bytes, at, number, attempt.header)
-      if (tail.kind !== 'rotten') {
+      if (tail.kind !== 'corrupt') {
         yield { kind: 'end', offset: at, crc, isTorn: tail.kind === 'torn' }
         return
       }
-      yield { kind: 'rotten', offset: at, groups: attempt.groups, detail: tail.detail }
+      yield { kind: 'corrupt', offset: at, groups: attempt.groups, detail: tail.detail }
     } else {
-      yield { kind: 'rotten', offset: at, groups: attempt.groups, detail: attempt.detail }
+      yield { kind: 'corrupt', offset: at, groups: attempt.groups, detail: attempt.detail }
     }
     const next = await findNext(bytes, opening.identity, at, bound, number, attempt.header)
     if (next === null) break
@@ -254,14 +255,14 @@ export async function* scanSegment(
     crc = next.crc
   }
   if (limit !== null && limit > bytes.size) {
-    yield { kind: 'rotten', offset: bytes.size, groups: null, detail: 'the file is shorter than it was' }
+    yield { kind: 'corrupt', offset: bytes.size, groups: null, detail: 'the file is shorter than it was' }
   }
   yield { kind: 'end', offset: limit ?? at, crc, isTorn: false }
 }
 
 type Attempt = {
-  readonly piece: FramePiece | null
-  /** Of a bad frame, when at least its header is the expected one. */
+  readonly region: FrameRegion | null
+  /** Set for an invalid frame too, if its header is the expected one. */
   readonly header: FrameHeader | null
   readonly groups: readonly number[] | null
   readonly detail: string
@@ -275,7 +276,7 @@ async function readFrame(
   number: number,
   crc: number,
 ): Promise<Attempt> {
-  const bad = { piece: null, header: null, groups: null }
+  const bad = { region: null, header: null, groups: null }
   const header = decodeFrameHeader(await bytes.read(at, SECTOR_BYTES), identity)
   if (header === null) return { ...bad, detail: 'no frame header where one was written' }
   if (header.number !== number || header.previousCrc !== crc) {
@@ -290,9 +291,9 @@ async function readFrame(
   const start = displacedStart(header.recordBytes, listed)
   takeTags(frame, start)
   const groups = readGroups(frame, header, start)
-  if (!isRight) return { piece: null, header, groups, detail: `wrong checksum of frame ${number}` }
+  if (!isRight) return { region: null, header, groups, detail: `wrong checksum of frame ${number}` }
   const records = frame.subarray(FRAME_HEADER_BYTES, FRAME_HEADER_BYTES + header.recordBytes)
-  const piece = {
+  const region = {
     kind: 'frame' as const,
     offset: at,
     endOffset,
@@ -302,10 +303,10 @@ async function readFrame(
     groups,
     records,
   }
-  return { piece, header, groups, detail: '' }
+  return { region, header, groups, detail: '' }
 }
 
-/** The list of groups, which ends at `end`. Null: the frame has none, or it is damaged. */
+/** Reads the group list that ends at `end`. Returns null if it is omitted or corrupt. */
 function readGroups(
   frame: Buffer,
   { groupCount, groupsCrc }: FrameHeader,
@@ -322,9 +323,11 @@ function readGroups(
 type Tail =
   | { readonly kind: 'clean' }
   | { readonly kind: 'torn' }
-  | { readonly kind: 'rotten'; readonly detail: string }
+  | { readonly kind: 'corrupt'; readonly detail: string }
 
-/** A bad frame at `at` with nothing known behind it: torn only if nothing contradicts that. */
+/**
+ * Classifies an invalid frame at `at` with no known successor. It is torn only if no sector contradicts that.
+ */
 async function classifyTail(
   bytes: SegmentBytes,
   at: number,
@@ -349,20 +352,21 @@ async function classifyTail(
       }
       written++
       if (offset === at) {
-        if (header === null) return { kind: 'rotten', detail: `frame ${number} begins with wrong bytes` }
+        if (header === null) return { kind: 'corrupt', detail: `frame ${number} begins with wrong bytes` }
       } else if (offset >= endOffset) {
-        return { kind: 'rotten', detail: `bytes behind the last frame, at ${offset}` }
+        return { kind: 'corrupt', detail: `bytes behind the last frame, at ${offset}` }
       } else if (part[place] !== otherTag(number)) {
-        return { kind: 'rotten', detail: `a sector that is none of frame ${number}, at ${offset}` }
+        return { kind: 'corrupt', detail: `a sector that is none of frame ${number}, at ${offset}` }
       }
     }
   }
   if (written === 0) return { kind: 'clean' }
-  if (missing === 0) return { kind: 'rotten', detail: `wrong checksum of frame ${number}, all of it written` }
+  if (missing === 0)
+    return { kind: 'corrupt', detail: `wrong checksum of frame ${number}, all of it written` }
   return { kind: 'torn' }
 }
 
-/** Where reading can go on after a rotten frame. */
+/** Finds the position at which the scan can resume after a corrupt frame. */
 async function findNext(
   bytes: SegmentBytes,
   identity: SegmentIdentity,

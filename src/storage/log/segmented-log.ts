@@ -1,13 +1,12 @@
 /**
- * The shared log at work: group commit, rotation, failure and reopening.
+ * Implements the shared WAL: group commit, rotation, failure handling and reopening.
  *
- * One frame is in flight at a time; everything appended meanwhile goes into the next. A frame is
- * bound to its segment when its first record is appended, so that the index knows where each record
- * will lie. Callbacks run in order, after the state they see is settled.
+ * One frame is in flight at a time, and concurrent appends go into the next. A frame is assigned to a segment
+ * when its first record is appended, so that the index knows where each record will be. Callbacks run in
+ * order, after the WAL's state has been updated.
  *
- * Failure model: the first error of a write, sync or rotation ends the work on the active file for
- * good. `reopen` reads back what is durable, as a start of the process would, and goes on behind
- * the last synced frame in a new file.
+ * Failure model: the first failed write, sync or rotation permanently abandons the active segment. `reopen`
+ * recovers the durable records, as startup would, and continues from the last synced frame in a new segment.
  */
 import assert from 'node:assert/strict'
 import { storageError } from '../../base/errors.ts'
@@ -28,6 +27,7 @@ import { NextSegment } from './next-segment.ts'
 import type { FreshSegment } from './segment-files.ts'
 import { closeSegment, SegmentFiles } from './segment-files.ts'
 import type {
+  CorruptLocation,
   LogCheck,
   LogDamage,
   LogMetrics,
@@ -35,7 +35,6 @@ import type {
   LogStatus,
   Pace,
   RecoveredGroup,
-  RottenPlace,
   SharedLog,
 } from './shared-log.ts'
 import { RETURNING_DETAIL } from './shared-log.ts'
@@ -46,7 +45,7 @@ export type SegmentedLogOptions = {
   readonly clock: Clock
   readonly random: Random
   readonly logger: Logger
-  /** Folder of the log in the data directory. */
+  /** The WAL directory, relative to the data directory. */
   readonly directory: string
   readonly segmentBytes: number
 }
@@ -58,9 +57,9 @@ type OnDurable = (error?: Error) => void
 type Frame = {
   readonly writer: FrameWriter
   readonly callbacks: OnDurable[]
-  /** Number of the segment it goes into, and the bytes there are for it. */
+  /** The number of the frame's segment, and the space available to the frame there. */
   readonly segment: number
-  readonly roomBytes: number
+  readonly capacityBytes: number
   isInFlight: boolean
 }
 
@@ -75,7 +74,7 @@ export class SegmentedLog implements SharedLog {
   #recovered: readonly RecoveredGroup[] | null = null
   #status: LogStatus = { kind: 'closed' }
   #active: FreshSegment | null = null
-  /** Of the active segment: everything before is synced. */
+  /** The write offset in the active segment. All earlier bytes are synced. */
   #offset = 0
   #crc = 0
   #frameNumber = 1
@@ -89,12 +88,11 @@ export class SegmentedLog implements SharedLog {
   #garbage: Promise<void> | null = null
   #isClosing = false
   #isReopening = false
-  /** Reads of the whole log under way: no segment is removed meanwhile. */
+  /** The number of full WAL reads in progress. No segment is removed during one. */
   #readers = 0
-  /** Up to this segment nothing is written any more, although there may be room: it is damaged. */
-  #leftSegment = 0
-  /** How often the log was opened. */
-  #openings = 0
+  /** Segments up to this number take no new frames even if they have free space, because of corruption. */
+  #lastAbandonedSegment = 0
+  #openCount = 0
   #counts = { appendedBytes: 0, appendedRecords: 0, syncs: 0, lastSyncMs: 0 }
 
   constructor(options: SegmentedLogOptions) {
@@ -120,7 +118,7 @@ export class SegmentedLog implements SharedLog {
   }
 
   async open(): Promise<void> {
-    assert(this.#status.kind === 'closed' && this.#active === null, 'opened once')
+    assert(this.#status.kind === 'closed' && this.#active === null, 'the WAL is already open')
     const { disk, directory, logger } = this.#options
     await disk.makeDirectory(directory)
     await disk.syncDirectory('.')
@@ -130,7 +128,7 @@ export class SegmentedLog implements SharedLog {
 
   takeRecovered(): readonly RecoveredGroup[] {
     const recovered = this.#recovered
-    assert(recovered !== null, 'taken once')
+    assert(recovered !== null, 'the recovered groups were already taken')
     this.#recovered = null
     return recovered
   }
@@ -149,21 +147,21 @@ export class SegmentedLog implements SharedLog {
     const losses = this.#losses
     const isOpen = (): boolean => this.#status.kind === 'running' && !this.#isClosing
     if (!isOpen() || !groups.every((group) => this.#book.groups.has(group))) return false
-    // What they have appended is durable before any segment begins without the loss.
+    // The groups' records must be durable before a segment starts without the loss record.
     await this.#appended(() => {}, 0)
     if (!isOpen() || this.#losses !== losses) return false
     this.#losses = []
-    await this.#leave((this.#active as FreshSegment).identity.number, [])
+    await this.#abandonSegment((this.#active as FreshSegment).identity.number, [])
     return true
   }
 
   async reopen(): Promise<void> {
     assert(this.#status.kind === 'failed', `reopened while ${this.#status.kind}`)
-    assert(!this.#isReopening, 'one reopen at a time')
+    assert(!this.#isReopening, 'a reopen is already in progress')
     assert(!this.#isWriting && this.#queue.length === 0)
     this.#isReopening = true
     try {
-      await this.#garbageEnds()
+      await this.#waitForCollection()
       await this.#reopen()
     } finally {
       this.#isReopening = false
@@ -183,7 +181,7 @@ export class SegmentedLog implements SharedLog {
       this.#failedReads.clear()
       return contents
     } catch (error) {
-      const lost = this.#failedReads.verdict(error)
+      const lost = this.#failedReads.recordFailure(error)
       for (const segment of this.#segments) segment.isDamaged ||= this.#files.path(segment.number) === lost
       throw error
     }
@@ -193,10 +191,10 @@ export class SegmentedLog implements SharedLog {
     assert(this.#status.kind === 'running', `read back while ${this.#status.kind}`)
     this.#readers++
     try {
-      await this.#garbageEnds()
-      await this.#leaveIfGone()
+      await this.#waitForCollection()
+      await this.#abandonIfDeleted()
       const { groups, segments } = await this.#readAgain()
-      // What the caller writes again must not go where it could be as unreadable as what it replaces.
+      // Keep the caller's rewritten records out of corrupt segments, where they could be unreadable too.
       for (const { number, isDamaged } of segments) if (isDamaged) this.#markDamaged(number)
       return [...groups.values()].map((replay) => replay.finish().recovered)
     } finally {
@@ -210,84 +208,88 @@ export class SegmentedLog implements SharedLog {
 
   async verify(pace: Pace): Promise<LogCheck> {
     assert(this.#status.kind === 'running', `verified while ${this.#status.kind}`)
-    const openings = this.#openings
-    const mustBeOpen = (): void => {
-      if (this.#openings === openings && this.#status.kind === 'running' && !this.#isClosing) return
+    const openCount = this.#openCount
+    const assertOpen = (): void => {
+      if (this.#openCount === openCount && this.#status.kind === 'running' && !this.#isClosing) return
       throw storageError('cancelled', { message: 'the log was closed while it was read' })
     }
     const context: VerifyContext = {
       disk: this.#options.disk,
       pace: async (bytes) => {
-        mustBeOpen()
+        assertOpen()
         await pace(bytes)
-        mustBeOpen()
+        assertOpen()
       },
     }
-    const rotten: RottenPlace[] = []
-    let lastRotten = 0
+    const corrupt: CorruptLocation[] = []
+    let lastCorrupt = 0
     this.#readers++
     try {
-      await this.#garbageEnds()
+      await this.#waitForCollection()
       for (const { number, end } of this.#syncedTail().segments.values()) {
         const found = await verifySegment(context, { path: this.#files.path(number), number, end })
-        rotten.push(...found)
-        if (found.length > 0) lastRotten = number
+        corrupt.push(...found)
+        if (found.length > 0) lastCorrupt = number
       }
-      mustBeOpen()
+      assertOpen()
       const active = (this.#active as FreshSegment).identity.number
-      const behind = lastRotten === active ? null : await this.#verifyRest(context)
-      if (behind !== null) lastRotten = active
+      const behind = lastCorrupt === active ? null : await this.#verifyTail(context)
+      if (behind !== null) lastCorrupt = active
       const prepared = await this.#next.verify(context)
-      for (const place of [behind, prepared]) if (place !== null) rotten.push(place)
+      for (const place of [behind, prepared]) if (place !== null) corrupt.push(place)
     } finally {
       this.#readers--
     }
-    mustBeOpen()
-    return { rotten, groups: lastRotten === 0 ? [] : await this.#leave(lastRotten, rotten) }
+    assertOpen()
+    return { corrupt, groups: lastCorrupt === 0 ? [] : await this.#abandonSegment(lastCorrupt, corrupt) }
   }
 
-  /** Nothing new goes into the damaged segment, and whoever has something in it or before is told. */
-  async #leave(number: number, rotten: readonly RottenPlace[]): Promise<readonly GroupId[]> {
+  /** Stops writing to a corrupt segment, and returns the groups with records in it or in an earlier one. */
+  async #abandonSegment(number: number, corrupt: readonly CorruptLocation[]): Promise<readonly GroupId[]> {
     for (const segment of this.#segments) {
       const path = this.#files.path(segment.number)
-      segment.isDamaged ||= rotten.some((place) => place.path === path)
+      segment.isDamaged ||= corrupt.some((place) => place.path === path)
     }
-    this.#leftSegment = Math.max(this.#leftSegment, number)
+    this.#lastAbandonedSegment = Math.max(this.#lastAbandonedSegment, number)
     if (number === (this.#active as FreshSegment).identity.number) await this.#appended(() => {}, 0)
     return this.#book.groupsUpTo(number)
   }
 
-  /** It will be kept as evidence, and no further frame is begun in it. */
+  /** The segment will be kept as evidence, and takes no new frames. */
   #markDamaged(number: number): void {
     for (const segment of this.#segments) segment.isDamaged ||= segment.number === number
-    this.#leftSegment = Math.max(this.#leftSegment, number)
+    this.#lastAbandonedSegment = Math.max(this.#lastAbandonedSegment, number)
   }
 
-  /** Somebody removed the file: what goes into it would be gone with the process. */
-  async #leaveIfGone(): Promise<void> {
+  /**
+   * If the active segment was deleted externally, further writes to it would be lost when the process exits.
+   */
+  async #abandonIfDeleted(): Promise<void> {
     const { number } = (this.#active as FreshSegment).identity
     const path = this.#files.path(number)
     if (await this.#options.disk.exists(path)) return
-    await this.#leave(number, [{ path, offset: 0, detail: 'the file is missing' }])
+    await this.#abandonSegment(number, [{ path, offset: 0, detail: 'the file is missing' }])
   }
 
-  /** Of the active segment, behind the frames. Infinity ends it: another one became active. */
-  #verifyRest(context: VerifyContext): Promise<RottenPlace | null> {
+  /**
+   * Verifies the unwritten tail of the active segment. Returning Infinity ends the check after a rotation.
+   */
+  #verifyTail(context: VerifyContext): Promise<CorruptLocation | null> {
     const active = this.#active as FreshSegment
     const { number } = active.identity
     return verifyUnwritten(context, this.#files.path(number), active.sizeBytes, () => {
       if (this.#active !== active) return Number.POSITIVE_INFINITY
-      // The frame under way, or a seal.
-      const underWay = this.#isWriting ? (this.#queue[0]?.writer.paddedBytes ?? 0) + SECTOR_BYTES : 0
-      return this.#offset + underWay
+      // Skip the frame or seal that is being written.
+      const inFlightBytes = this.#isWriting ? (this.#queue[0]?.writer.paddedBytes ?? 0) + SECTOR_BYTES : 0
+      return this.#offset + inFlightBytes
     })
   }
 
-  /** How far the log is durable at this moment, and which segments make it up. */
+  /** The WAL's current durable position and its live segments. */
   #syncedTail(): SyncedTail {
     const last = this.#segments.at(-1)
-    assert(last !== undefined && last.end === this.#offset, 'what was synced is what counts')
-    // Those below the floor only wait to be removed: nothing in them counts, nor whether it can be read.
+    assert(last !== undefined && last.end === this.#offset, 'the last segment must end at the synced offset')
+    // Segments below the floor only await removal. They are ignored, readable or not.
     const counting = this.#segments.filter((one) => one.number >= this.#floor)
     const segments = new Map(counting.map((one) => [one.number, { ...one }]))
     return { number: last.number, end: this.#offset, crc: this.#crc, segments }
@@ -311,9 +313,9 @@ export class SegmentedLog implements SharedLog {
   }
 
   async close(): Promise<void> {
-    assert(!this.#isClosing, 'closed once')
+    assert(!this.#isClosing, 'the WAL is already closed')
     if (this.#status.kind === 'running') {
-      // Proves that the frame before it was synced.
+      // An empty final frame proves that the previous frame was synced.
       const mark = this.#frameFor(0)
       const isMarked = new Promise<void>((resolve) => mark.callbacks.push(() => resolve()))
       this.#isClosing = true
@@ -331,8 +333,8 @@ export class SegmentedLog implements SharedLog {
     await this.#closeFiles()
   }
 
-  async #garbageEnds(): Promise<void> {
-    // Whoever called it gets the error; here only its end counts.
+  async #waitForCollection(): Promise<void> {
+    // The caller of `collectGarbage` receives any error. Here only completion matters.
     await this.#garbage?.then(
       () => undefined,
       () => undefined,
@@ -343,8 +345,8 @@ export class SegmentedLog implements SharedLog {
 
   #frameFor(boundBytes: number): Frame {
     const last = this.#queue.at(-1)
-    if (last !== undefined && !last.isInFlight && last.segment > this.#leftSegment) {
-      if (boundBytes + last.writer.paddedBytes <= last.roomBytes) return last
+    if (last !== undefined && !last.isInFlight && last.segment > this.#lastAbandonedSegment) {
+      if (boundBytes + last.writer.paddedBytes <= last.capacityBytes) return last
     }
     return this.#openFrame(last, boundBytes)
   }
@@ -353,20 +355,24 @@ export class SegmentedLog implements SharedLog {
     const active = this.#active as FreshSegment
     const writer = this.#spareWriters.pop() ?? new FrameWriter()
     const number = last?.segment ?? active.identity.number
-    let roomBytes = this.#options.segmentBytes
+    let capacityBytes = this.#options.segmentBytes
     let segment = number
     const isBehindActive = number === active.identity.number && (last === undefined || last.isInFlight)
     if (isBehindActive) {
       const inFlight = last === undefined ? 0 : last.writer.paddedBytes
       // One sector stays free for the seal.
-      roomBytes = active.sizeBytes - this.#offset - inFlight - SECTOR_BYTES
+      capacityBytes = active.sizeBytes - this.#offset - inFlight - SECTOR_BYTES
     }
-    if (!isBehindActive || number <= this.#leftSegment || boundBytes + SECTOR_BYTES > roomBytes) {
+    if (
+      !isBehindActive ||
+      number <= this.#lastAbandonedSegment ||
+      boundBytes + SECTOR_BYTES > capacityBytes
+    ) {
       segment = number + 1
       // Header, start and seal.
-      roomBytes = this.#options.segmentBytes - 3 * SECTOR_BYTES
+      capacityBytes = this.#options.segmentBytes - 3 * SECTOR_BYTES
     }
-    const frame = { writer, callbacks: [], segment, roomBytes, isInFlight: false }
+    const frame = { writer, callbacks: [], segment, capacityBytes, isInFlight: false }
     this.#queue.push(frame)
     return frame
   }
@@ -407,7 +413,7 @@ export class SegmentedLog implements SharedLog {
       )
       return
     }
-    assert(!isHere, 'a frame outgrew the room that was kept for it')
+    assert(!isHere, 'a frame exceeded its reserved space')
     this.#rotateFor(frame).then(
       () => {
         this.#isWriting = false
@@ -417,7 +423,7 @@ export class SegmentedLog implements SharedLog {
     )
   }
 
-  /** Writes and syncs one frame behind the last. On failure nothing here has moved. */
+  /** Writes and syncs the next frame. A failure leaves the in-memory position unchanged. */
   #write(writer: FrameWriter): Promise<void> {
     const active = this.#active as FreshSegment
     const bytes = writer.finish(active.identity, this.#frameNumber, this.#crc)
@@ -522,20 +528,19 @@ export class SegmentedLog implements SharedLog {
       await this.#switchTo(fresh, openingFrame(contents, recovered))
     } catch (error) {
       await this.#closeFile(fresh)
-      // Nothing in it was ever acknowledged, and attempts must not fill the disk. But one that was
-      // there before may be named by a seal: its absence would look like a loss.
+      // Remove a new segment, so that retries do not fill the disk. Keep a reused one: a seal may name it.
       if (contents.reusable === null) await this.#files.removeIfPossible(fresh.identity.number, logger)
       throw error
     }
     for (const number of contents.obsolete) await this.#files.remove(number)
-    if (contents.unusedRest !== null) await this.#files.cutOff(contents.unusedRest, logger)
+    if (contents.unusedTail !== null) await this.#files.truncateUnusedTail(contents.unusedTail, logger)
     this.#book = new GroupBook(
       new Map(finished.map(({ recovered: { group }, index }) => [group, index])),
       new Map(recovered.flatMap(({ group, damage }) => (damage === null ? [] : [[group, damage]]))),
     )
     this.#losses = contents.losses
     this.#recovered = recovered
-    this.#openings++
+    this.#openCount++
     this.#status = { kind: 'running' }
     this.#next.prepare(fresh.identity.number + 1)
   }
@@ -550,7 +555,7 @@ export class SegmentedLog implements SharedLog {
     return closeSegment(segment, this.#options.logger)
   }
 
-  // ---- Garbage
+  // ---- Garbage collection
 
   async #collect(): Promise<void> {
     await collectSegments({

@@ -20,7 +20,7 @@ type Fixture = {
 
 function fixture(segmentBytes: number = 64 * 1024): Fixture {
   const calls: SimDiskCall[] = []
-  const sim = createSimDisk({ random: createSimRandom('shared log'), faults: noting(calls, null) })
+  const sim = createSimDisk({ random: createSimRandom('shared log'), faults: recording(calls, null) })
   const open = (): Promise<SharedLog> =>
     openSharedLog({
       disk: sim.disk(),
@@ -32,7 +32,7 @@ function fixture(segmentBytes: number = 64 * 1024): Fixture {
   return { sim, calls, open }
 }
 
-function noting(calls: SimDiskCall[], fault: ((call: SimDiskCall) => SimDiskFault | null) | null) {
+function recording(calls: SimDiskCall[], fault: ((call: SimDiskCall) => SimDiskFault | null) | null) {
   return (call: SimDiskCall): SimDiskFault | null => {
     calls.push(call)
     return fault?.(call) ?? null
@@ -74,7 +74,7 @@ function writesOf(calls: readonly SimDiskCall[]): SimDiskCall[] {
 }
 
 describe('group commit', () => {
-  test('all that one turn appends is one write and one sync; all that waits is the next', async () => {
+  test('appends in one event loop turn share a write and a sync, and appends made during that write share the next', async () => {
     const { open, calls } = fixture()
     const log = await open()
     await append(log, base(1, 0, 0), base(2, 0, 0))
@@ -87,7 +87,7 @@ describe('group commit', () => {
     assert.equal(log.queuedBytes > 0, true)
     await Promise.resolve()
     for (let index = 1; index <= 50; index++) log.append([hardState(1, 1, 2)], () => order.push(`b${index}`))
-    assert.deepEqual(order, [], 'never inside append')
+    assert.deepEqual(order, [], 'callbacks must not run inside append')
     await settle()
     assert.equal(writesOf(calls).length, 2)
     assert.equal(calls.filter((call) => call.operation === 'datasync').length, 2)
@@ -101,7 +101,7 @@ describe('group commit', () => {
     const { open, sim, calls } = fixture()
     const log = await open()
     await settle()
-    sim.setFaults(noting(calls, (call) => (call.operation === 'datasync' ? { kind: 'stall' } : null)))
+    sim.setFaults(recording(calls, (call) => (call.operation === 'datasync' ? { kind: 'stall' } : null)))
     let isDurable = false
     log.append([base(1, 0, 0)], () => void (isDurable = true))
     await settle()
@@ -112,13 +112,31 @@ describe('group commit', () => {
     assert.equal(isDurable, true)
   })
 
-  test('an append of nothing is told in its turn', async () => {
-    const log = await fixture().open()
+  test('an empty append completes in order, after earlier appends are durable', async () => {
+    const { open, sim } = fixture()
+    const log = await open()
+    await settle()
+    sim.setFaults(({ operation }) => (operation === 'datasync' ? { kind: 'stall' } : null))
+    const order: string[] = []
+    const submit = (name: string, ...records: LogRecord[]): void =>
+      log.append(records, (error) => order.push(error?.message ?? name))
+    submit('first', base(1, 0, 0))
+    await settle()
+    submit('no records')
+    submit('second', entries(1, entry(1, 1)))
+    submit('no entries', entries(1))
+    await settle()
+    assert.deepEqual(order, [], 'an empty append must wait for the stalled sync')
+    sim.setFaults(null)
+    sim.releaseStalls()
+    await settle()
+    assert.deepEqual(order, ['first', 'no records', 'second', 'no entries'])
+    // Empty appends also complete when no other append is pending.
     await append(log)
     await append(log, entries(1))
   })
 
-  test('an entry far larger than a segment', async () => {
+  test('stores an entry far larger than a segment', async () => {
     const { open, sim } = fixture(8192)
     let log = await open()
     const large = Buffer.alloc(3_000_000, 5)
@@ -137,14 +155,14 @@ describe('group commit', () => {
   })
 })
 
-describe('what does not follow is refused at once', () => {
+describe('an inconsistent record is rejected synchronously', () => {
   const refusals: [string, LogRecord[]][] = [
     ['a gap', [entries(1, entry(4, 1))]],
-    ['a gap inside', [entries(1, entry(3, 1), entry(5, 1))]],
+    ['a gap within one record', [entries(1, entry(3, 1), entry(5, 1))]],
     ['an entry at or below the base', [base(1, 1, 1), entries(1, entry(1, 1))]],
-    ['a term that falls', [entries(1, entry(3, 0))]],
-    ['a base that falls', [base(1, 2, 1), base(1, 1, 1)]],
-    ['a base nobody wrote', [base(1, 2, 9)]],
+    ['a decreasing term', [entries(1, entry(3, 0))]],
+    ['a decreasing base', [base(1, 2, 1), base(1, 1, 1)]],
+    ['a base that matches no entry', [base(1, 2, 9)]],
     ['a hard state of an older term', [hardState(1, 5), hardState(1, 4)]],
     ['a second vote in a term', [hardState(1, 5, 2), hardState(1, 5, 3)]],
   ]
@@ -158,28 +176,28 @@ describe('what does not follow is refused at once', () => {
 })
 
 describe('failure', () => {
-  test('of a sync fails everything since, is never retried on that file, and reopening goes on behind the last sync', async () => {
+  test('of a sync fails all pending appends and abandons the segment, and a reopen resumes from the last sync', async () => {
     const { open, sim, calls } = fixture()
     let log = await open()
     await append(log, base(1, 0, 0), entries(1, entry(1, 1)))
     await settle()
     let failures = 1
     sim.setFaults(
-      noting(calls, (call) =>
+      recording(calls, (call) =>
         call.operation === 'datasync' && failures-- > 0 ? { kind: 'error', errno: 'EIO' } : null,
       ),
     )
-    const told: string[] = []
-    log.append([entries(1, entry(2, 1))], (error) => told.push(`first ${error?.message}`))
+    const results: string[] = []
+    log.append([entries(1, entry(2, 1))], (error) => results.push(`first ${error?.message}`))
     await Promise.resolve()
-    log.append([entries(1, entry(3, 1))], (error) => told.push(`second ${error?.message}`))
+    log.append([entries(1, entry(3, 1))], (error) => results.push(`second ${error?.message}`))
     await settle()
     calls.length = 0
-    log.append([entries(1, entry(4, 1))], (error) => told.push(`third ${error?.message}`))
-    assert.equal(told.length, 2)
+    log.append([entries(1, entry(4, 1))], (error) => results.push(`third ${error?.message}`))
+    assert.equal(results.length, 2)
     await settle()
     const message = 'datasync log/0000000001.segment: EIO'
-    assert.deepEqual(told, [`first ${message}`, `second ${message}`, `third ${message}`])
+    assert.deepEqual(results, [`first ${message}`, `second ${message}`, `third ${message}`])
     assert.equal(log.status.kind, 'failed')
     await log.reopen()
     assert.equal(log.status.kind, 'running')
@@ -193,9 +211,9 @@ describe('failure', () => {
         (call) => call.path.endsWith('0000000001.segment') && /write|datasync|truncate/.test(call.operation),
       ),
       [],
-      'the abandoned file is left alone',
+      'the abandoned segment must not be modified',
     )
-    // The unsynced tail is still in the cache of the system: a restart must not find it.
+    // The unsynced tail is still in the page cache. A restart must ignore it.
     sim.kill()
     log = await open()
     assert.deepEqual(
@@ -207,7 +225,7 @@ describe('failure', () => {
     )
   })
 
-  test('an unacknowledged tail does not come back, whatever the crash keeps', async () => {
+  test('an unacknowledged tail is never recovered, whichever sectors survive the crash', async () => {
     for (let seed = 0; seed < 40; seed++) {
       const { open, sim, calls } = fixture()
       const log = await open()
@@ -215,7 +233,7 @@ describe('failure', () => {
       await settle()
       let failures = 1
       sim.setFaults(
-        noting(calls, (call) =>
+        recording(calls, (call) =>
           call.operation === 'datasync' && failures-- > 0 ? { kind: 'error', errno: 'EIO' } : null,
         ),
       )
@@ -261,13 +279,13 @@ describe('failure', () => {
     assert.equal(sim.paths().filter((path) => path.endsWith('.preparing')).length, 0)
   })
 
-  test("of opening is the caller's, and leaves a log that opens later", async () => {
+  test('during open is thrown to the caller, and a later open succeeds', async () => {
     const { open, sim, calls } = fixture()
     const first = await open()
     await append(first, base(1, 0, 0))
     sim.kill()
     sim.setFaults(
-      noting(calls, (call) => (call.operation === 'write' ? { kind: 'error', errno: 'EROFS' } : null)),
+      recording(calls, (call) => (call.operation === 'write' ? { kind: 'error', errno: 'EROFS' } : null)),
     )
     await assert.rejects(open(), { errno: 'EROFS' })
     sim.kill()
@@ -276,8 +294,8 @@ describe('failure', () => {
   })
 })
 
-describe('life and death', () => {
-  test('closing waits for what was appended and refuses what comes later', async () => {
+describe('lifecycle', () => {
+  test('close waits for pending appends and rejects later ones', async () => {
     const { open, sim } = fixture()
     const log = await open()
     const order: string[] = []
@@ -291,13 +309,13 @@ describe('life and death', () => {
     assert.equal((await open()).takeRecovered()[0]?.entries.length, 0)
   })
 
-  test('what was recovered is handed out once', async () => {
+  test('takeRecovered can be called only once', async () => {
     const log = await fixture().open()
     log.takeRecovered()
     assert.throws(() => log.takeRecovered(), { code: 'ERR_ASSERTION' })
   })
 
-  test('what is durable can be read back while the log goes on, over segments that come and go', async () => {
+  test('readBack returns the durable records during concurrent appends, rotation and garbage collection', async () => {
     const { open } = fixture(8 * 1024)
     const log = await open()
     log.takeRecovered()
@@ -309,7 +327,7 @@ describe('life and death', () => {
       if (index % 20 !== 0) continue
       await written.at(-1)
       const reading = log.readBack()
-      // Neither what is appended from here on nor the removal of old segments changes what is read.
+      // Neither later appends nor garbage collection affect the result of the read.
       const during = append(log, base(2, index - 1, 1), entries(2, entry(index + 1, 1)))
       const collected = log.collectGarbage()
       const found = await reading
@@ -324,7 +342,7 @@ describe('life and death', () => {
     await log.close()
   })
 
-  test('a dropped group is gone, and may come again', async () => {
+  test('a dropped group is not recovered, and can be created again', async () => {
     const { open, sim } = fixture()
     let log = await open()
     await append(log, base(1, 0, 0), hardState(1, 4, 2), base(2, 0, 0))
@@ -343,7 +361,7 @@ describe('life and death', () => {
 })
 
 describe('garbage collection', () => {
-  test('an idle group does not hold old segments for ever', async () => {
+  test('an idle group does not pin old segments indefinitely', async () => {
     const { open, sim } = fixture(8192)
     let log = await open()
     await append(log, base(1, 0, 0), base(2, 0, 0), hardState(2, 3, 1), entries(2, entry(1, 2), entry(2, 3)))
@@ -365,34 +383,34 @@ describe('garbage collection', () => {
     )
   })
 
-  test('an entry that is still on its way to the disk is not taken for a lost one', async () => {
+  test('an entry that is still being written is not mistaken for a lost one', async () => {
     const { open, sim, calls } = fixture(8192)
     const log = await open()
     await append(log, base(1, 0, 0), base(2, 0, 0), entries(2, entry(1, 1)))
     for (let index = 1; index <= 30; index++)
       await append(log, entries(1, entry(index, 1, Buffer.alloc(1000))), base(1, index, 1))
-    sim.setFaults(noting(calls, ({ operation }) => (operation === 'datasync' ? { kind: 'stall' } : null)))
-    const underWay = [append(log, entries(2, entry(2, 1))), log.collectGarbage()]
+    sim.setFaults(recording(calls, ({ operation }) => (operation === 'datasync' ? { kind: 'stall' } : null)))
+    const pending = [append(log, entries(2, entry(2, 1))), log.collectGarbage()]
     await settle()
     sim.setFaults(null)
     sim.releaseStalls()
-    await Promise.all(underWay)
+    await Promise.all(pending)
     assert(log.metrics().segments <= 2, `${log.metrics().segments} segments`)
   })
 
-  test('segments that are begun while an idle group is copied forward go in their turn (seed 550093)', async () => {
+  test('segments started while an idle group is copied forward are collected too (seed 550093)', async () => {
     const { open } = fixture(8192)
     const log = await open()
     await append(log, base(1, 0, 0), base(2, 0, 0))
     const fill = (index: number): Promise<void> =>
       append(log, entries(1, entry(index, 1, Buffer.alloc(5000))), base(1, index, 1))
     for (let index = 1; index <= 4; index++) await fill(index)
-    // Each needs a segment of its own, and the copy comes behind them.
+    // Each fill needs its own segment, and the copy is appended after them.
     await Promise.all([fill(5), fill(6), log.collectGarbage()])
     assert.equal(log.metrics().segments, 1)
   })
 
-  test('a group that did not cut its log holds its segments', async () => {
+  test('a group that has not compacted its log pins its segments', async () => {
     const { open } = fixture(8192)
     const log = await open()
     await append(log, base(1, 0, 0))
@@ -404,28 +422,28 @@ describe('garbage collection', () => {
   })
 })
 
-describe('many short lives', () => {
+describe('repeated restarts', () => {
   const SEGMENT_BYTES = 64 * 1024
 
-  test('keep what was acknowledged and not the rests of their segments', async () => {
+  test('keep acknowledged records and truncate unused segment tails', async () => {
     const { open, sim } = fixture(SEGMENT_BYTES)
-    for (let life = 1; life <= 12; life++) {
+    for (let run = 1; run <= 12; run++) {
       const log = await open()
-      assert.deepEqual(log.takeRecovered()[0]?.entries.length ?? 0, life - 1)
-      const first = life === 1 ? [base(1, 0, 0)] : []
-      await append(log, ...first, entries(1, entry(life, 1)), hardState(1, life, 1))
-      // The new one, the one prepared behind it is not counted, and a few sectors of each one before.
+      assert.deepEqual(log.takeRecovered()[0]?.entries.length ?? 0, run - 1)
+      const first = run === 1 ? [base(1, 0, 0)] : []
+      await append(log, ...first, entries(1, entry(run, 1)), hardState(1, run, 1))
+      // The active segment plus a few sectors of each earlier one. The preallocated segment is not counted.
       const { bytesOnDisk, segments } = log.metrics()
-      assert.equal(segments, life)
-      assert(bytesOnDisk <= SEGMENT_BYTES + life * 2048, `${bytesOnDisk} bytes in life ${life}`)
-      const path = `log/${String(life).padStart(10, '0')}.segment`
-      assert.equal(sim.bytes(path).length, SEGMENT_BYTES, 'the one in use has its full size')
-      if (life % 2 === 0) sim.kill()
+      assert.equal(segments, run)
+      assert(bytesOnDisk <= SEGMENT_BYTES + run * 2048, `${bytesOnDisk} bytes in run ${run}`)
+      const path = `log/${String(run).padStart(10, '0')}.segment`
+      assert.equal(sim.bytes(path).length, SEGMENT_BYTES, 'the active segment has its full size')
+      if (run % 2 === 0) sim.kill()
       else sim.crash()
     }
   })
 
-  test('cuts that fail are no failure', async () => {
+  test('tolerate a failed truncation', async () => {
     for (const operation of ['truncate', 'datasync'] as const) {
       const { open, sim } = fixture(SEGMENT_BYTES)
       let log = await open()
@@ -465,7 +483,7 @@ describe('many short lives', () => {
   })
 })
 
-test('the dump says what is there, and where it is damaged', async () => {
+test('dumpLog lists the records and the corrupt regions', async () => {
   const { open, sim } = fixture()
   const log = await open()
   await append(log, base(1, 0, 0), hardState(1, 2, 3))

@@ -15,7 +15,7 @@ import type { Entry, HardState, LogIndex, LogPosition } from '../../base/log-ent
 export type Cause = { readonly path: string; readonly offset: number; readonly detail: string }
 
 export type LogRecord =
-  /** Replaces whatever the group had from `entries[0].index` on; indexes are consecutive. */
+  /** Replaces the group's entries from `entries[0].index` onwards. Indexes are consecutive. */
   | { readonly kind: 'entries'; readonly group: GroupId; readonly entries: readonly Entry[] }
   | { readonly kind: 'hardState'; readonly group: GroupId; readonly hardState: HardState }
   /**
@@ -30,21 +30,21 @@ export type LogRecord =
       readonly membership: Uint8Array
       readonly discardsTail: boolean
     }
-  /** The group is gone from this node; nothing of it is handed out after the next open. */
+  /** Removes the group from this node. Later opens do not recover it. */
   | { readonly kind: 'dropGroup'; readonly group: GroupId }
   /**
-   * The group has lost what it had acknowledged, in a way that only its host knows: damage, as if
-   * `open` had found it.
+   * Marks the group as corrupt, as if `open` had detected it. Used when only the replica host knows that
+   * acknowledged data was lost.
    */
   | { readonly kind: 'damaged'; readonly group: GroupId; readonly damage: LogDamage }
   /**
-   * All that counts of the group, once more and in one piece: nothing that the log held of it before is needed any
-   * more. What is known of its damage stays known. The base of a damaged group may fall by it.
+   * Rewrites the group's entire live state in one append, which makes all its earlier records obsolete. A
+   * corrupt group stays marked as corrupt, and this record may lower its base.
    */
   | ({ readonly kind: 'whole'; readonly group: GroupId } & WholeGroup)
   /**
-   * The damage of the group is undone: the log up to its present end, and the hard state written
-   * last, are what this replica may answer for. Until this is durable, every open reports the damage.
+   * Clears the group's corruption: the replica can again vouch for its log up to the current end and for its
+   * latest hard state. Every open reports the corruption until this record is durable.
    */
   | { readonly kind: 'repaired'; readonly group: GroupId }
 
@@ -56,15 +56,18 @@ export type WholeGroup = {
   readonly hardState: HardState
 }
 
-/** A place in a file whose bytes are not those that were written. */
-export type RottenPlace = { readonly path: string; readonly offset: number; readonly detail: string }
+/** A file location whose bytes differ from those that were written. */
+export type CorruptLocation = { readonly path: string; readonly offset: number; readonly detail: string }
 
-/** Called with the bytes that were read since it was called last; the reading goes on when it resolves. */
+/**
+ * Throttles a scrub. It receives the bytes read since the previous call, and reading resumes when it
+ * resolves.
+ */
 export type Pace = (bytes: number) => Promise<void> | undefined
 
 export type LogCheck = {
-  readonly rotten: readonly RottenPlace[]
-  /** Groups of which something lies in, or before, a segment with damage: to be written anew (`whole`). */
+  readonly corrupt: readonly CorruptLocation[]
+  /** Groups with records in or before a corrupt segment. Each must be rewritten with a `whole` record. */
   readonly groups: readonly GroupId[]
 }
 
@@ -76,9 +79,9 @@ export type RecoveredGroup = {
   /** Consecutive from `base.index + 1`. */
   readonly entries: readonly Entry[]
   /**
-   * Set when bytes of this group that had been synced can't be read any more. The replica must
-   * not vote, campaign or acknowledge until its peers have filled the gap or proved that there
-   * was none; `entries` holds only what precedes the damage.
+   * Set when synced records of this group are no longer readable. The replica must not vote, campaign or
+   * acknowledge until its peers have filled the gap or proved that there was none. `entries` holds only the
+   * entries before the corruption.
    */
   readonly damage: LogDamage | null
 }
@@ -88,14 +91,17 @@ export type LogDamage = {
   readonly offset: number
   /** The last entry known to have been synced on this node, if the log still shows it. */
   readonly lastSyncedIndex: LogIndex | null
-  /** A hard state newer than the one found may be lost: the replica may have voted and not know it. */
+  /** A newer hard state may have been lost, so the replica may have cast a vote that it does not remember. */
   readonly isVoteLost: boolean
   readonly detail: string
 }
 
-/** Of damage that shows only by what is missing: no file can be named. */
+/** The location of corruption that is inferred from missing records and has no known file. */
 export const UNKNOWN_PLACE: Pick<LogDamage, 'path' | 'offset'> = { path: '', offset: 0 }
-/** The `detail` of a `damage` record that is no corruption (replica/replica-tombstone.ts). Part of the format. */
+/**
+ * The `detail` of a `damage` record that does not indicate corruption (replica/replica-tombstone.ts). Part of
+ * the format.
+ */
 export const RETURNING_DETAIL = 'the replica moved back to this node and is catching up'
 
 export type LogStatus =
@@ -105,64 +111,64 @@ export type LogStatus =
 
 export interface SharedLog {
   /**
-   * What `open` found, per group. May be taken once, to free the memory; and once more after each
-   * `reopen`, which tells what is durable of what was appended before the failure.
+   * The groups that `open` recovered. It can be called only once, which frees their memory, and once more
+   * after each `reopen`, to learn which appends from before the failure are durable.
    */
   takeRecovered(): readonly RecoveredGroup[]
   /**
-   * Losses whose groups can't be told, found by `open` or `reopen`; one stays, through any number of
-   * restarts, until `settleLosses`. A recovered group without damage is whole all the same: later
-   * records prove it. But a group that the host knows of and `takeRecovered` does not show has lost
-   * everything.
+   * Losses found by `open` or `reopen` that cannot be attributed to groups. One is kept across restarts until
+   * `settleLosses`. A recovered group without `damage` is still intact, because later records prove it. A
+   * group that the replica host expects but `takeRecovered` omits has lost all its records.
    */
   readonly losses: readonly LogDamage[]
   /**
-   * The caller knows that no group but `groups` can have been here and be wanted again. If the log holds
-   * records of each of them, `losses` hide none any more, and are forgotten. False: not yet.
-   * Rejects when the log fails meanwhile.
+   * Clears `losses` if the WAL holds records of each of `groups`, since the losses then hide no group. The
+   * caller guarantees that `groups` includes every group that may have been on this node and is still wanted.
+   * Returns false if the losses cannot be cleared yet, and rejects if the WAL fails meanwhile.
    */
   settleLosses(groups: readonly GroupId[]): Promise<boolean>
   /**
-   * `onDurable` is called once: without error when all `records` are durable, with the error when
-   * they may not be. Calls come in the order of the appends, never inside `append`. The records
-   * of one append survive together or not at all. Throws on records that don't follow from the
-   * group's earlier ones (a gap, a term that falls, a vote that changes): a bug of the caller, after
-   * which the process must end, since part of the records may already be queued.
+   * Calls `onDurable` once: without an error when all `records` are durable, or with an error if they may not
+   * be. Callbacks run in append order, and never inside `append`. Each append is atomic.
+   *
+   * Throws if a record is inconsistent with the group's earlier ones (an index gap, a decreasing term, a
+   * changed vote). That is a bug in the caller, and the process must exit, because some of the records may
+   * already be queued.
    */
   append(records: readonly LogRecord[], onDurable: (error?: Error) => void): void
   readonly status: LogStatus
-  /** Appended and not yet durable. Callers stop taking in work above `LOG_QUEUE_BYTES_MAX`. */
+  /** Bytes appended but not yet durable. Callers stop accepting work above `LOG_QUEUE_BYTES_MAX`. */
   readonly queuedBytes: number
   /**
-   * After a failure: abandons the failed segment and starts the next. What was not acknowledged is
-   * gone for ever; callers append again what they still want, from `takeRecovered` on.
+   * After a failure, abandons the failed segment and starts the next. Unacknowledged appends are discarded
+   * permanently. Callers resume from `takeRecovered` and append again what they still need.
    */
   reopen(): Promise<void>
   /**
-   * What an `open` would find now, of all groups, read from the disk while the log goes on: for a replica
-   * that begins anew. Holds what was durable at the call; damage that it finds is told, and not yet noted.
-   * Nothing that is appended afterwards goes into a segment that it found damaged.
+   * Reads from disk what `open` would recover now for all groups, while the WAL keeps running. Used to
+   * restart a replica. The result covers the records that were durable at the call. Corruption is reported
+   * but not yet recorded in the WAL, and later appends avoid the corrupt segments.
    */
   readBack(): Promise<readonly RecoveredGroup[]>
   /**
-   * Whether what `readBack` found of a group, to which nothing was appended since, begins and ends as it was written. If not,
-   * appends that go on from it would be refused.
+   * Whether a group returned by `readBack`, with no appends since, has the same base and end as the WAL's
+   * in-memory index. If not, appends that continue from it would be rejected.
    */
   isAsWritten(found: RecoveredGroup): boolean
   /**
-   * Reads everything again that a start would need, while the log goes on. After damage was found the log goes on in
-   * another segment, so that one append of `whole` for each of the groups frees the damaged one.
+   * Rereads everything that startup would need, while the WAL keeps running. On corruption the WAL moves to a
+   * new segment, so that one `whole` append per affected group frees the corrupt one.
    */
   verify(pace: Pace): Promise<LogCheck>
   /**
-   * Removes segments that hold nothing any group needs. Runs in the background; safe to call often.
-   * Does nothing while a damaged group is not repaired.
+   * Removes segments that no group needs. Runs in the background; safe to call often. Does nothing while any
+   * group is corrupt.
    */
   collectGarbage(): Promise<void>
   /** The groups whose records keep the oldest segment from being removed. */
   groupsInOldestSegment(): readonly GroupId[]
   metrics(): LogMetrics
-  /** Waits for what was appended, then closes. */
+  /** Waits for pending appends, then closes. */
   close(): Promise<void>
 }
 
@@ -172,6 +178,6 @@ export type LogMetrics = {
   readonly appendedBytes: number
   readonly appendedRecords: number
   readonly syncs: number
-  /** Of the most recent sync. */
+  /** The duration of the most recent sync. */
   readonly lastSyncMs: number
 }

@@ -1,12 +1,12 @@
 /**
- * The first frame of a segment: where the log goes on from, and all that the next open must know and might not
- * find out again (docs/internals/formats/log.md, "Records").
+ * Builds the first frame of a segment. It records where the WAL continues from, and any findings that the
+ * next open needs but might not be able to rediscover (docs/internals/formats/log.md, "Records").
  */
 import { FrameWriter, type SegmentStart } from './frame-writer.ts'
 import type { LogContents } from './log-recovery.ts'
 import type { LogDamage, RecoveredGroup } from './shared-log.ts'
 
-/** Behind a segment that was filled: one sector. Of the `losses` that are not settled the first stands for all. */
+/** The one-sector start frame for a rotation. The first unsettled loss represents all of them. */
 export function startFrame(start: SegmentStart, losses: readonly LogDamage[]): FrameWriter {
   const frame = new FrameWriter()
   frame.start(start)
@@ -14,7 +14,9 @@ export function startFrame(start: SegmentStart, losses: readonly LogDamage[]): F
   return frame
 }
 
-/** After the log was read: also the records that move on, and which of the `recovered` groups are damaged. */
+/**
+ * The start frame after recovery. It also holds the carried records and a damage record per corrupt group.
+ */
 export function openingFrame(contents: LogContents, recovered: readonly RecoveredGroup[]): FrameWriter {
   const frame = startFrame({ ...contents.link, floor: contents.floor }, contents.losses)
   for (const record of contents.carried) frame.copy(record.group, record.bytes)
