@@ -67,13 +67,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'damaged-log-grants-votes',
     source: 'Protocol-Aware Recovery, FAST 2018; cockroach#756',
-    edits: [
-      edit(
-        'src/raft/election.ts',
-        'assert(message.term === core.term)\n  // It never grants: a refusal would only make the candidate give up on those that are about to.\n  if (isRepairing(core)) return\n',
-        'assert(message.term === core.term)\n',
-      ),
-    ],
+    edits: [edit('src/raft/election.ts', '  if (isRepairing(core)) return\n', '')],
   },
   {
     name: 'vote-without-stickiness',
@@ -92,8 +86,8 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         'src/raft/election.ts',
-        'if (isLeaderAlive(core) || isVoteUnderWay(core)) core.heldPreVote = message',
-        'if (isVoteUnderWay(core)) core.heldPreVote = message',
+        'if (isLeaderAlive(core) || isVoteBeingWritten(core)) core.heldPreVote = message',
+        'if (isVoteBeingWritten(core)) core.heldPreVote = message',
       ),
     ],
   },
@@ -103,7 +97,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         'src/raft/election.ts',
-        '  if (isVoteUnderWay(core)) {\n    core.electionElapsed = 0\n    return\n  }\n',
+        '  if (isVoteBeingWritten(core)) {\n    core.electionElapsed = 0\n    return\n  }\n',
         '',
       ),
       edit(
@@ -127,7 +121,9 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
   {
     name: 'quorum-not-checked',
     source: 'Raft thesis 6.2; etcd#20418: a leader that hears nobody goes on',
-    edits: [edit('src/raft/leader.ts', '    if (!hearsQuorum(core)) {', '    if (core.peers.length > 64) {')],
+    edits: [
+      edit('src/raft/leader.ts', '    if (!isQuorumActive(core)) {', '    if (core.peers.length > 64) {'),
+    ],
   },
   {
     name: 'election-timer-not-reset',
@@ -157,8 +153,8 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         'src/raft/leader.ts',
-        "  if (core.transferTo !== null) return { kind: 'refused', reason: 'transferring' }\n  if (!hasRoom(",
-        '  if (!hasRoom(',
+        "  if (core.transferTo !== null) return { kind: 'refused', reason: 'transferring' }\n  if (!isWithinUncommittedLimit(",
+        '  if (!isWithinUncommittedLimit(',
       ),
     ],
   },

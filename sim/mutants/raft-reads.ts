@@ -8,8 +8,8 @@ export const READ_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         'src/raft/read-index.ts',
-        'if (hasCommittedInTerm(core)) askNow(core, read)',
-        'if (true) askNow(core, read)',
+        'if (hasCommittedInTerm(core)) startRead(core, read)',
+        'if (true) startRead(core, read)',
       ),
       edit(
         'src/raft/read-index.ts',

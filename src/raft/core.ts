@@ -1,9 +1,9 @@
 /**
- * The state of one replica, and the few operations that every part of the core shares.
+ * The state of one replica, and the operations that all parts of the Raft core share.
  *
- * The core is one record that the functions of election.ts, replication.ts, follower.ts,
- * read-index.ts and ready.ts work on; create-raft.ts hides it behind the interface of raft.ts.
- * Nothing here waits, and nothing leaves except through the outboxes that ready.ts empties.
+ * The state is a single record on which election.ts, replication.ts, follower.ts, read-index.ts and ready.ts
+ * operate; create-raft.ts wraps it in the interface of raft.ts. Nothing here blocks, and all output goes
+ * through the outboxes that ready.ts drains.
  */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../base/ids.ts'
@@ -18,19 +18,22 @@ import type { RaftOptions, RaftState, ReadGrant, Role, SnapshotPosition, Snapsho
 import { RaftLog } from './raft-log.ts'
 import { ForwardedReads, ReadQueue } from './read-queue.ts'
 
-/** Batches of forwarded reads are numbered from a random multiple, below 2^53 in all. */
+/**
+ * Forwarded read batches are numbered from a random multiple of `BATCHES_PER_INCARNATION`, and stay below
+ * 2^53.
+ */
 const FIRST_BATCH_RANGE = 2 ** 26
 const BATCHES_PER_INCARNATION = 2 ** 26
-/** Numbers that tell this incarnation's questions for terms from earlier ones'. */
-const QUESTION_NUMBERS = 2 ** 40
+/** The range of the random number that distinguishes this incarnation's term requests from earlier ones. */
+const TERM_REQUEST_NUMBERS = 2 ** 40
 
 /** See repair.ts. */
 export type LostVote = {
-  /** Of the questions of this incarnation. */
+  /** Identifies this incarnation's term requests. */
   readonly number: number
-  /** Voters that told their term. */
+  /** Voters that have reported their term. */
   readonly heard: Set<ReplicaId>
-  /** Voters that can't, because their own disk lost it. */
+  /** Voters that cannot report it, because they lost their own hard state. */
   readonly unsure: Set<ReplicaId>
   ticksToNextRequest: number
 }
@@ -47,46 +50,48 @@ export type Core = {
   vote: ReplicaId | null
   leader: ReplicaId | null
   commit: LogIndex
-  /** The host said so; only moves forward. */
+  /** As reported by the host. Never decreases. */
   applied: LogIndex
-  /** What the engine had applied before this incarnation: with a damaged log, more than the log can prove. */
+  /** The engine's applied index at startup. With a corrupt log it can exceed the last index. */
   readonly restored: LogIndex
-  /** Handed out in `Ready.committed`, or part of an accepted snapshot. */
+  /** The last index returned in `Ready.committed` or covered by an accepted snapshot. */
   dispatched: LogIndex
-  /** Not null while the log is damaged. */
+  /** Non-null while the log is corrupt. */
   mayVoteFrom: LogIndex | null
-  /** A leader has shown where the log of a damaged replica must reach: see `learnRepairGoal`. */
+  /** A leader has established the index that a corrupt log must reach: see `learnRepairGoal`. */
   isRepairGoalKnown: boolean
-  /** Not null while the newest vote may be lost. */
+  /** Non-null while the latest vote may be lost. */
   lostVote: LostVote | null
 
   electionElapsed: number
-  /** Ticks that were taken back from it since the leader's last message: see `peerHeard`. */
+  /** Ticks subtracted from `electionElapsed` since the leader's last message: see `peerHeard`. */
   prolongedTicks: number
   electionTimeout: number
   heartbeatElapsed: number
-  /** Ticks until the campaign that a closed connection asked for. */
+  /** Ticks until the campaign that `peerClosed` scheduled. */
   hintedCampaignIn: number | null
-  /** How often the present candidacy has asked for votes. */
+  /** How many times the current candidacy has requested votes. */
   votesRequested: number
   /** Candidacies since this replica last knew a leader. */
   candidacies: number
-  /** Election timeouts that were left to the others, since this replica has too much to apply. */
+  /** Election timeouts that this replica has skipped because of its apply backlog. */
   campaignsDeferred: number
-  /** The latest pre-vote that a live leader, or a vote being written, kept us from answering; answered once that is over. */
+  /**
+   * The latest pre-vote held back by a live leader or a pending vote write. It is answered when that ends.
+   */
   heldPreVote: PreVote | null
   readonly votes: Map<ReplicaId, boolean>
 
-  // Of the leader; empty otherwise.
-  /** Ascending by id: messages leave in the same order in every run. */
+  // Leader state; empty in other roles.
+  /** Sorted by ID, so that messages are sent in a deterministic order. */
   peers: readonly Progress[]
   readonly peerById: Map<ReplicaId, Progress>
-  /** The latest membership is committed, and what follows from that was done. */
+  /** The latest membership is committed, and `followUpMembership` has acted on it. */
   isMembershipSettled: boolean
-  /** Appends may be due. */
+  /** Some peer may need an append. */
   flushNeeded: boolean
   round: number
-  /** Reads wait for a round that has not begun. */
+  /** Reads are waiting for a heartbeat round that has not started. */
   roundNeeded: boolean
   transferTo: ReplicaId | null
   transferTicksLeft: number
@@ -98,9 +103,12 @@ export type Core = {
   // Outboxes, emptied by takeReady.
   readyNumber: number
   handedHardState: HardState
-  /** Accepted and not yet handed out. */
+  /** An accepted snapshot that no Ready has returned yet. */
   snapshot: SnapshotPosition | null
-  /** The index of a snapshot that was accepted and is not yet durable, and the Ready it left in (0: none yet). */
+  /**
+   * An accepted snapshot that is not yet durable, and the number of the Ready that returned it (0 if none
+   * yet).
+   */
   installing: { readonly index: LogIndex; readyNumber: number } | null
   messages: Message[]
   messagesAfterPersist: Message[]
@@ -174,15 +182,15 @@ export function makeCore(options: RaftOptions, state: RaftState): Core {
 }
 
 function makeLostVote(options: RaftOptions, state: RaftState): LostVote | null {
-  assert(!state.isVoteLost || state.mayVoteFrom !== null, 'a vote is lost with a part of the log')
+  assert(!state.isVoteLost || state.mayVoteFrom !== null, 'a lost vote implies a corrupt log')
   if (!state.isVoteLost) return null
-  const number = Math.floor(options.random() * QUESTION_NUMBERS)
+  const number = Math.floor(options.random() * TERM_REQUEST_NUMBERS)
   return { number, heard: new Set(), unsure: new Set(), ticksToNextRequest: 0 }
 }
 
 /**
- * Storage may have lost the newest hard state, or never written it: a snapshot is installed before the
- * record that goes with it. A log that proves a later term moves there, without a vote.
+ * The latest hard state may be lost, or may never have been written, because a snapshot is installed before
+ * its WAL record. If the log has a later term, adopt that term without a vote.
  */
 function currentVote(
   found: HardState,
@@ -192,15 +200,18 @@ function currentVote(
 }
 
 /**
- * A damaged log may end in entries that were replaced by others, now lost: what was known to be committed
- * can't be told from them. Only what the engine has applied is beyond doubt; a leader tells the rest.
+ * A corrupt log may end in stale entries whose replacements were lost, so the stored commit index cannot be
+ * trusted. Only entries that the engine has applied are certain; the leader supplies the rest.
  */
 function knownCommit(state: RaftState, log: RaftLog): LogIndex {
   const trusted = state.mayVoteFrom === null ? state.hardState.commit : INDEX_ZERO
   return Math.min(Math.max(trusted, state.applied, state.base.index), log.lastIndex) as LogIndex
 }
 
-/** What a quorum may count on: the own log by what is durable, a peer's by what it acknowledged. */
+/**
+ * The index that counts towards a quorum: the persisted index for this replica, the acknowledged one for a
+ * peer.
+ */
 function matchOf(core: Core, id: ReplicaId): number {
   if (id === core.id) return core.durability.persistedIndex
   const peer = core.peerById.get(id)
@@ -219,12 +230,15 @@ export function resetElectionTimer(core: Core): void {
   core.electionTimeout = electionTicks + Math.floor(drawn * electionTicks)
 }
 
-/** May campaign: it is needed, its log is whole, and no snapshot is halfway in. */
+/**
+ * Whether this replica may campaign: it may be needed as a voter, its log is intact, and no snapshot is being
+ * installed.
+ */
 export function isPromotable(core: Core): boolean {
   return mayBeNeeded(core) && core.mayVoteFrom === null && core.installing === null
 }
 
-/** It would have much to apply before it could serve as a leader. */
+/** Whether this replica would have a large backlog to apply before it could serve as leader. */
 export function isLagging(core: Core): boolean {
   const { log, applied, options } = core
   if (applied < log.base.index || applied >= log.lastIndex) return false
@@ -232,8 +246,8 @@ export function isLagging(core: Core): boolean {
 }
 
 /**
- * Voters are, and so is a voter that the latest membership removes, until that is committed: it may be
- * the only one whose log can win, with the votes of the others (thesis §4.2.2).
+ * True for voters, and for a voter that the latest membership removes, until that change commits: it may be
+ * the only replica whose log can win an election (thesis §4.2.2).
  */
 export function mayBeNeeded(core: Core): boolean {
   const { current, currentIndex } = core.memberships
@@ -246,7 +260,7 @@ export function isRepairing(core: Core): boolean {
   return core.mayVoteFrom !== null
 }
 
-/** Appends to the log; a membership takes effect at once. */
+/** Appends to the log. A membership entry takes effect immediately. */
 export function appendEntry(core: Core, entry: Entry): void {
   core.log.append(entry)
   core.memberships.append(entry)
@@ -271,7 +285,7 @@ export function send(core: Core, message: Message): void {
   core.messages.push(message)
 }
 
-/** The message promises something that must survive a crash. */
+/** For messages that promise state which must survive a crash. */
 export function sendAfterPersist(core: Core, message: Message): void {
   assert(message.from === core.id && message.to !== core.id)
   core.messagesAfterPersist.push(message)
@@ -289,16 +303,17 @@ function assertOptions(options: RaftOptions): void {
     options.maxApplyBytes,
     options.maxCampaignLagBytes,
   ]) {
-    assert(Number.isSafeInteger(limit) && limit >= 1, `a limit is ${limit}`)
+    assert(Number.isSafeInteger(limit) && limit >= 1, `invalid limit: ${limit}`)
   }
 }
 
 /**
- * `applied` and `commit` may lie beyond a damaged log: the engine, or an earlier log, was further.
- * Beyond a whole log they prove that storage lost entries without noticing, and nothing is safe then.
+ * `applied` and `commit` may exceed the end of a corrupt log, because the engine or the earlier log was
+ * further ahead. If they exceed an intact log, storage lost entries without detecting it, and continuing is
+ * unsafe.
  */
 function assertState(state: RaftState, log: RaftLog): void {
-  assert(state.applied >= state.base.index, 'applied lies before the log')
+  assert(state.applied >= state.base.index, 'the applied index precedes the log base')
   if (state.mayVoteFrom !== null) return
   const { lastIndex } = log
   const isFresh = state.entries.length === 0

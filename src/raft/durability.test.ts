@@ -23,7 +23,7 @@ test('writes become durable in order, several at once', () => {
   assert.throws(() => durability.persisted(2), /after 3/)
 })
 
-test('an entry that was overwritten and restored is durable only with its last write', () => {
+test('an entry that was overwritten and then restored is durable only after its last write', () => {
   const durability = fresh(2)
   durability.handOut(1, at(3), term(1), null) // entry 3 of term 1
   durability.truncateFrom(at(3))
@@ -38,14 +38,14 @@ test('an entry that was overwritten and restored is durable only with its last w
   assert.equal(durability.persistedIndex, 4)
 })
 
-test('truncating takes back what was durable and what was handed out', () => {
+test('truncation lowers both the persisted and the handed-out index', () => {
   const durability = fresh(9)
   durability.truncateFrom(at(5))
   assert.equal(durability.persistedIndex, 4)
   assert.equal(durability.handedOutIndex, 4)
 })
 
-test('a snapshot makes nothing durable before it is written, and keeps what was committed', () => {
+test('a snapshot is not durable until it is written, and committed entries stay durable meanwhile', () => {
   const durability = fresh(9)
   durability.handOut(1, at(12), term(1), null)
   durability.discard(at(20), at(7))
@@ -58,7 +58,7 @@ test('a snapshot makes nothing durable before it is written, and keeps what was 
   assert.equal(durability.persistedIndex, 20)
 })
 
-test('a vote is kept once its write is', () => {
+test('a vote is durable once its write is persisted', () => {
   const durability = fresh(0)
   const candidate = 3 as ReplicaId
   durability.handOut(1, null, term(2), candidate)

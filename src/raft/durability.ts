@@ -1,11 +1,11 @@
 /**
- * What of this replica's log and hard state is on its disk.
+ * Tracks how much of this replica's log and hard state is durable.
  *
- * Writes are handed out in Readys and come back in order, possibly many Readys later. Meanwhile
- * the log may have been truncated and rewritten, even back to the very same entry (term and index
- * equal): between the first write of (term, index) and its second there is one that overwrites it,
- * and a crash may leave that one on disk. So the fate of a write is not told by comparing terms
- * when it returns; instead each truncation lowers what every write still in flight can prove.
+ * Writes are handed out in Readys and complete in order, possibly many Readys later. Meanwhile the log may be
+ * truncated and rewritten, even back to the same (term, index). Another write then lies between the two
+ * writes of that entry, and a crash could leave that one on disk. Comparing terms when a write completes is
+ * therefore not enough. Instead, each truncation lowers the index that every in-flight write can prove
+ * durable.
  */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../base/ids.ts'
@@ -14,7 +14,9 @@ import { INDEX_ZERO } from '../base/log-entry.ts'
 
 type Write = {
   readonly number: number
-  /** The log up to here, as it is now in memory, is durable once this write is; 0: it adds nothing. */
+  /**
+   * The current in-memory log is durable up to this index once the write completes; 0 if it adds no entries.
+   */
   provesIndex: LogIndex
   readonly term: Term
   readonly vote: ReplicaId | null
@@ -26,7 +28,7 @@ export class Durability {
   #term: Term
   #vote: ReplicaId | null
   #lastNumber = 0
-  /** In order. Bounded by what a leader keeps in flight and by `maxUncommittedBytes`. */
+  /** Oldest first. Bounded by the leader's in-flight limits and by `maxUncommittedBytes`. */
   readonly #inFlight: Write[] = []
 
   constructor(lastIndex: LogIndex, hardState: HardState) {
@@ -36,7 +38,7 @@ export class Durability {
     this.#vote = hardState.vote
   }
 
-  /** The log in memory is durable up to here. */
+  /** The in-memory log is durable up to this index. */
   get persistedIndex(): LogIndex {
     return this.#persistedIndex
   }
@@ -55,7 +57,7 @@ export class Durability {
     return this.#term === term && this.#vote === candidate
   }
 
-  /** `lastIndex`: the end of the log when this Ready writes entries or a snapshot; null when neither. */
+  /** `lastIndex` is the end of the log if this Ready writes entries or a snapshot, and null otherwise. */
   handOut(number: number, lastIndex: LogIndex | null, term: Term, vote: ReplicaId | null): void {
     const previous = this.#inFlight[this.#inFlight.length - 1]
     assert(previous === undefined || previous.number < number, 'Readys are handed out in order')
@@ -63,7 +65,7 @@ export class Durability {
     this.#inFlight.push({ number, provesIndex: lastIndex ?? INDEX_ZERO, term, vote })
   }
 
-  /** The entries from `index` on were removed in memory: what is on disk there is not the log any more. */
+  /** The entries from `index` onwards were removed from memory, so their copies on disk no longer count. */
   truncateFrom(index: LogIndex): void {
     const kept = (index - 1) as LogIndex
     if (this.#persistedIndex > kept) this.#persistedIndex = kept
@@ -74,8 +76,8 @@ export class Durability {
   }
 
   /**
-   * A snapshot at `index` replaced the log in memory. Of it nothing is durable yet, and of the old
-   * log only what was committed is still true.
+   * A snapshot at `index` replaced the in-memory log. The snapshot is not durable yet, and only the committed
+   * part of the old log is still valid.
    */
   discard(index: LogIndex, committed: LogIndex): void {
     assert(committed < index)

@@ -1,22 +1,20 @@
 /**
- * Elections: pre-vote, vote, leader stickiness, and the hint of a closed connection
- * (Raft §5.2, §5.4.1; thesis §4.2.3, §6.2, §9.6).
+ * Elections: pre-vote, vote, leader stickiness and the closed-connection hint (Raft §5.2, §5.4.1; thesis
+ * §4.2.3, §6.2, §9.6).
  *
- * A vote, and the request for one, leave only when the term and the vote they speak of are
- * durable: a replica that forgot either could give two leaders to one term. Pre-votes promise
- * nothing and leave at once.
+ * Votes and vote requests are sent only once their term and vote are durable: a replica that forgot either
+ * could elect two leaders in one term. Pre-votes promise nothing and are sent immediately.
  *
- * Slow disks: a sync may take longer than an election timeout, and whoever campaigned again before it is
- * over would throw away the vote that is about to be given, time after time. So while a vote is being written,
- * its replica's election timeout stands still, and it answers no pre-vote; and a candidate whom nobody has
- * refused asks again in the same term.
+ * Slow disks: a sync may take longer than an election timeout, and a replica that campaigned again during it
+ * would discard the pending vote, repeatedly. So while its vote is being written, a replica pauses its
+ * election timer and answers no pre-votes. A candidate that has not been rejected repeats its request in the
+ * same term.
  *
- * Stickiness: who has heard a live leader within an election timeout lets nobody else campaign.
- * It ends with the timeout, with the closing of the leader's connection here, and whenever this
- * replica itself campaigns; a replica that has forgotten its leader grants. So pre-vote and
- * check-quorum can't wedge each other: whoever makes a quorum unreachable for the leader also
- * makes that quorum forget it. A replica stuck in a higher term answers the leader's heartbeats
- * with that term, so that the leader steps down and both meet in a later one.
+ * Stickiness: a replica that has heard from a live leader within an election timeout grants no other
+ * campaign. Stickiness ends on that timeout, when the leader's connection closes, or when the replica itself
+ * campaigns. Pre-vote and check-quorum therefore cannot deadlock: any fault that cuts the leader off from a
+ * quorum also makes that quorum forget it. A replica stuck in a higher term answers heartbeats with that
+ * term, so that the leader steps down and both continue in a later term.
  */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../base/ids.ts'
@@ -29,12 +27,15 @@ import { voteOutcome } from './quorum.ts'
 import { advanceCommit, startLeading } from './replication.ts'
 import { becomeCandidate, becomeFollower, becomePreCandidate, leaveRole } from './roles.ts'
 
-/** Between the campaigns of replicas that see the same connection close: longer than an election takes. */
+/**
+ * The delay between the campaigns of replicas that see the same connection close. It is longer than an
+ * election.
+ */
 const HINT_RANK_TICKS = 2
 
 /**
- * How often a candidate asks in one term. No sync takes so many election timeouts, and whoever asks for ever
- * in a later term than a leader's, cut off from it, would depose it by the first follower that forgets it.
+ * The most vote requests per term. No sync takes this many election timeouts. Without a limit, a partitioned
+ * candidate in a later term would depose the leader as soon as any follower forgot that leader.
  */
 const VOTE_REQUESTS_MAX = 20
 
@@ -44,13 +45,16 @@ const VOTE_REQUESTS_MAX = 20
  */
 const EAGER_CANDIDACIES_MAX = 10
 
-/** Election timeouts in a row that a replica with much to apply leaves to the others; they may have no less. */
+/**
+ * Consecutive election timeouts that a replica with an apply backlog skips. The other voters may lag just as
+ * much.
+ */
 const DEFERRED_CAMPAIGNS_MAX = 1
 
-/** Followers and candidates. */
+/** The tick of followers and candidates. */
 export function tickElection(core: Core): void {
   if (core.leader !== null) core.candidacies = 0
-  if (isVoteUnderWay(core)) {
+  if (isVoteBeingWritten(core)) {
     core.electionElapsed = 0
     return
   }
@@ -60,7 +64,8 @@ export function tickElection(core: Core): void {
     return
   }
   if (mayAnswerHeldPreVote(core) && forgetLeader(core)) {
-    // Two that campaign at once may split the votes: who was granted goes first.
+    // Two simultaneous campaigns could split the vote, so the replica that was granted the pre-vote goes
+    // first.
     resetElectionTimer(core)
     return
   }
@@ -70,12 +75,15 @@ export function tickElection(core: Core): void {
   else campaign(core)
 }
 
-/** Given, or asked for, and not durable yet; a leader that is known meanwhile may be followed, and lost, as ever. */
-function isVoteUnderWay({ term, vote, leader, durability }: Core): boolean {
+/**
+ * This replica's vote, for itself or a peer, is not durable yet. Once a leader is known, the normal timeouts
+ * apply.
+ */
+function isVoteBeingWritten({ term, vote, leader, durability }: Core): boolean {
   return vote !== null && leader === null && !durability.hasVote(term, vote)
 }
 
-/** Who was given this replica's vote has a timeout to show that it won. */
+/** The candidate that received this replica's vote gets one election timeout to show that it won. */
 function mayAnswerHeldPreVote(core: Core): boolean {
   if (core.role !== 'follower' || core.heldPreVote === null || isLeaderAlive(core)) return false
   return core.leader !== null || core.vote === null || core.electionElapsed >= core.options.electionTicks
@@ -85,14 +93,14 @@ function mustDefer(core: Core): boolean {
   return core.campaignsDeferred < DEFERRED_CAMPAIGNS_MAX && isLagging(core) && otherVoters(core).length > 0
 }
 
-/** Grants what the others ask for meanwhile. */
+/** Skips this campaign, and forgets the leader so that other voters' requests can be granted. */
 function deferCampaign(core: Core): void {
   core.campaignsDeferred++
   forgetLeader(core)
   resetElectionTimer(core)
 }
 
-/** Asks for pre-votes. Does nothing on a leader, nor where this replica must not lead. */
+/** Requests pre-votes. Does not campaign if this replica already leads or is not promotable. */
 export function campaign(core: Core): void {
   core.hintedCampaignIn = null
   if (core.role === 'leader') return
@@ -113,7 +121,7 @@ export function campaign(core: Core): void {
   answerHeldPreVote(core)
 }
 
-/** Its own vote counts once it is durable (`countOwnVote`). */
+/** The candidate's own vote counts once it is durable (`countOwnVote`). */
 function beginCandidacy(core: Core, isTransfer: boolean): void {
   becomeCandidate(core)
   core.votesRequested = 0
@@ -121,7 +129,9 @@ function beginCandidacy(core: Core, isTransfer: boolean): void {
   requestVotes(core, isTransfer)
 }
 
-/** A candidate that lacks answers only: they, or its requests, may be late or lost. */
+/**
+ * Whether the candidate should keep waiting in this term: its requests or their replies may be late or lost.
+ */
 function isUndecided(core: Core): boolean {
   if (core.role !== 'candidate' || core.votesRequested >= VOTE_REQUESTS_MAX || !isPromotable(core))
     return false
@@ -129,7 +139,7 @@ function isUndecided(core: Core): boolean {
   return ![...core.votes.values()].includes(false)
 }
 
-/** Of those that have not answered. */
+/** Requests votes from the voters that have not replied. */
 function requestVotes(core: Core, isTransfer: boolean): void {
   resetElectionTimer(core)
   core.votesRequested++
@@ -140,7 +150,7 @@ function requestVotes(core: Core, isTransfer: boolean): void {
   }
 }
 
-/** Called when the disk has caught up. */
+/** Called whenever a write becomes durable. */
 export function countOwnVote(core: Core): void {
   if (core.role !== 'candidate' || !core.durability.hasVote(core.term, core.id)) return
   recordVote(core, core.id, true)
@@ -148,7 +158,7 @@ export function countOwnVote(core: Core): void {
 
 export function handlePreVoteReply(core: Core, message: PreVoteReply): void {
   if (core.role !== 'preCandidate') return
-  // A grant for another term answers a campaign of before a crash.
+  // A grant for another term answers a campaign from before a crash.
   if (message.granted && message.term !== core.term + 1) return
   core.votes.set(message.from, message.granted)
   const result = outcome(core)
@@ -176,18 +186,18 @@ function becomeLeader(core: Core): void {
   advanceCommit(core)
 }
 
-/** A leader was heard within an election timeout, or this replica leads. */
+/** True if this replica leads, or has heard from a leader within an election timeout. */
 export function isLeaderAlive(core: Core): boolean {
   return core.leader !== null && core.electionElapsed < core.options.electionTicks
 }
 
-/** Only for a term that is not behind; see `step`. */
+/** `step` has already filtered out stale terms. */
 export function handlePreVote(core: Core, message: PreVote): void {
-  if (isLeaderAlive(core) || isVoteUnderWay(core)) core.heldPreVote = message
+  if (isLeaderAlive(core) || isVoteBeingWritten(core)) core.heldPreVote = message
   else answerPreVote(core, message)
 }
 
-/** True when granted. */
+/** Returns true if the pre-vote was granted. */
 function answerPreVote(core: Core, message: PreVote): boolean {
   const isFree =
     message.term > core.term || core.vote === message.from || (core.vote === null && core.leader === null)
@@ -204,22 +214,25 @@ function answerPreVote(core: Core, message: PreVote): boolean {
   return granted
 }
 
-/** Of two that ask each other, the longer log goes on, then the lower id; both would split the votes. */
+/**
+ * Breaks the tie between two pre-candidates, which would otherwise split the vote: the longer log wins, then
+ * the lower ID.
+ */
 function ranksBefore(core: Core, message: PreVote): boolean {
   const isEqual = message.lastLog.index === core.log.lastIndex && message.lastLog.term === core.log.lastTerm
   return !isEqual || message.from < core.id
 }
 
-/** In the current term. */
 export function handleVote(core: Core, message: Vote): void {
   assert(message.term === core.term)
-  // It never grants: a refusal would only make the candidate give up on those that are about to.
+  // A repairing replica never grants. It stays silent, because a rejection could make the candidate give up
+  // on votes that are about to arrive.
   if (isRepairing(core)) return
-  // A voter that does not know yet that it votes may be asked by one who does: its vote counts
-  // only in the configuration of the candidate's log, so it need not consult its own.
+  // Do not check this replica's own membership: it may not know yet that it is a voter. Its vote counts only
+  // under the configuration in the candidate's log.
   const isFree = core.vote === message.from || (core.vote === null && core.leader === null)
   const granted = isFree && core.log.isUpToDate(message.lastLog)
-  // Asked again, it may follow another by now, and must not trust that one the longer for it.
+  // On a repeated request this replica may already follow a leader, whose timeout must not be extended.
   if (granted && core.leader === null) {
     assert(core.role === 'follower' || core.role === 'preCandidate')
     if (core.role === 'preCandidate') becomeFollower(core, core.term, null)
@@ -230,7 +243,7 @@ export function handleVote(core: Core, message: Vote): void {
   sendAfterPersist(core, { kind: 'voteReply', from: core.id, to: message.from, term: core.term, granted })
 }
 
-/** The leader hands over: no pre-vote, since it asked for this itself. */
+/** Leadership transfer. The pre-vote is skipped, because the leader requested this election. */
 export function handleTimeoutNow(core: Core, message: TimeoutNow): void {
   assert(message.term === core.term)
   if (core.role === 'leader' || core.role === 'candidate' || !isPromotable(core)) return
@@ -238,16 +251,16 @@ export function handleTimeoutNow(core: Core, message: TimeoutNow): void {
 }
 
 /**
- * The connection to `peer` closed. If it leads, its process is probably gone: forget it, so that
- * others may campaign, and campaign in an order that all can tell: the lowest id at once, the others a
- * little later each, and who has much to apply after all of them, unless somebody has won or asked for a vote by then. A candidate whose log is too short
- * is refused and loses only its own turn.
+ * The connection to `peer` closed. If it is the leader, its process has probably exited, so forget it and
+ * allow campaigns. Replicas campaign in an order that each can compute: the lowest ID immediately, the others
+ * at short intervals, and those with an apply backlog last. A new leader or a granted vote cancels the
+ * scheduled campaign. A candidate whose log is too short is rejected and loses only its own turn.
  */
 export function peerClosed(core: Core, peer: ReplicaId): void {
   if (core.leader !== peer || core.role === 'leader') return
   const candidates = allVoters(core.memberships.current).filter((id) => id !== peer)
   const place = candidates.indexOf(core.id)
-  // One that is being removed comes last.
+  // A voter that is being removed ranks last.
   const rank = (place === -1 ? candidates.length : place) + (isLagging(core) ? candidates.length : 0)
   const hasGranted = forgetLeader(core)
   if (!isPromotable(core)) return
@@ -255,7 +268,7 @@ export function peerClosed(core: Core, peer: ReplicaId): void {
   else core.hintedCampaignIn = (rank + (hasGranted ? 1 : 0)) * HINT_RANK_TICKS
 }
 
-/** True when that let a waiting candidate have its pre-vote. */
+/** Returns true if a held pre-vote was granted as a result. */
 function forgetLeader(core: Core): boolean {
   assert(core.role !== 'leader')
   leaveRole(core, null)

@@ -1,8 +1,8 @@
 /**
- * Appends sent to one peer and not yet acknowledged: a queue bounded by count and by bytes.
+ * The unacknowledged appends sent to one peer: a queue bounded by count and by bytes.
  *
- * Every byte that enters leaves again, by acknowledgement or by `clear`; a byte that stays for ever
- * would stall the peer for ever.
+ * Every byte added must be released, by an acknowledgement or by `clear`. A leak would stall the peer
+ * permanently.
  */
 import assert from 'node:assert/strict'
 import type { LogIndex } from '../base/log-entry.ts'
@@ -12,7 +12,7 @@ const INITIAL_SLOTS = 8
 export class Inflights {
   readonly #maxMessages: number
   readonly #maxBytes: number
-  /** A ring: message i ends at log index `#lastIndexes[i]` and carries `#sizes[i]` payload bytes. */
+  /** A ring buffer: message i ends at log index `#lastIndexes[i]` and carries `#sizes[i]` payload bytes. */
   #lastIndexes: number[] = new Array<number>(INITIAL_SLOTS).fill(0)
   #sizes: number[] = new Array<number>(INITIAL_SLOTS).fill(0)
   #head = 0
@@ -33,7 +33,7 @@ export class Inflights {
     return this.#bytes
   }
 
-  /** A message larger than the byte limit may travel, alone. */
+  /** A message larger than the byte limit is allowed if nothing else is in flight. */
   hasRoomFor(bytes: number): boolean {
     if (this.#count === 0) return true
     return this.#count < this.#maxMessages && this.#bytes + bytes <= this.#maxBytes
@@ -50,7 +50,7 @@ export class Inflights {
     this.#bytes += bytes
   }
 
-  /** Everything up to log index `index` arrived. */
+  /** Releases the messages that end at or before `index`. */
   freeTo(index: LogIndex): void {
     while (this.#count > 0 && (this.#lastIndexes[this.#head] as number) <= index) {
       this.#bytes -= this.#sizes[this.#head] as number

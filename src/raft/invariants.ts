@@ -1,6 +1,7 @@
 /**
- * What must hold of one replica between any two calls, checked by tests and simulator after every
- * step. Costly: it walks the whole log. What concerns several replicas is in sim/raft/raft-checker.ts.
+ * The invariants of a single replica between any two calls. Tests and the simulator check them after every
+ * step. This is expensive, because it walks the whole log. Invariants across replicas are in
+ * sim/raft/raft-checker.ts.
  */
 import assert from 'node:assert/strict'
 import type { LogIndex } from '../base/log-entry.ts'
@@ -20,7 +21,7 @@ export function checkInvariants(core: Core): void {
 function checkPositions(core: Core): void {
   const { log, durability } = core
   assert(core.commit <= log.lastIndex, 'commit beyond the log')
-  assert(log.base.index <= core.commit, 'the log was cut beyond commit')
+  assert(log.base.index <= core.commit, 'the log was compacted beyond the commit index')
   assert(durability.persistedIndex <= log.lastIndex, 'persisted beyond the log')
   assert(durability.persistedIndex <= durability.handedOutIndex, 'persisted but never handed out')
   assert(durability.handedOutIndex <= log.lastIndex, 'handed out beyond the log')
@@ -28,7 +29,7 @@ function checkPositions(core: Core): void {
   if (isRepairing(core)) return
   assert(core.dispatched <= Math.max(core.commit, core.restored), 'handed out but not committed')
   if (core.installing !== null) return
-  assert(log.base.index <= core.applied, 'the log was cut beyond applied')
+  assert(log.base.index <= core.applied, 'the log was compacted beyond the applied index')
   assert(
     core.dispatched <= Math.max(durability.persistedIndex, core.restored),
     'handed out but not durable here',
@@ -40,11 +41,11 @@ function checkLog(core: Core): void {
   const { lastIndex } = log
   let { term } = log.base
   let changes = 0
-  // Logs are long: only what fails, and what is rare, calls an assertion.
+  // Logs are long, so avoid building an assertion message for every entry.
   for (let index = log.base.index + 1; index <= lastIndex; index++) {
     const entry = log.entryAt(index as LogIndex)
-    if (entry.index !== index) assert.fail(`entry ${entry.index} lies in the place of ${index}`)
-    if (entry.term < term) assert.fail(`terms fall along the log, at ${index}`)
+    if (entry.index !== index) assert.fail(`entry ${entry.index} is stored at index ${index}`)
+    if (entry.term < term) assert.fail(`the term decreases at index ${index}`)
     term = entry.term
     if (entry.kind !== EntryKind.membership) continue
     changes++
@@ -56,13 +57,13 @@ function checkLog(core: Core): void {
 }
 
 function checkRole(core: Core): void {
-  assert(core.lostVote === null || isRepairing(core), 'a vote is lost with a part of the log')
+  assert(core.lostVote === null || isRepairing(core), 'a lost vote implies a corrupt log')
   if (core.role === 'leader' || core.role === 'candidate') {
     assert.equal(core.vote, core.id, 'leads or campaigns without its own vote')
-    assert(!isRepairing(core), 'leads or campaigns with a damaged log')
+    assert(!isRepairing(core), 'leads or campaigns with a corrupt log')
   }
   if (core.role === 'candidate' || core.role === 'preCandidate') {
-    assert(mayBeNeeded(core), 'campaigns without a vote')
+    assert(mayBeNeeded(core), 'campaigns although it is not a voter')
     assert.equal(core.leader, null)
   }
   assert.equal(core.role === 'leader', core.leader === core.id, 'leader and role disagree')

@@ -1,4 +1,6 @@
-/** What only a leader does with proposals, replies and time: flow control, check-quorum, hand-over. */
+/**
+ * The leader's handling of proposals, replies and ticks: flow control, check-quorum and leadership transfer.
+ */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../base/ids.ts'
 import { EntryKind } from '../base/log-entry.ts'
@@ -22,19 +24,19 @@ import {
 } from './replication.ts'
 import { becomeFollower } from './roles.ts'
 
-/** Uncommitted entries, whatever their size: empty payloads are not free either. */
+/** Limits uncommitted entries by count, because even empty payloads use memory. */
 export const UNCOMMITTED_ENTRIES_MAX = 65_536
 
 export function propose(core: Core, payload: Uint8Array): ProposeResult {
   if (core.role !== 'leader') return { kind: 'notLeader', leader: core.leader }
   if (core.transferTo !== null) return { kind: 'refused', reason: 'transferring' }
-  if (!hasRoom(core, payload.length)) return { kind: 'refused', reason: 'uncommittedLimit' }
+  if (!isWithinUncommittedLimit(core, payload.length)) return { kind: 'refused', reason: 'uncommittedLimit' }
   const position = appendOwn(core, EntryKind.command, payload)
   return { kind: 'accepted', position }
 }
 
-/** One proposal may always be under way, or one larger than the limit could never be made. */
-function hasRoom(core: Core, bytes: number): boolean {
+/** One proposal is always allowed, or a proposal larger than the limit could never be accepted. */
+function isWithinUncommittedLimit(core: Core, bytes: number): boolean {
   const { lastIndex } = core.log
   if (lastIndex - core.commit >= UNCOMMITTED_ENTRIES_MAX) return false
   const uncommitted = core.log.bytesBetween(core.commit, lastIndex)
@@ -52,8 +54,8 @@ export function proposeMembership(core: Core, target: MembershipTarget): Propose
 }
 
 /**
- * One change at a time, and none before this leader has committed an entry of its own term: until
- * then an earlier leader's change may exist that this one has not seen (Ongaro, raft-dev 2015).
+ * Allows one change at a time, and none until this leader has committed an entry of its own term: before
+ * that, an earlier leader's change may exist that this one has not seen (Ongaro, raft-dev 2015).
  */
 function mayChangeMembership(core: Core): boolean {
   const { current, currentIndex } = core.memberships
@@ -66,34 +68,35 @@ export function handleAppendReply(core: Core, message: AppendReply): void {
   peer.isRecentlyActive = true
   core.flushNeeded = true
   if (message.conflict !== null) {
-    handleRefusal(core, peer, message)
+    handleRejection(core, peer, message)
     return
   }
   assert(message.index <= core.log.lastIndex, `peer ${peer.id} holds ${message.index}, which was never sent`)
   const countsAgain = peer.isRepairing && !message.isRepairing
   peer.isRepairing = message.isRepairing
-  const isNews = peer.accepted(message.index)
-  resumePipeline(core, peer, isNews || message.index === peer.match)
-  if (isNews || countsAgain) {
+  const hasAdvanced = peer.accepted(message.index)
+  resumePipeline(core, peer, hasAdvanced || message.index === peer.match)
+  if (hasAdvanced || countsAgain) {
     advanceCommit(core)
     if (core.role !== 'leader') return
-    // It answered a round while it counted for nothing, and answers none twice.
+    // The peer may have answered a heartbeat round while it did not count, and it answers each round only
+    // once.
     if (countsAgain) releaseReads(core)
-    handOverIfReady(core)
+    transferIfCaughtUp(core)
   }
 }
 
-/** Agreement was found: append without waiting, if the log still reaches back to it. */
+/** Once the logs match, resumes pipelining, unless the match point has been compacted away. */
 function resumePipeline(core: Core, peer: Progress, isAgreed: boolean): void {
   if (!isAgreed || peer.state === 'replicate') return
   if (peer.match < core.log.base.index) return
   peer.toReplicate()
 }
 
-function handleRefusal(core: Core, peer: Progress, message: AppendReply): void {
+function handleRejection(core: Core, peer: Progress, message: AppendReply): void {
   assert(message.conflict !== null)
   const hint = core.log.lastIndexWithTermAtMost(message.conflict.index, message.conflict.term)
-  // A damaged log lacks what it had acknowledged: it ends earlier, or in entries long replaced.
+  // A corrupt log lacks entries that it acknowledged: it ends earlier, or in stale entries.
   if (message.isRepairing && (message.index <= peer.match || message.conflict.index < peer.match)) {
     peer.isRepairing = true
     peer.lost(hint)
@@ -105,20 +108,20 @@ function handleRefusal(core: Core, peer: Progress, message: AppendReply): void {
 export function handleHeartbeatReply(core: Core, message: HeartbeatReply): void {
   const peer = core.role === 'leader' ? core.peerById.get(message.from) : undefined
   if (peer === undefined) return
-  assert(message.round <= core.round, `round ${message.round} was never begun`)
+  assert(message.round <= core.round, `round ${message.round} was never started`)
   if (message.isRepairing) peer.isRepairing = true
   peer.heard(peer.match < core.log.lastIndex || peer.isRepairing)
   if (peer.isDue) core.flushNeeded = true
-  // Tells a successor again that may not have heard it the first time.
-  if (core.transferTo === peer.id) handOverIfReady(core)
+  // Repeat `timeoutNow`, in case the transfer target missed it.
+  if (core.transferTo === peer.id) transferIfCaughtUp(core)
   if (message.round <= peer.ackedRound) return
   peer.ackedRound = message.round
   releaseReads(core)
 }
 
 /**
- * What the peer acknowledged before may be gone with its disk. Until its next word about its log it counts for
- * nothing, like a log that is known to be damaged.
+ * The peer may have lost acknowledged entries with its disk. Until its next append reply it is treated like a
+ * corrupt log, and counts towards no quorum.
  */
 export function peerRestarted(core: Core, id: ReplicaId): void {
   const peer = core.peerById.get(id)
@@ -153,7 +156,7 @@ export function tickLeader(core: Core): void {
   }
   if (core.electionElapsed >= core.options.electionTicks) {
     core.electionElapsed = 0
-    if (!hearsQuorum(core)) {
+    if (!isQuorumActive(core)) {
       becomeFollower(core, core.term, null)
       return
     }
@@ -161,8 +164,8 @@ export function tickLeader(core: Core): void {
   if (core.heartbeatElapsed >= core.options.heartbeatTicks) broadcastHeartbeat(core)
 }
 
-/** Check-quorum (§6.2 of the thesis): a leader that no quorum talks to stops pretending. */
-function hearsQuorum(core: Core): boolean {
+/** Check-quorum (thesis §6.2): a leader that has not heard from a quorum steps down. */
+function isQuorumActive(core: Core): boolean {
   const heard = quorumValue(core.memberships.current, (id) =>
     id === core.id || core.peerById.get(id)?.countsAsHeard(PROLONGED_TIMEOUTS_MAX) === true ? 1 : 0,
   )
@@ -171,8 +174,9 @@ function hearsQuorum(core: Core): boolean {
 }
 
 /**
- * Thesis §3.10. Given up after an election timeout; proposals are refused meanwhile. One voter is asked at a time: what was
- * sent can't be withdrawn, and two that campaign in one term may take each other's votes.
+ * Leadership transfer (thesis §3.10). Proposals are rejected while it runs, and it is abandoned after an
+ * election timeout. There is one target at a time: `timeoutNow` cannot be withdrawn, and two candidates in
+ * one term could split the vote.
  */
 export function transferLeadership(core: Core, to: ReplicaId): boolean {
   if (core.role !== 'leader') return false
@@ -181,17 +185,18 @@ export function transferLeadership(core: Core, to: ReplicaId): boolean {
   core.transferTo = to
   core.transferTicksLeft = core.options.electionTicks
   core.flushNeeded = true
-  // Ask at once whether it has everything: an append may have been lost, and this is no time to wait.
+  // Probe the target immediately: an append may have been lost, and the transfer has little time.
   const peer = core.peerById.get(to)
   assert(peer !== undefined)
   peer.isDue = true
-  handOverIfReady(core)
+  transferIfCaughtUp(core)
   return true
 }
 
 /**
- * Stops leading without waiting for anybody. What it still has goes out first, and then the voter that holds most is
- * asked to campaign: it may lose against one that got more meanwhile, which is no worse than having asked nobody.
+ * Steps down without waiting. Pending appends are sent first, then the voter with the longest log is asked to
+ * campaign. It may lose to a voter that has received more meanwhile, which is no worse than an ordinary
+ * election.
  */
 export function resign(core: Core): void {
   if (core.role !== 'leader') return
@@ -206,13 +211,13 @@ export function resign(core: Core): void {
   becomeFollower(core, core.term, null)
 }
 
-/** Who has most may win; who was heard of lately is asked first among equals. */
+/** Prefers the longer log, then the recently active peer. */
 function isBetterSuccessor(peer: Progress, than: Progress): boolean {
   if (peer.match !== than.match) return peer.match > than.match
   return peer.wasHeardLately && !than.wasHeardLately
 }
 
-function handOverIfReady(core: Core): void {
+function transferIfCaughtUp(core: Core): void {
   if (core.transferTo === null) return
   const peer = core.peerById.get(core.transferTo)
   if (peer === undefined || peer.isRepairing || peer.match < core.log.lastIndex) return

@@ -1,8 +1,8 @@
 /**
  * Plans membership changes: into the joint configuration and out of it (Raft §6, thesis §4.3).
  *
- * Every change of voters goes through a joint configuration, so there is one rule to prove
- * instead of two; a change of learners alone needs none, because learners decide nothing.
+ * Every change of voters goes through a joint configuration, so there is one rule to prove instead of two; a
+ * change of learners alone needs none, because learners do not vote.
  */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../base/ids.ts'
@@ -14,7 +14,7 @@ export type MembershipTarget = {
   readonly learners: readonly ReplicaId[]
 }
 
-/** Why `target` can't be a membership; null when it can. For callers that take it from an operator. */
+/** Returns why `target` is not a valid membership, or null if it is. Use it to validate operator input. */
 export function targetProblem(target: MembershipTarget): string | null {
   if (target.voters.length === 0) return 'a group needs at least one voter'
   if (target.voters.length > MEMBERS_MAX) return `more than ${MEMBERS_MAX} voters`
@@ -30,7 +30,7 @@ export function targetProblem(target: MembershipTarget): string | null {
 
 /** The first configuration on the way from `current` to `target`. */
 export function enterChange(current: Membership, target: MembershipTarget): Membership {
-  assert(!isJoint(current), 'one change at a time')
+  assert(!isJoint(current), 'a membership change is already in progress')
   const problem = targetProblem(target)
   assert(problem === null, `membership change: ${problem}`)
   const voters = [...target.voters].sort(byId)
@@ -56,7 +56,10 @@ export function leaveJoint(joint: Membership): Membership {
   return left
 }
 
-/** What every membership in a log or snapshot satisfies; one without voters is only a joiner's first. */
+/**
+ * Checks the invariants of any membership in a log or snapshot. Only a joining replica's initial membership
+ * has no voters.
+ */
 export function membershipProblem(membership: Membership): string | null {
   const { voters, votersOutgoing, learners, learnersNext } = membership
   for (const list of [voters, votersOutgoing, learners, learnersNext]) {

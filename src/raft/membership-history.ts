@@ -1,10 +1,10 @@
 /**
- * Which membership is in force at each index of the log.
+ * Tracks the membership in force at each log index.
  *
- * A membership takes effect when its entry is APPENDED, not when it is applied (Raft §6), so it is
- * a function of the log alone: a replica that restarts in the middle of a change has it back by
- * reading its log, and truncating the entry takes it back. Applying late instead (as etcd does)
- * needs a further proof that no election is held under a configuration that is two changes old.
+ * A membership takes effect when its entry is appended, not when it is applied (Raft §6), so it is a function
+ * of the log alone. A replica that restarts during a change recovers it from its log, and truncating the
+ * entry reverts it. Taking effect on apply, as in etcd, would need a further proof that no election uses a
+ * configuration that is two changes old.
  */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../base/ids.ts'
@@ -18,7 +18,10 @@ import { decodeMembership } from './membership-codec.ts'
 type Step = { readonly index: LogIndex; readonly membership: Membership }
 
 export class MembershipHistory {
-  /** Ascending by index; the first is the membership at the log's base. Few: changes are rare. */
+  /**
+   * Ascending by index; the first is the membership at the log's base. The list is short, since changes are
+   * rare.
+   */
   #steps: Step[]
 
   constructor(baseIndex: LogIndex, membership: Membership) {
@@ -30,7 +33,7 @@ export class MembershipHistory {
     return this.#last().membership
   }
 
-  /** Where the current membership was appended; the base's index when the log names none. */
+  /** The index of the current membership's entry, or the base index if the log holds none. */
   get currentIndex(): LogIndex {
     return this.#last().index
   }
@@ -61,7 +64,7 @@ export class MembershipHistory {
     this.#steps.push({ index: entry.index, membership: decodeMembership(entry.payload) })
   }
 
-  /** Forgets what was appended at or after `index`. */
+  /** Removes the memberships appended at or after `index`. */
   truncateFrom(index: LogIndex): void {
     assert(index > this.#first().index, 'the base is never truncated')
     while (this.#last().index >= index) this.#steps.pop()

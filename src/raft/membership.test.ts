@@ -1,4 +1,4 @@
-/** Planning changes, their bytes, and which one is in force where. */
+/** Membership changes: planning, encoding, and the membership in force at each index. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
@@ -48,7 +48,7 @@ test('a change of learners alone is not joint; an outgoing voter becomes a learn
   assert.deepEqual(allMembers(joint), [1, 2, 3])
 })
 
-test('impossible targets are named', () => {
+test('an invalid target is rejected with the reason', () => {
   assert.match(targetProblem({ voters: [], learners: ids(1) }) ?? '', /at least one voter/)
   assert.match(targetProblem({ voters: ids(1, 1), learners: [] }) ?? '', /twice/)
   assert.match(targetProblem({ voters: ids(1), learners: ids(1) }) ?? '', /twice/)
@@ -56,7 +56,7 @@ test('impossible targets are named', () => {
   assert.throws(() => enterChange(plain([1]), { voters: [], learners: [] }), /at least one voter/)
 })
 
-test('malformed memberships are refused', () => {
+test('malformed memberships are rejected', () => {
   const good = encodeMembership(plain([1, 2], [3]))
   for (let length = 0; length < good.length; length++) {
     assert.throws(() => decodeMembership(good.subarray(0, length)), MalformedBytes)
@@ -66,9 +66,9 @@ test('malformed memberships are refused', () => {
     [1, 2, 2, 1, 0, 0, 0], // not ascending
     [1, 1, 0, 0, 0, 0], // replica 0
     [1, 64, 0], // too many
-    [1, 1, 1, 0, 1, 1, 0], // a voter that learns
+    [1, 1, 1, 0, 1, 1, 0], // both voter and learner
     [1, 0, 1, 1, 0, 0], // outgoing without incoming
-    [1, 1, 1, 0, 0, 1, 2], // a future learner that was no voter
+    [1, 1, 1, 0, 0, 1, 2], // a future learner that is not an outgoing voter
     [1, 1, 1, 0, 0, 0, 0], // one byte too many
   ]
   for (const bytes of bad) assert.throws(() => decodeMembership(Uint8Array.from(bytes)), MalformedBytes)

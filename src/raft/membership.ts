@@ -1,20 +1,20 @@
-/** Who votes and who only listens, in joint consensus form (Raft §6; thesis §4.3). */
+/** The voters and learners of a group, in joint consensus form (Raft §6; thesis §4.3). */
 import type { ReplicaId } from '../base/ids.ts'
 
 export type Membership = {
   /** Sorted, without duplicates, like all lists here. */
   readonly voters: readonly ReplicaId[]
-  /** Not empty only in a joint configuration: the old voters, whose majority is needed too. */
+  /** Non-empty only in a joint configuration: the old voters, of which a majority is also required. */
   readonly votersOutgoing: readonly ReplicaId[]
   readonly learners: readonly ReplicaId[]
   /** Old voters that become learners when the joint configuration is left. */
   readonly learnersNext: readonly ReplicaId[]
 }
 
-/** Replicas in one list of a membership; also bounds what a decoder accepts. */
+/** The most replicas in one membership list. Also bounds what the decoder accepts. */
 export const MEMBERS_MAX = 63
 
-/** A replica that is joining starts with this: it listens, and learns its place from the log. */
+/** The initial membership of a joining replica, which learns its role from the log. */
 export const EMPTY_MEMBERSHIP: Membership = { voters: [], votersOutgoing: [], learners: [], learnersNext: [] }
 
 export function isSameMembership(left: Membership, right: Membership): boolean {
@@ -39,7 +39,7 @@ export function isVoter(membership: Membership, id: ReplicaId): boolean {
   return membership.voters.includes(id) || membership.votersOutgoing.includes(id)
 }
 
-/** Everybody who is sent the log, ascending. */
+/** All replicas that receive the log, in ascending order. */
 export function allMembers(membership: Membership): ReplicaId[] {
   const ids = new Set([...membership.voters, ...membership.votersOutgoing, ...membership.learners])
   return [...ids].sort(byId)

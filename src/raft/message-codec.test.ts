@@ -18,7 +18,7 @@ const membership = encodeMembership({
   learnersNext: [],
 } as never)
 
-/** Entries that follow `previous`, in terms that don't fall. */
+/** Entries that follow `previous`, with non-decreasing terms. */
 const append = fc
   .record({
     previous: position,
@@ -75,7 +75,7 @@ function encode(message: Message): Buffer {
 
 const plain = (message: Message): unknown => JSON.parse(JSON.stringify(message))
 
-test('every message survives the wire', () => {
+test('every message round-trips', () => {
   fc.assert(
     fc.property(messages, (message) => {
       assert.deepEqual(plain(decodeMessage(new ByteReader(encode(message)))), plain(message))
@@ -84,7 +84,7 @@ test('every message survives the wire', () => {
   )
 })
 
-test('no part of a message is a message, nor one with bytes left over', () => {
+test('truncated messages and trailing bytes are rejected', () => {
   fc.assert(
     fc.property(messages, (message) => {
       const bytes = encode(message)
@@ -97,7 +97,7 @@ test('no part of a message is a message, nor one with bytes left over', () => {
   )
 })
 
-test('noise is malformed or a message, and never anything else', () => {
+test('random bytes either decode to a message or throw MalformedBytes', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => {
       try {
@@ -110,7 +110,7 @@ test('noise is malformed or a message, and never anything else', () => {
   )
 })
 
-test('what no core would say is malformed', () => {
+test('messages that no replica could send are rejected as malformed', () => {
   const bad: Record<string, number[]> = {
     'kind 0': [0, 1, 2, 1],
     'unknown kind': [12, 1, 2, 1],
@@ -118,12 +118,12 @@ test('what no core would say is malformed', () => {
     'to itself': [11, 2, 2, 1],
     'neither true nor false': [4, 1, 2, 1, 2],
     'too many entries': [5, 1, 2, 9, 1, 1, 0, 0x81, 0x20],
-    'a falling term': [5, 1, 2, 9, 5, 1, 0, 1, 4, 1, 0],
+    'a decreasing term': [5, 1, 2, 9, 5, 1, 0, 1, 4, 1, 0],
     'a term beyond the message': [5, 1, 2, 3, 1, 1, 0, 1, 4, 1, 0],
     'an unknown entry kind': [5, 1, 2, 3, 1, 1, 0, 1, 1, 3, 0],
     'an empty entry with a payload': [5, 1, 2, 3, 1, 1, 0, 1, 1, 0, 1, 7],
     'a broken membership': [5, 1, 2, 3, 1, 1, 0, 1, 1, 2, 1, 7],
-    'a conflict beyond the refused': [6, 1, 2, 3, 4, 0, 1, 1, 5],
+    'a conflict beyond the rejected index': [6, 1, 2, 3, 4, 0, 1, 1, 5],
   }
   for (const [what, bytes] of Object.entries(bad)) {
     assert.throws(() => decodeMessage(new ByteReader(Uint8Array.from(bytes))), MalformedBytes, what)

@@ -1,9 +1,9 @@
 /**
- * Messages as bytes: docs/internals/formats/peer-messages.md is the grammar.
+ * Encodes and decodes Raft messages (docs/internals/formats/peer-messages.md).
  *
- * Bytes come from other machines: whatever is not exactly a message throws `MalformedBytes`, so that
- * the core meets only messages that a peer's core could have made. Decoded payloads are views of the
- * given bytes, not copies: who reuses its read buffer must copy first.
+ * The bytes come from other hosts, so anything but an exactly valid message throws `MalformedBytes`, and the
+ * core sees only messages that a peer's core could have produced. Decoded payloads are views of the input: a
+ * caller that reuses its read buffer must copy it first.
  */
 import assert from 'node:assert/strict'
 import type { ByteReader } from '../base/byte-reader.ts'
@@ -80,7 +80,7 @@ function writeBody(message: Message, writer: ByteWriter): void {
   }
 }
 
-/** Reads one message, to the end of the bytes. */
+/** Decodes one message, which must consume all remaining bytes. */
 export function decodeMessage(reader: ByteReader): Message {
   const kind = reader.u8()
   const from = readReplica(reader)
@@ -93,7 +93,7 @@ export function decodeMessage(reader: ByteReader): Message {
 }
 
 function readBody(kind: number, envelope: Envelope, reader: ByteReader): Message {
-  // Named one by one: to spread an object amid a literal costs more than all the rest of a heartbeat.
+  // List the fields explicitly: an object spread costs more than the rest of decoding a heartbeat.
   const { from, to, term } = envelope
   switch (kind) {
     case Kind.preVote:
@@ -135,7 +135,7 @@ function writeAppend(writer: ByteWriter, message: Append): void {
   writer.varint(entries.length)
   let expected = previous.index + 1
   for (const entry of entries) {
-    assert(entry.index === expected, `entry ${entry.index} where ${expected} belongs`)
+    assert(entry.index === expected, `expected entry ${expected}, got ${entry.index}`)
     expected++
     writer.varint(entry.term)
     writer.u8(entry.kind)
@@ -184,7 +184,7 @@ function readAppendReply({ from, to, term }: Envelope, reader: ByteReader): Appe
   const isRepairing = readBool(reader)
   const conflict = readBool(reader) ? readPosition(reader) : null
   if (conflict !== null && conflict.index > index)
-    throw new MalformedBytes('a conflict beyond what was refused')
+    throw new MalformedBytes('a conflict beyond the rejected index')
   return { kind: 'appendReply', from, to, term, index, conflict, isRepairing }
 }
 

@@ -1,8 +1,8 @@
 /**
- * What replicas of one group say to each other. Plain data; the bytes are in message-codec.ts.
+ * The messages that the replicas of a group exchange. They are plain data; message-codec.ts encodes them.
  *
- * A message may be lost, doubled, delayed and overtaken: every handler must bear that. `term` is
- * the sender's term; only a pre-vote names the term its sender WOULD campaign in.
+ * Every handler must tolerate lost, duplicated, delayed and reordered messages. `term` is the sender's term,
+ * except in a pre-vote, where it is the term in which the sender would campaign.
  */
 import type { ReplicaId } from '../base/ids.ts'
 import type { Entry, LogIndex, LogPosition, Term } from '../base/log-entry.ts'
@@ -16,12 +16,12 @@ type Envelope<Kind extends string> = {
 
 /** "Would you vote for me in `term`?" Promises nothing on either side (thesis §9.6). */
 export type PreVote = Envelope<'preVote'> & { readonly lastLog: LogPosition }
-/** A grant repeats the term asked for; a refusal carries the refuser's own. */
+/** A grant repeats the requested term; a rejection carries the sender's own. */
 export type PreVoteReply = Envelope<'preVoteReply'> & { readonly granted: boolean }
 
 export type Vote = Envelope<'vote'> & {
   readonly lastLog: LogPosition
-  /** The leader itself asked for this election: a live leader is no reason to refuse (thesis §3.10). */
+  /** The leader requested this election, so leader stickiness does not apply (thesis §3.10). */
   readonly isTransfer: boolean
 }
 export type VoteReply = Envelope<'voteReply'> & { readonly granted: boolean }
@@ -34,17 +34,25 @@ export type Append = Envelope<'append'> & {
   readonly commit: LogIndex
 }
 export type AppendReply = Envelope<'appendReply'> & {
-  /** Accepted: durable here up to this index. Refused: the `previous.index` that did not match. */
+  /**
+   * If accepted, the index up to which the sender's log is durable. If rejected, the `previous.index` that
+   * did not match.
+   */
   readonly index: LogIndex
-  /** Null when accepted; else where the sender's log may agree with the leader's (§5.3, last paragraphs). */
+  /**
+   * Null if accepted. Otherwise the last position at which the two logs may match (§5.3, last paragraphs).
+   */
   readonly conflict: LogPosition | null
-  /** The sender's log is damaged (`mayVoteFrom`): what it holds counts for no quorum yet. */
+  /** The sender's log is corrupt (`mayVoteFrom`), so its entries count towards no quorum yet. */
   readonly isRepairing: boolean
 }
 
 export type Heartbeat = Envelope<'heartbeat'> & {
   readonly commit: LogIndex
-  /** Counts up in a term; an answer proves that the sender led when the round began (§6.4). */
+  /**
+   * Increases within a term. A quorum of replies proves that the sender was leader when the round started
+   * (§6.4).
+   */
   readonly round: number
 }
 export type HeartbeatReply = Envelope<'heartbeatReply'> & {
@@ -52,19 +60,20 @@ export type HeartbeatReply = Envelope<'heartbeatReply'> & {
   readonly isRepairing: boolean
 }
 
-/** A follower asks on behalf of its readers; `batch` is its own number for them. */
+/** A follower requests a read index for its readers. `batch` is the follower's own ID for them. */
 export type ReadIndex = Envelope<'readIndex'> & { readonly batch: number }
 export type ReadIndexReply = Envelope<'readIndexReply'> & { readonly batch: number; readonly index: LogIndex }
 
 /**
- * "What is your term?" Asked by a replica whose disk may have lost its newest vote, of everybody it may
- * have voted for: see repair.ts. `number` comes back, so that an answer speaks of now. `term` moves nobody.
+ * Asks for the receiver's term. A replica that may have lost its latest vote sends it to every replica that
+ * it may have voted for (see repair.ts). The reply echoes `number`, which proves that it is not stale. The
+ * receiver ignores `term`.
  */
 export type TermRequest = Envelope<'termRequest'> & { readonly number: number }
-/** Not `isSure`: the sender's own disk may have forgotten a later term than it names. */
+/** `isSure` is false if the sender may itself have lost a later term than the one it reports. */
 export type TermReply = Envelope<'termReply'> & { readonly number: number; readonly isSure: boolean }
 
-/** "Campaign now": leadership is handed over. */
+/** Tells the target of a leadership transfer to campaign immediately. */
 export type TimeoutNow = Envelope<'timeoutNow'>
 
 export type Message =
@@ -82,5 +91,5 @@ export type Message =
   | TermRequest
   | TermReply
 
-/** Entries in one append, whatever their size; also bounds what the decoder accepts. */
+/** The most entries in one append, regardless of size. Also bounds what the decoder accepts. */
 export const MESSAGE_ENTRIES_MAX = 4096

@@ -10,7 +10,7 @@ import { Progress } from './progress.ts'
 const at = (index: number): LogIndex => index as LogIndex
 const peer = (next: number): Progress => new Progress(2 as ReplicaId, at(next), true, 3, 100)
 
-test('the window never leaks a byte, whatever comes and goes', () => {
+test('the in-flight window leaks no bytes under any sequence of operations', () => {
   const step = fc.oneof(
     fc.record({ kind: fc.constant('add' as const), bytes: fc.nat(60) }),
     fc.record({ kind: fc.constant('free' as const), ahead: fc.nat(5) }),
@@ -49,7 +49,7 @@ test('the window never leaks a byte, whatever comes and goes', () => {
   )
 })
 
-test('a probe is one append at a time, until an answer or a sign of life', () => {
+test('a probe sends one append, then blocks until the peer replies', () => {
   const progress = peer(10)
   assert(!progress.isBlocked)
   progress.sent(at(12), 30)
@@ -59,11 +59,11 @@ test('a probe is one append at a time, until an answer or a sign of life', () =>
   assert(!progress.isBlocked && progress.isDue)
 })
 
-test('refusals move a probe back to the hint, and old ones do nothing', () => {
+test('a rejection moves the probe back to the hint, and stale rejections are ignored', () => {
   const progress = peer(10)
-  assert(!progress.refused(at(9), at(3)), 'nothing was asked yet')
+  assert(!progress.refused(at(9), at(3)), 'no probe was sent yet')
   progress.sent(at(12), 30)
-  assert(!progress.refused(at(7), at(3)), 'another question')
+  assert(!progress.refused(at(7), at(3)), 'a rejection of another probe')
   assert(progress.refused(at(9), at(3)))
   assert.equal(progress.next, 4)
   progress.sent(at(12), 30)
@@ -91,19 +91,19 @@ test('acknowledgements free the window and move the peer forward, never back', (
   progress.check(at(4))
 })
 
-test('nothing is sent beside a snapshot, nor right after it', () => {
+test('no append is sent during a snapshot or immediately after it', () => {
   const progress = peer(5)
   progress.toSnapshot()
   assert(progress.isBlocked)
   assert(!progress.refused(at(4), at(1)))
   progress.toProbeLater(at(21))
   assert(progress.isBlocked)
-  assert(!progress.refused(at(20), at(1)), 'a late refusal of before the snapshot')
+  assert(!progress.refused(at(20), at(1)), 'a stale rejection from before the snapshot')
   progress.heard(true)
   assert(!progress.isBlocked)
 })
 
-test('a damaged peer counts from nothing, and agreement is sought where it may be', () => {
+test('a corrupt peer has its match index reset and is probed from the hint', () => {
   const progress = peer(1)
   progress.accepted(at(9))
   progress.toReplicate()

@@ -1,11 +1,12 @@
 /**
- * What the leader knows of one peer's log.
+ * The leader's view of one peer's log. A peer is in one of three states:
  *
- *   probe      agreement is being sought: one append at a time, then wait for its answer
- *   replicate  agreement was found: appends are pipelined up to the in-flight limits
- *   snapshot   the log no longer reaches back far enough: nothing is sent until the host reports
+ * - probe: the match point is unknown, so the leader sends one append and waits for the reply.
+ * - replicate: the logs match, and appends are pipelined up to the in-flight limits.
+ * - snapshot: the entries that the peer needs are compacted; nothing is sent until the host reports.
  *
- * `match` is what the peer said is durable there; `next` is what to send next. match < next.
+ * `match` is the highest index that the peer has acknowledged as durable, and `next` is the next index to
+ * send. Invariant: match < next.
  */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../base/ids.ts'
@@ -20,24 +21,27 @@ export class Progress {
   #state: 'probe' | 'replicate' | 'snapshot' = 'probe'
   #match: LogIndex = INDEX_ZERO
   #next: LogIndex
-  /** Only in `probe`: an append is out and unanswered. */
+  /** In `probe` only: an append was sent and is unanswered. */
   #isWaiting = false
-  /** Only in `probe`: an append was sent since it began, so a refusal may speak of it. */
+  /** In `probe` only: an append was sent since probing began, so a rejection may refer to it. */
   #hasProbed = false
-  /** An append is due even if it carries nothing new: to find agreement, or to notice a lost one. */
+  /** An append must be sent even without new entries, to find the match point or to detect a lost append. */
   isDue = true
-  /** The highest commit index it was told with an append. */
+  /** The highest commit index sent to the peer in an append. */
   sentCommit: LogIndex = INDEX_ZERO
-  /** Heard from since the last check of the quorum. */
+  /** The peer has replied since the last quorum check. */
   isRecentlyActive: boolean
-  /** As it was at the last check: who asks right after one wants to know that. */
+  /** `isRecentlyActive` before the last quorum check reset it, for callers that ask just after a check. */
   #wasActive = false
-  /** Since the last check; and how many checks in a row there was nothing else: see `seenAlive`. */
+  /**
+   * Whether `seenAlive` was called since the last check, and the number of consecutive checks without a
+   * reply.
+   */
   #isSeenAlive = false
   #periodsSeen = 0
-  /** Its log is damaged: what it holds counts for no quorum. */
+  /** The peer's log is corrupt, so its entries count towards no quorum. */
   isRepairing = false
-  /** The newest heartbeat round it answered. */
+  /** The latest heartbeat round that the peer answered. */
   ackedRound = 0
 
   constructor(
@@ -54,7 +58,7 @@ export class Progress {
     this.inflights = new Inflights(maxMessages, maxBytes)
   }
 
-  /** Within the last two checks of the quorum: the last one alone may have been a moment ago. */
+  /** Covers the last two quorum check periods, because the current one may have only just begun. */
   get wasHeardLately(): boolean {
     return this.isRecentlyActive || this.#wasActive
   }
@@ -76,7 +80,7 @@ export class Progress {
     return this.#state === 'snapshot' || (this.#state === 'probe' && this.#isWaiting)
   }
 
-  /** An append up to `last` was sent. */
+  /** Records that an append ending at `last` was sent. */
   sent(last: LogIndex, bytes: number): void {
     assert(!this.isBlocked)
     this.isDue = false
@@ -89,18 +93,18 @@ export class Progress {
     }
   }
 
-  /** The peer holds everything up to `index`. True when that was news. */
+  /** Records that the peer holds all entries up to `index`. Returns true if `match` advanced. */
   accepted(index: LogIndex): boolean {
-    const isNews = index > this.#match
-    if (isNews) this.#match = index
+    const hasAdvanced = index > this.#match
+    if (hasAdvanced) this.#match = index
     if (this.#next <= index) this.#next = (index + 1) as LogIndex
     if (this.#state === 'replicate') this.inflights.freeTo(index)
-    return isNews
+    return hasAdvanced
   }
 
   /**
-   * The peer refused an append after `rejected`; agreement may be found at `hint` or below.
-   * False when that is old news.
+   * Records that the peer rejected an append whose previous index was `rejected`; the logs may match at or
+   * below `hint`. Returns false if the rejection is stale.
    */
   refused(rejected: LogIndex, hint: LogIndex): boolean {
     if (this.#state === 'snapshot') return false
@@ -114,7 +118,7 @@ export class Progress {
     return true
   }
 
-  /** A damaged peer took back what it had acknowledged; agreement may be found at `hint` or below. */
+  /** Records that a corrupt peer lost acknowledged entries; the logs may match at or below `hint`. */
   lost(hint: LogIndex): void {
     const next = Math.min(hint, this.#match) + 1
     this.#match = INDEX_ZERO
@@ -131,7 +135,7 @@ export class Progress {
     this.inflights.clear()
   }
 
-  /** Like `toProbe`, but only after the next sign of life: what was to come is already on its way, or failed. */
+  /** Like `toProbe`, but waits for the peer's next reply, because a snapshot has just completed or failed. */
   toProbeLater(next: LogIndex): void {
     this.toProbe(next)
     this.#isWaiting = true
@@ -152,7 +156,7 @@ export class Progress {
     this.inflights.clear()
   }
 
-  /** The quorum was checked: from now on only what comes later counts for the next check. */
+  /** Starts a new check-quorum period. Only later activity counts towards the next check. */
   beginPeriod(): void {
     this.#periodsSeen = this.isRecentlyActive ? 0 : this.#periodsSeen + 1
     this.#wasActive = this.isRecentlyActive
@@ -160,17 +164,20 @@ export class Progress {
     this.#isSeenAlive = false
   }
 
-  /** Its process lives, and may only be late with its answers. */
+  /** Records that the peer's process is alive, although its replies may be delayed. */
   seenAlive(): void {
     this.#isSeenAlive = true
   }
 
-  /** Heard from, or known to be alive for a while that a large message may take. */
+  /**
+   * The peer has replied, or has been alive without replying for fewer than `periodsMax` periods (a large
+   * message).
+   */
   countsAsHeard(periodsMax: number): boolean {
     return this.isRecentlyActive || (this.#isSeenAlive && this.#periodsSeen < periodsMax)
   }
 
-  /** It answered a heartbeat: an append that got lost may be noticed now. */
+  /** Records a heartbeat reply, and allows another append in case the last one was lost. */
   heard(isBehind: boolean): void {
     this.isRecentlyActive = true
     this.#isWaiting = false

@@ -17,7 +17,7 @@ test('a majority is more than half', () => {
   assert.deepEqual([1, 2, 3, 4, 5, 6, 7].map(majorityOf), [1, 2, 2, 3, 3, 4, 4])
 })
 
-test('a quorum value is held by a majority of each half, and the next one is not', () => {
+test('the quorum value is the highest value held by a majority of each half', () => {
   const voters = fc.uniqueArray(fc.integer({ min: 1, max: 9 }), { minLength: 1, maxLength: 7 })
   const values = fc.array(fc.nat(20), { minLength: 10, maxLength: 10 })
   fc.assert(
@@ -33,7 +33,7 @@ test('a quorum value is held by a majority of each half, and the next one is not
   )
 })
 
-test('no voters decide nothing', () => {
+test('a configuration without voters reaches no quorum', () => {
   assert.equal(
     quorumValue(members([]), () => 9),
     0,
@@ -41,7 +41,7 @@ test('no voters decide nothing', () => {
   assert.equal(voteOutcome(members([]), new Map()), 'pending')
 })
 
-test('joint votes need both halves, and are lost with either', () => {
+test('a joint election is won with both majorities and lost with either', () => {
   const joint = members(ids(1, 2, 3), ids(3, 4, 5))
   const votes = (granted: number[], refused: number[]): Map<ReplicaId, boolean> =>
     new Map([
@@ -55,7 +55,7 @@ test('joint votes need both halves, and are lost with either', () => {
   assert.equal(voteOutcome(joint, votes([4, 5], [1, 2])), 'lost')
 })
 
-test('a sole voter is alone in both halves', () => {
+test('a sole voter must be the only voter in both halves', () => {
   const [one] = ids(1)
   assert(isSoleVoter(members(ids(1)), one as ReplicaId))
   assert(!isSoleVoter(members(ids(1), ids(1, 2)), one as ReplicaId))

@@ -1,8 +1,8 @@
 /**
- * The arithmetic of majorities, plain and joint (Raft §5.3, §6).
+ * Majority calculations for simple and joint configurations (Raft §5.3, §6).
  *
- * A joint configuration decides only what a majority of the incoming AND a majority of the
- * outgoing voters agree on. A configuration without voters decides nothing.
+ * A joint configuration requires a majority of the incoming voters and a majority of the outgoing voters. A
+ * configuration without voters never reaches a quorum.
  */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../base/ids.ts'
@@ -11,7 +11,9 @@ import { MEMBERS_MAX } from './membership.ts'
 
 export type VoteOutcome = 'won' | 'lost' | 'pending'
 
-/** Reused by every call: commit is computed for each acknowledgement, and allocates nothing. */
+/**
+ * A scratch buffer: the commit index is computed for every acknowledgement, so this path must not allocate.
+ */
 const sorted = new Float64Array(MEMBERS_MAX)
 
 export function majorityOf(voterCount: number): number {
@@ -36,7 +38,7 @@ export function voteOutcome(membership: Membership, votes: ReadonlyMap<ReplicaId
   return incoming === 'won' && outgoing === 'won' ? 'won' : 'pending'
 }
 
-/** True when `id` alone decides everything. */
+/** True if `id` alone forms a quorum. */
 export function isSoleVoter(membership: Membership, id: ReplicaId): boolean {
   return (
     membership.voters.length === 1 && membership.voters[0] === id && membership.votersOutgoing.length === 0
@@ -57,7 +59,7 @@ function majorityValue(voters: readonly ReplicaId[], valueOf: (id: ReplicaId) =>
     }
     sorted[at] = value
   }
-  // Ascending: the value at `count - majority` is reached by exactly `majority` voters or more.
+  // In ascending order, at least a majority of voters have reached the value at `count - majority`.
   return sorted[count - majorityOf(count)] as number
 }
 

@@ -20,7 +20,7 @@ const logOf = (...terms: number[]): RaftLog =>
     terms.map((term, slot) => entry(slot + 1, term)),
   )
 
-test('what the log does not hold has no term, not term 0', () => {
+test('an index outside the log has a null term, not term 0', () => {
   const log = logOf(1, 1, 2)
   assert.equal(log.termAt(0), 0)
   assert.equal(log.termAt(4), null)
@@ -40,7 +40,7 @@ test('the later term wins, then the longer log (§5.4.1)', () => {
   assert(!log.isUpToDate(position(1, 9)))
 })
 
-test('the hint is the last index that may agree', () => {
+test('the conflict hint is the last index that may match', () => {
   const log = logOf(1, 1, 3, 3, 5)
   const hint = (index: number, term: number): number => log.lastIndexWithTermAtMost(at(index), term as Term)
   assert.equal(hint(5, 5), 5)
@@ -54,7 +54,7 @@ test('the hint is the last index that may agree', () => {
   assert.equal(hint(5, 2), 3, 'the base itself is too new')
 })
 
-test('gaps and falling terms are refused', () => {
+test('index gaps and decreasing terms are rejected', () => {
   const log = logOf(1, 2)
   assert.throws(() => log.append(entry(4, 2)), /does not follow/)
   assert.throws(() => log.append(entry(3, 1)), /term 1 follows 2/)
@@ -62,7 +62,7 @@ test('gaps and falling terms are refused', () => {
   assert.throws(() => log.slice(at(2), at(3)), /outside/)
 })
 
-test('a log is an array with a moving start: the same answers as a plain model', () => {
+test('the log matches an array model under appends, truncation and compaction', () => {
   const step = fc.oneof(
     fc.record({ kind: fc.constant('append' as const), bytes: fc.nat(9) }),
     fc.record({ kind: fc.constant('truncate' as const), share: fc.nat(99) }),
@@ -112,7 +112,7 @@ test('a log is an array with a moving start: the same answers as a plain model',
   )
 })
 
-test('compaction is amortised: a long log is cut often without moving it each time', () => {
+test('frequent compaction of a long log keeps the base, sizes and entries correct', () => {
   const log = new RaftLog(position(0, 0), [])
   for (let index = 1; index <= 50_000; index++) {
     log.append(entry(index, 1))

@@ -1,18 +1,20 @@
 /**
- * The log in memory: the entries after `base`, with the sums that make every question about sizes
- * O(1) or a binary search.
+ * The in-memory log: the entries after `base`, with prefix sums that make every size query O(1) or a binary
+ * search.
  *
- * It knows nothing of disks (durability.ts) nor of what is committed: its owner asserts that.
- * A position that the log does not hold has NO term, rather than term 0: a truncated or compacted
- * index must never match anything.
+ * It does not track durability (durability.ts) or the commit index; the caller asserts those. An index
+ * outside the log has a null term rather than term 0, so that a truncated or compacted index never matches.
  */
 import assert from 'node:assert/strict'
 import type { Entry, LogIndex, LogPosition, Term } from '../base/log-entry.ts'
 import { EntryKind } from '../base/log-entry.ts'
 
-/** Forgotten slots are kept until they are this many, and half of the array: compaction is amortised O(1). */
-const FORGOTTEN_SLOTS_MIN = 1024
-const FORGOTTEN: Entry = {
+/**
+ * Compacted slots are released once there are this many and they fill half the array, so compaction is
+ * amortised O(1).
+ */
+const COMPACTED_SLOTS_MIN = 1024
+const COMPACTED: Entry = {
   index: 0 as LogIndex,
   term: 0 as Term,
   kind: EntryKind.empty,
@@ -26,7 +28,7 @@ export class RaftLog {
   #entries: Entry[] = []
   /** `#sums[i]`: payload bytes of everything up to and including `#entries[i]`. */
   #sums: number[] = []
-  /** Slots before this one are forgotten. */
+  /** Slots before this one are compacted. */
   #head = 0
 
   constructor(base: LogPosition, entries: readonly Entry[]) {
@@ -83,7 +85,7 @@ export class RaftLog {
 
   append(entry: Entry): void {
     const { lastIndex, lastTerm } = this
-    // Texts are made only for failures: these are the hottest paths of the core.
+    // Build messages only on failure: this is one of the hottest paths in the core.
     if (entry.index !== lastIndex + 1) assert.fail(`entry ${entry.index} does not follow ${lastIndex}`)
     if (entry.term < lastTerm) assert.fail(`term ${entry.term} follows ${lastTerm} at ${entry.index}`)
     const before =
@@ -100,15 +102,15 @@ export class RaftLog {
     assert(this.lastIndex === index - 1)
   }
 
-  /** Forgets the entries up to `index`, which becomes the base. */
+  /** Discards the entries up to `index`, which becomes the base. */
   compactTo(index: LogIndex): void {
     const slot = this.#slotOf(index)
     const term = (this.#entries[slot] as Entry).term
     this.#baseSum = this.#sums[slot] as number
-    for (let at = this.#head; at <= slot; at++) this.#entries[at] = FORGOTTEN
+    for (let at = this.#head; at <= slot; at++) this.#entries[at] = COMPACTED
     this.#head = slot + 1
     this.#base = { term, index }
-    if (this.#head >= FORGOTTEN_SLOTS_MIN && this.#head * 2 >= this.#entries.length) {
+    if (this.#head >= COMPACTED_SLOTS_MIN && this.#head * 2 >= this.#entries.length) {
       this.#entries = this.#entries.slice(this.#head)
       this.#sums = this.#sums.slice(this.#head)
       this.#head = 0
@@ -116,7 +118,7 @@ export class RaftLog {
     assert(this.#base.index === index)
   }
 
-  /** A snapshot replaces everything. */
+  /** Discards the whole log after a snapshot. */
   reset(base: LogPosition): void {
     this.#base = base
     this.#baseSum = 0
@@ -132,8 +134,8 @@ export class RaftLog {
   }
 
   /**
-   * The last index that fits when reading from `from`: at most `to`, at most `maxBytes` of payload,
-   * but always `from` itself, or an entry larger than the limit would never travel.
+   * The last index of a batch that starts at `from`, ends at or before `to`, and has at most `maxBytes` of
+   * payload. The batch always includes `from`, or an entry larger than the limit could never be sent.
    */
   lastWithin(from: LogIndex, to: LogIndex, maxBytes: number): LogIndex {
     assert(from <= to)
@@ -141,7 +143,7 @@ export class RaftLog {
     if (this.#sumAt(to) <= limit) return to
     let low: number = from
     let high: number = to
-    // Invariant: everything up to `low` goes, `high` does not fit.
+    // Invariant: all entries up to `low` are included, and `high` does not fit.
     while (high - low > 1) {
       const middle = Math.floor((low + high) / 2)
       if (this.#sumAt(middle as LogIndex) <= limit) low = middle
@@ -150,7 +152,10 @@ export class RaftLog {
     return low as LogIndex
   }
 
-  /** The highest index ≤ `limit` after which at least `keepBytes` of payload remain; the base's at worst. */
+  /**
+   * The highest index ≤ `limit` after which at least `keepBytes` of payload remain; the base index if there
+   * is none.
+   */
   lastLeavingBytes(limit: LogIndex, keepBytes: number): LogIndex {
     assert(limit >= this.#base.index && keepBytes >= 0)
     const ceiling = this.#sumAt(this.lastIndex) - keepBytes
@@ -167,9 +172,10 @@ export class RaftLog {
   }
 
   /**
-   * The highest index ≤ `index` whose term is ≤ `term`: no position above it can agree with a log
-   * whose entry at `index` has `term` (terms never fall along a log). An index below the base is
-   * returned as it is: nothing is known there. When even the base is too new, the one before it.
+   * The highest index ≤ `index` whose term is ≤ `term`. Terms never decrease along a log, so no higher
+   * position can match a log whose entry at `index` has `term`. An index below the base is returned
+   * unchanged, since its term is unknown. If even the base's term is too high, returns the index before the
+   * base.
    */
   lastIndexWithTermAtMost(index: LogIndex, term: Term): LogIndex {
     if (index < this.#base.index) return index

@@ -1,6 +1,6 @@
 /**
- * Sections 6 to 8 of the Raft paper, and what Ongaro's thesis adds: membership, snapshots, reads, check-quorum,
- * hand-over; and the repair of damaged logs.
+ * Sections 6 to 8 of the Raft paper and the additions in Ongaro's thesis (membership, snapshots, reads,
+ * check-quorum, leadership transfer), plus the repair of corrupt logs.
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -18,7 +18,7 @@ import {
 } from '../../test/raft-bench.ts'
 import type { Message } from './message.ts'
 
-test('§6 a joint configuration needs both majorities, and is left by itself', () => {
+test('§6 a joint configuration needs both majorities, and is left automatically', () => {
   const bench = new Bench().lead(2)
   assert.equal(bench.raft.proposeMembership({ voters: [1, 4, 5].map(id), learners: [] }).kind, 'refused')
   bench.acknowledge(2, 1)
@@ -27,7 +27,7 @@ test('§6 a joint configuration needs both majorities, and is left by itself', (
   assert.deepEqual(bench.raft.status().membership, { ...members(1, 4, 5), votersOutgoing: [1, 2, 3] })
   bench.acknowledge(2, 2)
   bench.acknowledge(3, 2)
-  assert.equal(bench.raft.commit, 1, 'the old alone decide nothing')
+  assert.equal(bench.raft.commit, 1, 'the old voters alone cannot commit')
   bench.acknowledge(4, 2)
   assert.equal(bench.raft.commit, 2)
   assert.equal(bench.raft.lastIndex, 3)
@@ -35,7 +35,7 @@ test('§6 a joint configuration needs both majorities, and is left by itself', (
   assert.equal(
     bench.raft.proposeMembership({ voters: [1].map(id), learners: [] }).kind,
     'refused',
-    'one at a time',
+    'one change at a time',
   )
 })
 
@@ -45,7 +45,7 @@ test('§6 a leader that is not in the new configuration leads until that is comm
   bench.raft.proposeMembership({ voters: [2, 3].map(id), learners: [] })
   bench.work()
   bench.acknowledge(2, 2)
-  assert.equal(bench.raft.commit, 1, 'both of the new are needed')
+  assert.equal(bench.raft.commit, 1, 'both new voters are needed')
   bench.acknowledge(3, 2)
   assert.equal(bench.raft.role, 'leader')
   bench.acknowledge(2, 3)
@@ -56,21 +56,21 @@ test('§6 a leader that is not in the new configuration leads until that is comm
   assert.equal(bench.raft.role, 'follower')
 })
 
-test('§6 who hears a leader lets nobody else campaign, except for a hand-over', () => {
+test('§6 a follower with a live leader ignores vote requests, except for a leadership transfer', () => {
   const bench = new Bench({ term: 1 })
   bench.append(2, 1, position(0, 0), [])
   const ask = (isTransfer: boolean): Message[] =>
     bench.step('vote', { from: id(3), term: term(5), lastLog: position(9, 9), isTransfer })
   assert.deepEqual(ask(false), [])
-  assert.equal(bench.raft.term, 1, 'nor does its term move')
+  assert.equal(bench.raft.term, 1, 'the term is unchanged')
   assert.deepEqual(bench.step('preVote', { from: id(3), term: term(5), lastLog: position(9, 9) }), [])
   bench.raft.peerClosed(id(2))
-  assert.equal(find(bench.work(), 'preVoteReply')[0]?.granted, true, 'the question was kept')
+  assert.equal(find(bench.work(), 'preVoteReply')[0]?.granted, true, 'the held pre-vote is answered')
   bench.append(2, 1, position(0, 0), [])
   assert.equal(find(ask(true), 'voteReply')[0]?.granted, true)
 })
 
-test('§7 Fig. 13: a snapshot is ignored when the log holds its last entry, and replaces everything when not', () => {
+test('§7 Fig. 13: a snapshot is ignored if the log holds its last entry, and otherwise replaces the whole log', () => {
   const offer = (bench: Bench, inTerm: number, index: number): boolean =>
     bench.raft.offerSnapshot(
       { position: position(inTerm, index), membership: members(1, 2, 3) },
@@ -79,21 +79,25 @@ test('§7 Fig. 13: a snapshot is ignored when the log holds its last entry, and 
     )
   const holds = new Bench({ entries: logOf(1, 1, 2, 2), term: 5 })
   assert.equal(offer(holds, 2, 3), false)
-  assert.deepEqual([holds.raft.lastIndex, holds.raft.commit], [4, 3], 'the suffix stays')
+  assert.deepEqual([holds.raft.lastIndex, holds.raft.commit], [4, 3], 'the suffix is kept')
   assert.equal(find(holds.work(), 'appendReply')[0]?.index, 3)
 
   const conflicts = new Bench({ entries: logOf(1, 1, 1, 1), term: 5 })
   assert.equal(offer(conflicts, 2, 3), true)
-  assert.deepEqual([conflicts.raft.lastIndex, conflicts.raft.commit], [3, 3], 'the suffix goes')
+  assert.deepEqual([conflicts.raft.lastIndex, conflicts.raft.commit], [3, 3], 'the suffix is discarded')
   const ready = conflicts.take()
   assert.equal(ready.snapshot?.position.index, 3)
-  assert.deepEqual(find(conflicts.sent, 'appendReply'), [], 'not before it is installed')
+  assert.deepEqual(
+    find(conflicts.sent, 'appendReply'),
+    [],
+    'no acknowledgement before the snapshot is installed',
+  )
   conflicts.raft.campaign()
-  assert.equal(conflicts.raft.role, 'follower', 'no campaign with half a snapshot')
+  assert.equal(conflicts.raft.role, 'follower', 'no campaign while a snapshot is being installed')
   conflicts.persist(ready)
   assert.equal(find(conflicts.sent, 'appendReply')[0]?.index, 3)
   assert.equal(conflicts.raft.status().applied, 3)
-  assert.equal(offer(conflicts, 2, 3), false, 'old news')
+  assert.equal(offer(conflicts, 2, 3), false, 'a stale snapshot is ignored')
 })
 
 test('§7 a follower that is too far behind is sent a snapshot, if it is alive', () => {
@@ -122,18 +126,18 @@ test('§8 and thesis §6.4: a read waits for an entry of this term, then for a r
   bench.acknowledge(2, 2)
   const round = find(bench.sent, 'heartbeat').at(-1)?.round ?? 0
   answer(round - 1)
-  assert.deepEqual(bench.reads, [], 'an answer to a round of before')
+  assert.deepEqual(bench.reads, [], 'a reply to an earlier round grants nothing')
   answer(round)
   assert.deepEqual(bench.reads, [{ context: 7, index: 2 }])
   answer(round)
-  assert.equal(bench.reads.length, 1, 'doubled answers grant nothing')
+  assert.equal(bench.reads.length, 1, 'duplicate replies grant nothing')
   bench.raft.readIndex(8)
   bench.work()
   bench.append(3, 3, position(1, 1), [])
   assert.deepEqual(bench.droppedReads, [8], 'leadership is lost')
 })
 
-test('a sole voter commits and reads alone, once its disk has the entry', () => {
+test('a sole voter commits and reads without peers, once the entry is durable', () => {
   const bench = new Bench({ membership: members(1) })
   bench.raft.campaign()
   assert.equal(bench.raft.role, 'candidate')
@@ -150,10 +154,10 @@ test('a sole voter commits and reads alone, once its disk has the entry', () => 
   assert.deepEqual(bench.reads, [{ context: 1, index: 2 }])
 })
 
-test('thesis §6.2: a leader that hears no quorum steps down; proposals are counted, and refused beyond the limit', () => {
+test('thesis §6.2: a leader steps down without a quorum, and rejects proposals beyond the uncommitted limit', () => {
   const bench = new Bench({}, { maxUncommittedBytes: 10 }).lead(2)
   const propose = (bytes: number): string => bench.raft.propose(new Uint8Array(bytes)).kind
-  assert.equal(propose(20), 'accepted', 'one may always be under way')
+  assert.equal(propose(20), 'accepted', 'one proposal is always allowed')
   assert.equal(propose(1), 'refused')
   bench.work()
   bench.acknowledge(2, 2)
@@ -165,7 +169,7 @@ test('thesis §6.2: a leader that hears no quorum steps down; proposals are coun
   assert.equal(bench.raft.status().uncommittedBytes, 10)
 })
 
-test('thesis §3.10: leadership goes to an up-to-date voter, which campaigns at once', () => {
+test('thesis §3.10: leadership is transferred to an up-to-date voter, which campaigns immediately', () => {
   const leader = new Bench().lead(2)
   leader.acknowledge(3, 1)
   assert(!leader.raft.transferLeadership(id(9)))
@@ -173,10 +177,14 @@ test('thesis §3.10: leadership goes to an up-to-date voter, which campaigns at 
   assert.equal(find(leader.work(), 'timeoutNow')[0]?.to, 3)
   leader.acknowledge(2, 1)
   assert(leader.raft.transferLeadership(id(2)))
-  assert.deepEqual(find(leader.work(), 'timeoutNow'), [], 'two at once would take each other votes')
+  assert.deepEqual(find(leader.work(), 'timeoutNow'), [], 'two simultaneous targets could split the vote')
   assert.deepEqual(leader.raft.propose(new Uint8Array(1)), { kind: 'refused', reason: 'transferring' })
   leader.tick(ELECTION_TICKS)
-  assert.equal(leader.raft.propose(new Uint8Array(1)).kind, 'accepted', 'given up after a while')
+  assert.equal(
+    leader.raft.propose(new Uint8Array(1)).kind,
+    'accepted',
+    'the transfer is abandoned after an election timeout',
+  )
 
   const successor = new Bench({ term: 1 })
   successor.append(2, 1, position(0, 0), [])
@@ -190,7 +198,7 @@ test('thesis §3.10: leadership goes to an up-to-date voter, which campaigns at 
   )
 })
 
-test('a damaged log neither votes nor campaigns nor counts, until a leader has repaired it', () => {
+test('a replica with a corrupt log does not vote, campaign or count towards a quorum until it is repaired', () => {
   const bench = new Bench({ entries: logOf(1, 1), term: 2, mayVoteFrom: at(4), applied: at(3) })
   bench.tick(5 * ELECTION_TICKS)
   assert.equal(bench.raft.role, 'follower')
@@ -199,7 +207,7 @@ test('a damaged log neither votes nor campaigns nor counts, until a leader has r
       bench.step('vote', { from: id(2), term: term(inTerm), lastLog: position(9, 9), isTransfer: true }),
       'voteReply',
     )[0]?.granted
-  assert.equal(ask(3), undefined, 'a refusal would end a campaign that others are about to let win')
+  assert.equal(ask(3), undefined, 'a rejection could end a campaign that other voters are about to decide')
   const first = bench.append(3, 3, position(1, 2), [entry(3, 1)])
   assert.deepEqual(find(first, 'appendReply')[0]?.isRepairing, true)
   bench.append(3, 3, position(1, 3), [entry(4, 1)])
@@ -207,7 +215,7 @@ test('a damaged log neither votes nor campaigns nor counts, until a leader has r
   assert.deepEqual(
     find(old, 'appendReply')[0]?.isRepairing,
     true,
-    'more may be committed than it has heard of',
+    'the leader may have committed more than it has reported',
   )
   bench.append(3, 3, position(1, 4), [entry(5, 3)], 4)
   const last = bench.append(3, 3, position(3, 5), [], 5)
@@ -215,12 +223,12 @@ test('a damaged log neither votes nor campaigns nor counts, until a leader has r
   assert.deepEqual(
     bench.applied.map((each) => each.index),
     [4, 5],
-    'what the engine had is not applied again',
+    'entries already in the engine are not applied again',
   )
   assert.equal(ask(4), true)
 })
 
-test('a leader counts no damaged peer, and follows it back to where its log ends', () => {
+test('a leader does not count a corrupt peer, and resends from the end of its log', () => {
   const bench = new Bench({ entries: logOf(1, 1, 1), term: 1 }).lead(2)
   bench.acknowledge(2, 4)
   bench.acknowledge(3, 4)
@@ -230,12 +238,12 @@ test('a leader counts no damaged peer, and follows it back to where its log ends
   const sent = bench.step('appendReply', { ...reply, index: at(4), conflict: position(1, 1) })
   assert.equal(find(sent, 'append')[0]?.previous.index, 1)
   bench.step('appendReply', { ...reply, index: at(5), conflict: null })
-  assert.equal(bench.raft.commit, 4, 'durable on 1 and 3, but 3 may forget what it promised')
+  assert.equal(bench.raft.commit, 4, 'durable on 1 and 3, but 3 is still repairing')
   bench.acknowledge(3, 5)
   assert.equal(bench.raft.commit, 5)
 })
 
-test('a state that proves a lost log is refused', () => {
+test('a state that proves undetected log loss is rejected', () => {
   assert.throws(() => new Bench({ entries: logOf(1), term: 1, commit: 2 }), /beyond the log's end/)
   assert.throws(() => new Bench({ entries: logOf(1), term: 1, applied: at(2) }), /beyond the log's end/)
   assert.throws(() => new Bench({ entries: logOf(3), term: 1 }), /ahead of the hard state/)
@@ -244,7 +252,7 @@ test('a state that proves a lost log is refused', () => {
   assert.throws(() => bench.step('heartbeat', beat), /the log lost them/)
 })
 
-test('a leader and a follower between whom a large message is under way do not give each other up, for a while', () => {
+test('a large message in transit extends the timeouts of leader and follower, up to a limit', () => {
   const follower = new Bench({ entries: logOf(1), term: 1 })
   follower.step('heartbeat', { from: id(2), term: term(1), commit: at(1), round: 1 })
   const leader = new Bench({ entries: logOf(1), term: 1 }).lead(2)

@@ -1,6 +1,6 @@
 /**
- * The rules of the Raft paper's section 5 (Ongaro and Ousterhout, extended version), one by one, against one replica:
- * what it is told by hand-made messages, what it must answer.
+ * The rules of section 5 of the Raft paper (Ongaro and Ousterhout, extended version). Each test sends
+ * constructed messages to a single replica and checks its response.
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -20,7 +20,7 @@ import type { Entry, LogPosition } from '../base/log-entry.ts'
 import { EntryKind } from '../base/log-entry.ts'
 import type { Ready } from './raft.ts'
 
-test('§5.1 a later term makes any replica a follower in it', () => {
+test('§5.1 a message with a later term makes any replica a follower in that term', () => {
   for (const role of ['follower', 'candidate', 'leader'] as const) {
     const bench = new Bench()
     if (role !== 'follower') {
@@ -35,13 +35,13 @@ test('§5.1 a later term makes any replica a follower in it', () => {
   }
 })
 
-test('§5.1 a stale term is answered only where that frees its sender', () => {
+test('§5.1 a stale request is answered with the current term, and a stale reply is ignored', () => {
   const bench = new Bench({ term: 5 })
-  const [told] = find(
+  const [response] = find(
     bench.step('vote', { from: id(2), term: term(4), lastLog: position(4, 9), isTransfer: false }),
     'voteReply',
   )
-  assert.deepEqual([told?.granted, told?.term], [false, 5])
+  assert.deepEqual([response?.granted, response?.term], [false, 5])
   const [reply] = bench.append(2, 4, position(0, 0), [entry(1, 4)])
   assert.deepEqual([reply?.kind, reply?.term], ['heartbeatReply', 5])
   assert.equal(bench.raft.lastIndex, 0)
@@ -53,7 +53,7 @@ test('§5.1 a stale term is answered only where that frees its sender', () => {
   assert.deepEqual(bench.step('voteReply', { from: id(2), term: term(4), granted: true }), [])
 })
 
-test('§5.2 replicas start as followers and campaign when they hear nobody', () => {
+test('§5.2 replicas start as followers and campaign after an election timeout', () => {
   const bench = new Bench()
   assert.equal(bench.raft.role, 'follower')
   bench.tick(ELECTION_TICKS - 1)
@@ -68,7 +68,7 @@ test('§5.2 replicas start as followers and campaign when they hear nobody', () 
       [3, 1],
     ],
   )
-  assert.equal(bench.raft.term, 0, 'a pre-vote raises no term')
+  assert.equal(bench.raft.term, 0, 'a pre-vote does not raise the term')
 })
 
 test('§5.2 timeouts are spread over [T, 2T)', () => {
@@ -82,7 +82,7 @@ test('§5.2 timeouts are spread over [T, 2T)', () => {
   }
 })
 
-test('§5.2 a majority wins, a majority of refusals loses, anything less decides nothing', () => {
+test('§5.2 an election is decided only by a majority of grants or of rejections', () => {
   const outcome = (granted: number[], refused: number[]): string => {
     const bench = new Bench({ membership: members(1, 2, 3, 4, 5) })
     bench.raft.campaign()
@@ -97,10 +97,10 @@ test('§5.2 a majority wins, a majority of refusals loses, anything less decides
   assert.equal(outcome([2], [3, 4]), 'candidate')
   assert.equal(outcome([2, 2, 2], []), 'candidate', 'one voter counts once')
   assert.equal(outcome([2], [3, 4, 5]), 'follower')
-  assert.equal(outcome([9, 8], []), 'candidate', 'strangers do not count')
+  assert.equal(outcome([9, 8], []), 'candidate', 'non-members do not count')
 })
 
-test('§5.2 one vote in a term, to the first that asks', () => {
+test('§5.2 a replica grants one vote per term, to the first candidate that asks', () => {
   const bench = new Bench()
   const ask = (from: number): boolean | undefined =>
     find(
@@ -109,10 +109,10 @@ test('§5.2 one vote in a term, to the first that asks', () => {
     )[0]?.granted
   assert.equal(ask(2), true)
   assert.equal(ask(3), false)
-  assert.equal(ask(2), true, 'asked again, because the answer was lost')
+  assert.equal(ask(2), true, 'a repeated request is granted again, since the reply may have been lost')
 })
 
-test('§5.2 a vote that was given before a restart is kept', () => {
+test('§5.2 a vote survives a restart', () => {
   const bench = new Bench({ term: 3, vote: 2 })
   const [reply] = find(
     bench.step('vote', { from: id(3), term: term(3), lastLog: position(0, 0), isTransfer: false }),
@@ -121,7 +121,7 @@ test('§5.2 a vote that was given before a restart is kept', () => {
   assert.equal(reply?.granted, false)
 })
 
-test('Fig. 2: no vote, and no request for one, leaves before it is durable', () => {
+test('Fig. 2: votes and vote requests are sent only after the vote is durable', () => {
   const voter = new Bench()
   voter.raft.step({
     kind: 'vote',
@@ -156,7 +156,7 @@ test('Fig. 2: no vote, and no request for one, leaves before it is durable', () 
   busy.raft.campaign()
   const later = busy.take()
   busy.persist(earlier)
-  assert.equal(busy.raft.role, 'candidate', 'an earlier write is not its vote')
+  assert.equal(busy.raft.role, 'candidate', 'an earlier write does not make its vote durable')
   busy.persist(later)
   assert.equal(busy.raft.role, 'leader')
 })
@@ -179,7 +179,7 @@ test('§5.2 a leader sends heartbeats', () => {
   )
 })
 
-test('§5.3 an entry is sent to all at once, beside the own disk, and committed by a majority of disks', () => {
+test('§5.3 an entry is replicated in parallel with the local write, and commits once durable on a majority', () => {
   const bench = new Bench().lead(2)
   bench.acknowledge(2, 1)
   bench.acknowledge(3, 1)
@@ -205,15 +205,15 @@ test('§5.3 an entry is sent to all at once, beside the own disk, and committed 
   assert.equal(bench.raft.commit, 1, 'its own copy does not count before it is durable')
   bench.persist(ready)
   assert.equal(bench.raft.commit, 2)
-  const [told] = find(bench.work(), 'append')
-  assert.equal(told?.commit, 2, 'followers learn of the commit')
+  const [response] = find(bench.work(), 'append')
+  assert.equal(response?.commit, 2, 'followers learn of the commit')
   assert.deepEqual(
     bench.applied.map((each) => each.index),
     [1, 2],
   )
 })
 
-test('§5.3 only what is durable here is applied', () => {
+test('§5.3 only locally durable entries are applied', () => {
   const bench = new Bench({ term: 1 })
   bench.raft.step({
     kind: 'append',
@@ -232,7 +232,7 @@ test('§5.3 only what is durable here is applied', () => {
   assert.equal(bench.applied.length, 1)
 })
 
-test('§5.3 Fig. 7: a follower refuses what does not fit, and says where the logs may agree', () => {
+test('§5.3 Fig. 7: a follower rejects a mismatched append and hints where the logs may match', () => {
   const leaderLast = position(6, 10)
   const cases: [string, number[], LogPosition | null][] = [
     ['a: one missing', [1, 1, 1, 4, 4, 5, 5, 6, 6], position(6, 9)],
@@ -243,11 +243,11 @@ test('§5.3 Fig. 7: a follower refuses what does not fit, and says where the log
     const bench = new Bench({ entries: logOf(...terms), term: 7 })
     const [reply] = find(bench.append(2, 8, leaderLast, [entry(11, 8)]), 'appendReply')
     assert.deepEqual([reply?.index, reply?.conflict], [10, conflict], what)
-    assert.equal(bench.raft.lastIndex, terms.length, 'a refusal changes nothing')
+    assert.equal(bench.raft.lastIndex, terms.length, 'a rejection leaves the log unchanged')
   }
 })
 
-test('§5.3 Fig. 7: whatever a follower has, it ends with the leader’s log', () => {
+test('§5.3 Fig. 7: every follower log converges to the leader’s log', () => {
   const leaderTerms = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6]
   const followers = [
     [1, 1, 1, 4, 4, 5, 5, 6, 6],
@@ -260,11 +260,11 @@ test('§5.3 Fig. 7: whatever a follower has, it ends with the leader’s log', (
   for (const terms of followers) {
     const leader = new Bench({ entries: logOf(...leaderTerms), term: 7 }).lead(2)
     const follower = new Bench({ entries: logOf(...terms), term: 7 }, { id: id(3) })
-    let questions = 0
+    let roundTrips = 0
     for (
       let pending = find(leader.sent, 'append').filter((message) => message.to === 3);
       pending.length > 0;
-      questions++
+      roundTrips++
     ) {
       const before = follower.sent.length
       for (const message of pending) follower.raft.step(message)
@@ -276,7 +276,7 @@ test('§5.3 Fig. 7: whatever a follower has, it ends with the leader’s log', (
       pending = find(leader.sent.slice(from), 'append').filter((message) => message.to === 3)
     }
     assert.deepEqual(follower.terms(), [...leaderTerms, 8])
-    assert(questions <= 5, `${questions} questions`)
+    assert(roundTrips <= 5, `${roundTrips} round trips`)
   }
 })
 
@@ -288,18 +288,18 @@ test('§5.3 only a conflict truncates: a late, shorter append changes nothing', 
   bench.append(2, 1, position(1, 1), [])
   assert.deepEqual(bench.terms(), [1, 1, 1])
   bench.append(3, 2, position(1, 1), [entry(2, 2)])
-  assert.deepEqual(bench.terms(), [1, 2], 'a conflict does')
+  assert.deepEqual(bench.terms(), [1, 2], 'a conflict truncates')
 })
 
 test('§5.3 a follower commits no further than what the message has shown to match', () => {
   const bench = new Bench({ entries: logOf(1, 1, 1), term: 1 })
   bench.append(2, 2, position(1, 1), [], 3)
-  assert.equal(bench.raft.commit, 1, 'entries 2 and 3 may be strangers')
+  assert.equal(bench.raft.commit, 1, 'entries 2 and 3 may not be in the log of the leader')
   bench.append(2, 2, position(1, 1), [entry(2, 2)], 9)
   assert.equal(bench.raft.commit, 2)
 })
 
-test('§5.3 an acknowledgement says what is durable, even of a log that was rewritten meanwhile', () => {
+test('§5.3 an acknowledgement covers only durable entries, even if the log was rewritten meanwhile', () => {
   const bench = new Bench({ term: 1, entries: logOf(1) })
   const put = (from: number, inTerm: number, entries: Entry[]): Ready => {
     const body = { from: id(from), term: term(inTerm), previous: position(1, 1), entries, commit: at(0) }
@@ -310,7 +310,7 @@ test('§5.3 an acknowledgement says what is durable, even of a log that was rewr
   const second = put(3, 2, [entry(2, 2)])
   const third = put(2, 3, [entry(2, 1), entry(3, 3)])
   bench.persist(first)
-  assert.equal(bench.raft.status().persistedIndex, 1, 'the second write may be what a crash leaves')
+  assert.equal(bench.raft.status().persistedIndex, 1, 'a crash could leave the second write on disk')
   bench.persist(second)
   assert.equal(bench.raft.status().persistedIndex, 1)
   assert(find(bench.sent, 'appendReply').every((reply) => reply.term < 3))
@@ -319,7 +319,7 @@ test('§5.3 an acknowledgement says what is durable, even of a log that was rewr
   assert.equal(find(bench.sent, 'appendReply').at(-1)?.index, 3)
 })
 
-test('§5.4.1 no vote for a log that is behind', () => {
+test('§5.4.1 a candidate whose log is behind gets no vote', () => {
   const cases: [LogPosition, boolean][] = [
     [position(2, 2), true],
     [position(2, 3), true],

@@ -1,4 +1,6 @@
-/** Random clusters: every invariant of sim/raft/raft-checker.ts after every call, then the proof of life. */
+/**
+ * Random clusters. Checks every invariant of sim/raft/raft-checker.ts after every call, then checks liveness.
+ */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { runRaftCluster } from '../../sim/raft/raft-cluster.ts'
@@ -6,7 +8,7 @@ import { runRaftCluster } from '../../sim/raft/raft-cluster.ts'
 const SEEDS = 300
 const STEPS = 4000
 
-test(`${SEEDS} random clusters keep every promise and recover`, () => {
+test(`${SEEDS} random clusters keep every invariant and recover`, () => {
   const totals = {
     commits: 0,
     elections: 0,
@@ -25,6 +27,6 @@ test(`${SEEDS} random clusters keep every promise and recover`, () => {
     assert(count > SEEDS / 20, `only ${count} ${what} in all runs`)
 })
 
-test('one seed is one run', () => {
+test('the same seed gives the same run', () => {
   for (const seed of [3, 5, 8]) assert.deepEqual(runRaftCluster(seed, 1000), runRaftCluster(seed, 1000))
 })

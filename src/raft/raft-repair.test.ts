@@ -1,15 +1,15 @@
 /**
- * Restarts from what a broken disk left: logs that end early or in entries long replaced, hard states
- * that are older than the log.
+ * Restarts after disk corruption: logs that end early or in stale entries, and hard states that are older
+ * than the log.
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { at, Bench, entry, find, id, logOf, members, position, term } from '../../test/raft-bench.ts'
 
-// Entries 3 and 4 of term 1 were replaced by others of term 2 and committed; then that write was lost.
+// Entries 3 and 4 of term 1 were replaced by committed entries of term 2, and that write was then lost.
 const REPLACED = { entries: logOf(1, 1, 1, 1), term: 2, commit: 4, mayVoteFrom: at(4) }
 
-test('a damaged log does not apply what its hard state says is committed: other entries may stand there', () => {
+test('a corrupt log ignores its stored commit index, because the entries there may be stale', () => {
   const bench = new Bench({ ...REPLACED, applied: at(2) })
   bench.work()
   assert.deepEqual(bench.applied, [])
@@ -23,14 +23,14 @@ test('a damaged log does not apply what its hard state says is committed: other 
   )
 })
 
-test('a damaged log does not commit what a heartbeat says that it had acknowledged', () => {
+test('a corrupt log ignores the commit index in a heartbeat', () => {
   const bench = new Bench({ ...REPLACED, commit: 0 })
   bench.step('heartbeat', { from: id(2), term: term(2), commit: at(4), round: 1 })
   assert.equal(bench.raft.commit, 0)
   assert.deepEqual(bench.applied, [])
 })
 
-test('a leader follows a damaged peer back even if that has other entries where it acknowledged its own', () => {
+test('a leader resends to a corrupt peer that holds stale entries in place of acknowledged ones', () => {
   const bench = new Bench({ entries: logOf(1, 1), term: 1 }).lead(2)
   bench.raft.propose(Buffer.from('x'))
   bench.work()
@@ -42,33 +42,33 @@ test('a leader follows a damaged peer back even if that has other entries where 
   assert.equal(bench.raft.status().progress?.get(id(3))?.match, 0)
   bench.tick(2)
   const beat = find(bench.work(), 'heartbeat').find(({ to }) => to === 3)
-  assert.equal(beat?.commit, 0, 'nothing is known of what it holds')
+  assert.equal(beat?.commit, 0, 'the match index of the peer is reset')
 })
 
-test('a log that is ahead of a lost hard state moves to its last term, and has voted for nobody', () => {
+test('a log that is ahead of a lost hard state adopts its last term, without a vote', () => {
   const bench = new Bench({ entries: logOf(1, 3), term: 1, vote: 2, mayVoteFrom: at(2) })
   assert.deepEqual([bench.raft.term, bench.raft.status().vote], [3, null])
   assert.deepEqual(bench.take().hardState, { term: 3, vote: null, commit: 0 })
 })
 
-test('a snapshot that was installed before its hard state was written opens in its term', () => {
+test('a snapshot installed before its hard state was written restores the term of the snapshot', () => {
   const bench = new Bench({ base: position(5, 9), term: 2, vote: 3, commit: 4 })
   assert.deepEqual([bench.raft.term, bench.raft.status().vote, bench.raft.commit], [5, null, 9])
   assert.deepEqual(bench.take().hardState, { term: 5, vote: null, commit: 9 })
 })
 
-test('who stops leading sends no snapshot any more', () => {
+test('a leader that steps down cancels its pending snapshot requests', () => {
   const bench = new Bench({ base: position(1, 5), term: 1 }).lead(2)
   const { term: inTerm } = bench.raft
   const refusal = { from: id(3), term: inTerm, index: at(5), conflict: position(0, 0), isRepairing: false }
   bench.raft.step({ kind: 'appendReply', to: id(1), ...refusal })
   assert(bench.raft.hasReady())
-  const heir = { from: id(2), to: id(1), term: term(inTerm + 1) }
-  bench.raft.step({ kind: 'heartbeat', ...heir, commit: at(0), round: 0 })
+  const successor = { from: id(2), to: id(1), term: term(inTerm + 1) }
+  bench.raft.step({ kind: 'heartbeat', ...successor, commit: at(0), round: 0 })
   assert.deepEqual(bench.take().snapshotsToSend, [])
 })
 
-test('an acknowledgement that has not left is not sent once a later term has replaced what it speaks of', () => {
+test('an unsent acknowledgement is dropped when a later term replaces its entries', () => {
   const bench = new Bench({ entries: logOf(1, 1), term: 2 })
   const later = { to: id(1), entries: [entry(3, 3)], previous: position(1, 2), commit: at(0) }
   const earlier = { ...later, entries: [entry(3, 2), entry(4, 2), entry(5, 2)] }
@@ -81,7 +81,7 @@ test('an acknowledgement that has not left is not sent once a later term has rep
   )
 })
 
-// It knows of term 2 only; it may have voted in later ones.
+// The replica remembers only term 2, and may have voted in later terms.
 const LOST = { entries: logOf(1, 2), term: 2, mayVoteFrom: at(2), isVoteLost: true }
 
 function requests(bench: Bench): { to: number; number: number }[] {
@@ -89,38 +89,38 @@ function requests(bench: Bench): { to: number; number: number }[] {
   return find(bench.work(), 'termRequest').map(({ to, number }) => ({ to, number }))
 }
 
-function tell(bench: Bench, from: number, inTerm: number, isSure = true): void {
+function reportTerm(bench: Bench, from: number, inTerm: number, isSure = true): void {
   const number = requests(bench)[0]?.number ?? 0
   bench.step('termReply', { from: id(from), term: term(inTerm), number, isSure })
 }
 
-test('a replica whose vote may be lost waits for every other voter, and a majority is not enough', () => {
+test('a replica that may have lost its vote waits for the term of every other voter, not just a majority', () => {
   const bench = new Bench({ ...LOST, membership: members(1, 2, 3, 4) })
   assert.deepEqual(
     requests(bench).map(({ to }) => to),
     [2, 3, 4],
   )
   bench.append(2, 2, position(2, 2), [], 2)
-  tell(bench, 2, 2)
-  tell(bench, 3, 2)
+  reportTerm(bench, 2, 2)
+  reportTerm(bench, 3, 2)
   assert.deepEqual(bench.raft.status().repair, {
     goal: 2,
     isGoalKnown: true,
     waitsFor: [4],
     damagedPeers: [],
   })
-  tell(bench, 4, 2, false)
+  reportTerm(bench, 4, 2, false)
   assert.deepEqual(bench.raft.status().repair?.damagedPeers, [4])
-  tell(bench, 4, 2)
+  reportTerm(bench, 4, 2)
   assert.equal(bench.raft.status().repair, null)
   assert.deepEqual(requests(bench), [])
 })
 
-test('the vote of the term in which a repair ends is given away, also after a restart', () => {
+test('a repaired replica grants no vote in the term in which the repair ended, even after a restart', () => {
   const bench = new Bench(LOST)
   bench.append(2, 2, position(2, 2), [], 2)
-  tell(bench, 2, 2)
-  tell(bench, 3, 2)
+  reportTerm(bench, 2, 2)
+  reportTerm(bench, 3, 2)
   const { vote } = bench.raft.status()
   assert.equal(vote, 1)
   const ask = { from: id(3), lastLog: position(9, 9), isTransfer: true }
@@ -130,11 +130,11 @@ test('the vote of the term in which a repair ends is given away, also after a re
   assert.deepEqual(find(again.step('vote', { ...ask, term: term(3) }), 'voteReply')[0]?.granted, true)
 })
 
-test('what the leader of an earlier term showed does not end the repair in a later one', () => {
+test('a repair goal from the leader of an earlier term does not end the repair in a later term', () => {
   const bench = new Bench(LOST)
   bench.append(2, 2, position(2, 2), [], 2)
-  tell(bench, 2, 2)
-  tell(bench, 3, 5)
+  reportTerm(bench, 2, 2)
+  reportTerm(bench, 3, 5)
   assert.deepEqual(bench.raft.status().repair, {
     goal: 2,
     isGoalKnown: false,
@@ -146,7 +146,7 @@ test('what the leader of an earlier term showed does not end the repair in a lat
   assert.equal(bench.raft.commit, 3)
 })
 
-test('an answer to an earlier incarnation, and one of an earlier term, count for what they are', () => {
+test('a term reply to an earlier incarnation is ignored, and one with an earlier term counts', () => {
   const bench = new Bench({ ...LOST, term: 7, entries: logOf(1, 2) })
   const [first] = requests(bench)
   assert(first !== undefined)
@@ -157,7 +157,7 @@ test('an answer to an earlier incarnation, and one of an earlier term, count for
   assert.deepEqual(bench.raft.status().repair?.waitsFor, [3])
 })
 
-test('who lost its own vote says that it can not vouch for its term, and a question moves nobody', () => {
+test('a replica that lost its vote reports its term as unsure, and a term request does not change the term', () => {
   const question = { from: id(2), term: term(9), number: 4 }
   const whole = new Bench({ entries: logOf(1), term: 2 })
   assert.deepEqual(find(whole.step('termRequest', question), 'termReply')[0]?.isSure, true)
@@ -166,7 +166,7 @@ test('who lost its own vote says that it can not vouch for its term, and a quest
   assert.deepEqual(find(lost.step('termRequest', question), 'termReply')[0]?.isSure, false)
 })
 
-test('what a peer acknowledged counts no more when its process is another one, until that has spoken', () => {
+test('acknowledgements from before a peer restarted do not count until the peer replies again', () => {
   const bench = new Bench({ entries: logOf(1, 1), term: 1 }).lead(2)
   bench.raft.propose(Buffer.from('x'))
   const write = bench.take()
@@ -175,10 +175,10 @@ test('what a peer acknowledged counts no more when its process is another one, u
   bench.raft.step({ kind: 'appendReply', from: id(2), to: id(1), term: inTerm, ...holds })
   bench.raft.peerRestarted(id(2))
   bench.persist(write)
-  assert.equal(bench.raft.commit, 3, 'only what was counted before')
+  assert.equal(bench.raft.commit, 3, 'the commit index does not advance')
   assert(
     find(bench.work(), 'append').some(({ to }) => to === 2),
-    'it is asked at once',
+    'the peer is probed immediately',
   )
   bench.acknowledge(2, 4)
   assert.equal(bench.raft.commit, 4)

@@ -1,12 +1,12 @@
 /**
- * Linearizable reads without writing to the log (thesis §6.4).
+ * Linearizable reads that do not write to the log (thesis §6.4).
  *
- * A read may see the state at the commit index of the moment it was asked, provided that this
- * replica still led at some moment AFTER: proved by a round of heartbeats that began after the
- * read was asked and that a quorum answered. A new leader's commit index may be behind until it
- * has committed an entry of its own term; reads asked before then wait for that first.
+ * A read may be served at the commit index from when it was requested, provided that this replica was still
+ * leader at some later moment. A heartbeat round that starts after the request and is answered by a quorum
+ * proves that. A new leader's commit index may be stale until it commits an entry of its own term, so earlier
+ * reads wait for that first.
  *
- * Rounds are numbered within a term, so late and doubled answers prove nothing new.
+ * Rounds are numbered within a term, so delayed and duplicate replies have no effect.
  */
 import assert from 'node:assert/strict'
 import type { LogIndex } from '../base/log-entry.ts'
@@ -16,16 +16,16 @@ import type { ReadIndex, ReadIndexReply } from './message.ts'
 import { isSoleVoter, quorumValue } from './quorum.ts'
 import type { Read } from './read-queue.ts'
 
-/** False when no leader is known, or too many reads wait already. */
+/** Returns false if no leader is known or too many reads are waiting. */
 export function askRead(core: Core, context: number): boolean {
   assert(Number.isSafeInteger(context), `not a read context: ${context}`)
-  if (core.role === 'leader') return askLeader(core, { from: core.id, context })
+  if (core.role === 'leader') return queueOnLeader(core, { from: core.id, context })
   if (core.leader === null || core.forwardedReads.isFull) return false
   core.forwardedReads.push(context)
   return true
 }
 
-/** Null: the others have to be asked, or an entry of this term has to be committed first. */
+/** Null unless this replica is the leader and sole voter, and has committed an entry of this term. */
 export function soleReadIndex(core: Core): LogIndex | null {
   const isGranted =
     core.role === 'leader' && isSoleVoter(core.memberships.current, core.id) && hasCommittedInTerm(core)
@@ -33,8 +33,8 @@ export function soleReadIndex(core: Core): LogIndex | null {
 }
 
 export function handleReadIndex(core: Core, message: ReadIndex): void {
-  // Not leading, or too busy: the follower gives up after its own timeout, and its callers ask again.
-  if (core.role === 'leader') askLeader(core, { from: message.from, context: message.batch })
+  // A non-leader or a full queue drops the request. The follower times out, and its callers retry.
+  if (core.role === 'leader') queueOnLeader(core, { from: message.from, context: message.batch })
 }
 
 export function handleReadIndexReply(core: Core, message: ReadIndexReply): void {
@@ -43,9 +43,9 @@ export function handleReadIndexReply(core: Core, message: ReadIndexReply): void 
   }
 }
 
-/** The leader committed its first entry of this term: what waited for that can be asked now. */
+/** Starts the reads that were waiting for the leader to commit its first entry of this term. */
 export function askEarlyReads(core: Core): void {
-  for (const read of core.readQueue.takeEarly()) askNow(core, read)
+  for (const read of core.readQueue.takeEarly()) startRead(core, read)
 }
 
 /** Grants every read whose round a quorum has answered. */
@@ -55,7 +55,7 @@ export function releaseReads(core: Core): void {
   for (const read of core.readQueue.takeAnswered(round)) grant(core, read, read.index)
 }
 
-/** Follower: sends the reads of this turn as one batch. */
+/** On a follower, forwards all unsent reads to the leader as one batch. */
 export function forwardReads(core: Core): void {
   if (!core.forwardedReads.hasUnsent) return
   assert(core.leader !== null && core.leader !== core.id)
@@ -67,7 +67,7 @@ export function expireForwardedReads(core: Core): void {
   for (const context of core.forwardedReads.tick()) core.droppedReads.push(context)
 }
 
-/** The leader that these reads relied on is gone; a peer's batches are that peer's to drop. */
+/** Drops all waiting reads after a leader change. Followers drop their own forwarded batches. */
 export function dropReads(core: Core): void {
   for (const read of core.readQueue.takeAll()) {
     if (read.from === core.id) core.droppedReads.push(read.context)
@@ -79,14 +79,14 @@ export function hasCommittedInTerm(core: Core): boolean {
   return core.log.termAt(core.commit) === core.term
 }
 
-function askLeader(core: Core, read: Read): boolean {
+function queueOnLeader(core: Core, read: Read): boolean {
   if (core.readQueue.isFull) return false
-  if (hasCommittedInTerm(core)) askNow(core, read)
+  if (hasCommittedInTerm(core)) startRead(core, read)
   else core.readQueue.pushEarly(read)
   return true
 }
 
-function askNow(core: Core, read: Read): void {
+function startRead(core: Core, read: Read): void {
   assert(core.role === 'leader' && hasCommittedInTerm(core))
   if (isSoleVoter(core.memberships.current, core.id)) {
     grant(core, read, core.commit)

@@ -27,7 +27,7 @@ test('reads are released by their round, in order', () => {
   assert(queue.isIdle)
 })
 
-test('early reads are asked again, or dropped with the rest', () => {
+test('early reads are taken once, or dropped with the rest', () => {
   const queue = new ReadQueue()
   queue.pushEarly({ from, context: 1 })
   assert.equal(queue.takeEarly().length, 1)
@@ -39,7 +39,7 @@ test('early reads are asked again, or dropped with the rest', () => {
   )
 })
 
-test('a batch is answered once; an unknown one never', () => {
+test('a batch is answered once, and an unknown batch is ignored', () => {
   const reads = new ForwardedReads(100)
   reads.push(1)
   reads.push(2)
@@ -50,7 +50,7 @@ test('a batch is answered once; an unknown one never', () => {
   assert.deepEqual(reads.takeBatch(batch), [])
 })
 
-test('a batch without an answer is given up, and all are when the leader goes', () => {
+test('an unanswered batch times out, and all batches are dropped when the leader changes', () => {
   const reads = new ForwardedReads(0)
   reads.push(1)
   reads.send(2)

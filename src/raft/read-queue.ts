@@ -1,24 +1,26 @@
 /**
- * Linearizable reads that wait: on the leader for a round of heartbeats, on a follower for the
- * leader's answer (thesis §6.4). Both queues are bounded; what does not fit is refused.
+ * Queues of waiting linearizable reads: on the leader for a heartbeat round, and on a follower for the
+ * leader's reply (thesis §6.4). Both are bounded and reject reads when full.
  */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../base/ids.ts'
 import type { LogIndex } from '../base/log-entry.ts'
 
-/** Reads waiting on one leader, its own and its followers' batches. */
+/** The most reads waiting on one leader, counting each follower batch as one. */
 export const WAITING_READS_MAX = 65_536
-/** Batches a follower has sent and not seen answered. */
+/** The most unanswered batches on a follower. */
 export const FORWARDED_BATCHES_MAX = 1024
-/** Reads in one batch. */
+/** The most reads in one batch. */
 export const BATCH_READS_MAX = 65_536
 
 export type Read = { readonly from: ReplicaId; readonly context: number }
 type WaitingRead = Read & { readonly index: LogIndex; readonly round: number }
 
-/** On the leader. `context` is a caller's own number, or a follower's batch. */
+/** The leader's queue. `context` is a local caller's ID or a follower's batch number. */
 export class ReadQueue {
-  /** Asked before this leader had committed an entry of its term: its commit index may be stale. */
+  /**
+   * Reads requested before this leader committed an entry of its term, when its commit index may be stale.
+   */
   #early: Read[] = []
   #waiting: WaitingRead[] = []
 
@@ -44,7 +46,10 @@ export class ReadQueue {
   /** `index` may be read once round `round`, which has not begun yet, is answered by a quorum. */
   push(read: Read, index: LogIndex, round: number): void {
     const last = this.#waiting[this.#waiting.length - 1]
-    assert(last === undefined || (last.round <= round && last.index <= index), 'reads are asked in order')
+    assert(
+      last === undefined || (last.round <= round && last.index <= index),
+      'reads must be queued in order',
+    )
     this.#waiting.push({ from: read.from, context: read.context, index, round })
   }
 
@@ -55,7 +60,7 @@ export class ReadQueue {
     return count === 0 ? [] : this.#waiting.splice(0, count)
   }
 
-  /** Empties the queue: the leadership it relied on is gone. */
+  /** Empties the queue when leadership is lost. */
   takeAll(): readonly Read[] {
     const taken = [...this.#early, ...this.#waiting]
     this.#early = []
@@ -66,16 +71,16 @@ export class ReadQueue {
 
 type Batch = { readonly contexts: readonly number[]; ticksLeft: number }
 
-/** On a follower. */
+/** A follower's queue. */
 export class ForwardedReads {
   #unsent: number[] = []
-  /** By batch number; a Map keeps the order of sending. */
+  /** Keyed by batch number, in the order sent. */
   readonly #sent = new Map<number, Batch>()
   #lastBatch: number
 
   /**
-   * `firstBatch` must differ from one incarnation to the next: an answer to a batch of before a crash
-   * would otherwise be taken for the answer to one of after it, and be older than what it reads.
+   * `firstBatch` must differ between incarnations. Otherwise a reply to a batch from before a crash could be
+   * matched to a later batch, and grant a stale read.
    */
   constructor(firstBatch: number) {
     assert(Number.isSafeInteger(firstBatch) && firstBatch >= 0)
@@ -95,7 +100,7 @@ export class ForwardedReads {
     this.#unsent.push(context)
   }
 
-  /** All unsent reads become one batch, which is given up after `ticks` without an answer. */
+  /** Groups all unsent reads into one batch, which times out after `ticks` without a reply. */
   send(ticks: number): number {
     assert(this.hasUnsent)
     this.#lastBatch++
@@ -104,7 +109,7 @@ export class ForwardedReads {
     return this.#lastBatch
   }
 
-  /** The reads of a batch; none when it is not waited for any more. */
+  /** Removes and returns the reads of a batch; empty if the batch is no longer pending. */
   takeBatch(batch: number): readonly number[] {
     const found = this.#sent.get(batch)
     if (found === undefined) return []
@@ -112,7 +117,7 @@ export class ForwardedReads {
     return found.contexts
   }
 
-  /** The reads whose answer is overdue. */
+  /** Returns the reads that timed out. */
   tick(): readonly number[] {
     if (this.#sent.size === 0) return []
     const overdue: number[] = []

@@ -1,4 +1,4 @@
-/** Hands work to the host and takes note of its fate; the order of things is in raft.ts. */
+/** Builds each Ready for the host and records the completion of its work. raft.ts describes the protocol. */
 import assert from 'node:assert/strict'
 import type { Entry, HardState, LogIndex } from '../base/log-entry.ts'
 import type { Core } from './core.ts'
@@ -62,7 +62,7 @@ export function takeReady(core: Core): Ready {
 
 export function written(core: Core): WrittenState | null {
   const { log, durability, installing } = core
-  // The engine must have the snapshot; the log need not, or one that is damaged could never be written again.
+  // Wait for the engine to have the snapshot, but not the WAL, or a corrupt WAL could never be rewritten.
   if (core.snapshot !== null || (installing !== null && core.applied < installing.index)) return null
   const first = (log.base.index + 1) as LogIndex
   const last = durability.handedOutIndex
@@ -74,7 +74,7 @@ export function written(core: Core): WrittenState | null {
   }
 }
 
-/** Everything that Readys up to `number` asked to write is durable. */
+/** Records that the writes of all Readys up to `number` are durable. */
 export function persisted(core: Core, number: number): void {
   if (!(number >= 1 && number <= core.readyNumber)) assert.fail(`Ready ${number} was never taken`)
   core.durability.persisted(number)
@@ -93,9 +93,12 @@ export function applied(core: Core, index: LogIndex): void {
   if (index > core.applied) core.applied = index
 }
 
-/** Where the log may be cut at or below `upTo`, leaving `keepBytes` for slow followers; null: nowhere. */
+/**
+ * The compaction point at or below `upTo` that leaves `keepBytes` for slow followers, or null if there is
+ * none.
+ */
 export function compactionPoint(core: Core, upTo: LogIndex, keepBytes: number): SnapshotPosition | null {
-  const limit = cuttableTo(core, upTo)
+  const limit = compactableTo(core, upTo)
   if (limit <= core.log.base.index) return null
   const index = core.log.lastLeavingBytes(limit, keepBytes)
   const term = core.log.termAt(index)
@@ -104,13 +107,13 @@ export function compactionPoint(core: Core, upTo: LogIndex, keepBytes: number): 
   return { position: { term, index }, membership: core.memberships.at(index) }
 }
 
-/** Never beyond what is applied, committed and durable here. */
-function cuttableTo(core: Core, index: LogIndex): LogIndex {
+/** Limits `index` to entries that are applied, committed and locally durable. */
+function compactableTo(core: Core, index: LogIndex): LogIndex {
   return Math.min(index, core.applied, core.commit, core.durability.persistedIndex) as LogIndex
 }
 
 export function compact(core: Core, index: LogIndex): void {
-  const upTo = cuttableTo(core, index)
+  const upTo = compactableTo(core, index)
   if (upTo <= core.log.base.index) return
   core.memberships.compact(upTo)
   core.log.compactTo(upTo)
@@ -137,8 +140,8 @@ function takeEntries(core: Core): readonly Entry[] {
 }
 
 /**
- * A commit index alone is not worth a write to disk: it rides along with the next write. What is
- * written never exceeds what is durable, so a log that is found shorter has lost entries.
+ * A new commit index alone does not justify a disk write, so it is included in the next one. The stored
+ * commit index never exceeds the durable log, so a shorter log at recovery has lost entries.
  */
 function takeHardState(core: Core, isWriting: boolean): HardState | null {
   const commit = Math.min(core.commit, core.durability.persistedIndex) as LogIndex
@@ -163,9 +166,9 @@ function takeCommitted(core: Core): readonly Entry[] {
 }
 
 /**
- * Only what is durable HERE is applied, although a majority would do: otherwise the engine could
- * remember entries that the log forgot in a crash, and a restart would find a state machine ahead
- * of its own log. It costs latency only where this disk is slower than a majority of the others.
+ * Only locally durable entries are applied, although a majority would suffice. Otherwise the engine could
+ * keep entries that the log lost in a crash, and the state machine would restart ahead of its own log. This
+ * adds latency only if the local disk is slower than those of a majority.
  */
 function lastToApply(core: Core): number {
   return Math.min(core.commit, core.durability.persistedIndex)

@@ -1,17 +1,18 @@
 /**
- * How a replica whose disk lost part of the log becomes a full member again (docs/internals/design/0005-lost-votes.md).
+ * Restores a replica that lost part of its log to full membership (docs/internals/design/0005-lost-votes.md).
  *
- * While `mayVoteFrom` is not null it votes for nobody and counts for no quorum. Two things end that:
+ * While `mayVoteFrom` is non-null, the replica does not vote and counts towards no quorum. The repair ends
+ * when both of these hold:
  *
- * - Its log reaches, durably, everything that it ever acknowledged. Storage can't tell how far that was
- *   where the end is gone; a leader can.
- * - If the newest term and vote may be lost as well (`lostVote`): every voter that it may have voted for
- *   has told its term. A candidate's term is durable before its first request leaves, so none of the votes
- *   that were forgotten is for a later term than the highest of the answers. In that term the vote then
- *   counts as given; and in an earlier one it neither votes nor acknowledges, as nobody does.
+ * - Its durable log covers every entry that it ever acknowledged. If the end of the log is lost, storage
+ *   cannot tell how far that is, but a leader can.
+ * - If the latest term and vote may also be lost (`lostVote`), every voter that it may have voted for has
+ *   reported its term. A candidate's term is durable before it sends its first request, so no lost vote is
+ *   for a term above the highest reported one. The replica treats its vote in that term as already cast, and
+ *   like any replica it neither votes nor acknowledges in earlier terms.
  *
- * A majority of answers is not enough: the candidate with the forgotten vote may be the one that was not
- * asked. Whoever can't answer, because its own vote is lost, says so, and the operator is told.
+ * A majority of replies is not enough, because the candidate that received the lost vote may be outside it. A
+ * voter that lost its own vote replies that it is unsure, which is reported to the operator.
  */
 import type { ReplicaId } from '../base/ids.ts'
 import type { LogIndex } from '../base/log-entry.ts'
@@ -21,9 +22,9 @@ import type { TermReply, TermRequest } from './message.ts'
 import type { RepairStatus } from './raft.ts'
 
 /**
- * What the leader of this term has committed, once that includes an entry of the term itself: everything
- * committed before is in its log, and what this replica had acknowledged beyond counts for nobody any more,
- * since the leader was told of its damage before it sent this (`peerRestarted`).
+ * Takes the leader's commit index as the repair goal, once it covers an entry of the current term. All
+ * entries committed earlier are then in the leader's log. Any later acknowledgements from this replica no
+ * longer count, because the leader learned of the corruption (`peerRestarted`) before it sent this message.
  */
 export function learnRepairGoal(core: Core, leaderCommit: LogIndex): void {
   if (core.mayVoteFrom === null || core.log.termAt(leaderCommit) !== core.term) return
@@ -32,8 +33,8 @@ export function learnRepairGoal(core: Core, leaderCommit: LogIndex): void {
 }
 
 /**
- * A term was moved to. Who led an earlier one may have been replaced by the vote that is lost, and the log that
- * it showed may have been replaced with it.
+ * Called when the term advances. The lost vote may have replaced the earlier leader, and with it the log that
+ * set the repair goal.
  */
 export function forgetRepairGoal(core: Core): void {
   if (core.lostVote !== null) core.isRepairGoalKnown = false
@@ -44,7 +45,8 @@ export function endRepair(core: Core): void {
   if (core.durability.persistedIndex < core.mayVoteFrom) return
   if (core.lostVote !== null) {
     if (votersToHear(core, core.lostVote).length > 0) return
-    // The vote of this term may be given away already. One for itself is for nobody: it campaigns in later terms.
+    // This term's vote may already have been cast. Recording a vote for itself blocks another and elects no
+    // leader, because this replica only campaigns in later terms.
     core.vote ??= core.id
     core.lostVote = null
   }
@@ -65,7 +67,7 @@ export function handleTermRequest(core: Core, message: TermRequest): void {
   send(core, { kind: 'termReply', ...reply, isSure: core.lostVote === null })
 }
 
-/** Whatever its term: a later one was followed before this is called. */
+/** Accepts replies of any term. `step` has already advanced to a later one. */
 export function handleTermReply(core: Core, message: TermReply): void {
   const { lostVote } = core
   if (lostVote === null || message.number !== lostVote.number) return
@@ -85,9 +87,9 @@ export function describeRepair(core: Core): RepairStatus | null {
 }
 
 /**
- * Who may have asked for a vote that is lost and could still win with it: voters of the membership in force
- * at the commit index, and of every later one. One that only earlier memberships knew lacks a committed
- * entry, and wins no election any more.
+ * The unheard replicas that may have received the lost vote and could still win with it: the voters of the
+ * membership in force at the commit index and of every later one. A voter of only earlier memberships lacks a
+ * committed entry, and cannot win an election.
  */
 function votersToHear(core: Core, { heard }: LostVote): ReplicaId[] {
   return core.memberships.votersFrom(core.commit).filter((id) => id !== core.id && !heard.has(id))

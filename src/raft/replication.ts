@@ -1,10 +1,10 @@
 /**
- * The leader's side of replication: appends entries, sends them, and decides what is committed
- * (Raft §5.3, §5.4).
+ * The leader's side of replication: appends entries, sends them, and advances the commit index (Raft §5.3,
+ * §5.4).
  *
- * Sending is lazy: proposals and acknowledgements only mark that a flush is due, and one flush per
- * Ready sends each peer everything that is new in as few messages as the limits allow. The
- * leader's own disk write of the same entries runs alongside.
+ * Sending is lazy. Proposals and acknowledgements only request a flush, and one flush per Ready sends each
+ * peer all new entries in as few messages as the limits allow. The leader writes the same entries to its own
+ * disk in parallel.
  */
 import assert from 'node:assert/strict'
 import type { Entry, LogIndex, LogPosition } from '../base/log-entry.ts'
@@ -25,14 +25,17 @@ const NO_PAYLOAD = new Uint8Array(0)
 /** Every heartbeat reply repeats a probe, so a larger entry waits until an empty probe has been accepted. */
 const PROBE_BYTES_MAX = 2 * 1024 * 1024
 
-/** First acts of a new leader: nothing is known of the peers, and an entry of its own term must commit first (§8). */
+/**
+ * Initializes a new leader. Its peers' progress is unknown, and it must first commit an entry of its own term
+ * (§8).
+ */
 export function startLeading(core: Core): void {
   assert(core.role === 'leader' && core.peers.length === 0)
   core.round = 0
   core.electionElapsed = 0
   core.heartbeatElapsed = 0
   core.isMembershipSettled = false
-  admitPeers(core)
+  addPeers(core)
   appendOwn(core, EntryKind.empty, NO_PAYLOAD)
 }
 
@@ -43,17 +46,17 @@ export function appendOwn(core: Core, kind: EntryKind, payload: Uint8Array): Log
   appendEntry(core, { index: position.index, term: position.term, kind, payload })
   if (kind === EntryKind.membership) {
     core.isMembershipSettled = false
-    admitPeers(core)
+    addPeers(core)
   }
   core.flushNeeded = true
   return position
 }
 
 /**
- * Members that are new get a place; members that are gone keep theirs until the change is
- * committed (`dismissPeers`), so that they learn that they were removed and fall silent.
+ * Starts tracking new members. Removed members are tracked until the change commits (`removePeers`), so that
+ * they learn of their removal and stop campaigning.
  */
-function admitPeers(core: Core): void {
+function addPeers(core: Core): void {
   const { maxInflightMessages, maxInflightBytes } = core.options
   const next = (core.log.lastIndex + 1) as LogIndex
   for (const id of allMembers(core.memberships.current)) {
@@ -67,12 +70,12 @@ function sortPeers(core: Core): void {
   core.peers = [...core.peerById.values()].sort((left, right) => left.id - right.id)
 }
 
-function dismissPeers(core: Core): void {
+function removePeers(core: Core): void {
   const members = allMembers(core.memberships.current)
   let changed = false
   for (const peer of core.peers) {
     if (members.includes(peer.id)) continue
-    // Its last message: that the change which removed it is committed.
+    // A final append tells the peer that its removal is committed.
     if (!peer.isBlocked) sendAppend(core, peer, true)
     core.peerById.delete(peer.id)
     changed = true
@@ -80,7 +83,7 @@ function dismissPeers(core: Core): void {
   if (changed) sortPeers(core)
 }
 
-/** Sends every peer what it may be sent now. */
+/** Sends each peer as many appends as flow control allows. */
 export function flushAppends(core: Core): void {
   assert(core.role === 'leader')
   if (core.roundNeeded) {
@@ -92,25 +95,25 @@ export function flushAppends(core: Core): void {
   if (!core.flushNeeded) return
   core.flushNeeded = false
   for (const peer of core.peers) {
-    // Ends: each message moves `next` forward, fills the in-flight window, or blocks the peer.
+    // This terminates: each message advances `next`, fills the in-flight window, or blocks the peer.
     let isMore = true
     while (isMore) isMore = sendAppend(core, peer, false)
   }
 }
 
-/** One append to `peer`; false when nothing was sent, or nothing is left to send. */
+/** Sends one append to `peer`. Returns false if nothing was sent or nothing remains to send. */
 function sendAppend(core: Core, peer: Progress, isForced: boolean): boolean {
   if (peer.isBlocked) return false
   const { log } = core
   const previousIndex = (peer.next - 1) as LogIndex
   const previousTerm = log.termAt(previousIndex)
   if (previousTerm === null) {
-    askForSnapshot(core, peer)
+    requestSnapshot(core, peer)
     return false
   }
   const last = lastToSend(core, peer)
-  const isNews = last >= peer.next || peer.sentCommit < core.commit || peer.isDue || isForced
-  if (!isNews) return false
+  const isNeeded = last >= peer.next || peer.sentCommit < core.commit || peer.isDue || isForced
+  if (!isNeeded) return false
   const entries = last >= peer.next ? log.slice(peer.next, last) : NO_ENTRIES
   const bytes = entries === NO_ENTRIES ? 0 : log.bytesBetween(previousIndex, last)
   send(core, {
@@ -127,7 +130,7 @@ function sendAppend(core: Core, peer: Progress, isForced: boolean): boolean {
   return last < log.lastIndex
 }
 
-/** The last entry that the limits let travel now; `next - 1` when none. */
+/** The last index that the limits allow sending now, or `next - 1` if there is none. */
 function lastToSend(core: Core, peer: Progress): LogIndex {
   const { log, options } = core
   const none = (peer.next - 1) as LogIndex
@@ -139,8 +142,8 @@ function lastToSend(core: Core, peer: Progress): LogIndex {
   return peer.inflights.hasRoomFor(bytes) ? last : none
 }
 
-/** Only a peer that shows signs of life: a snapshot is too dear to send into the void. */
-function askForSnapshot(core: Core, peer: Progress): void {
+/** Snapshots are expensive, so only recently active peers get one. */
+function requestSnapshot(core: Core, peer: Progress): void {
   if (!peer.isRecentlyActive) return
   peer.toSnapshot()
   core.snapshotsToSend.push({ to: peer.id, minIndex: core.log.base.index })
@@ -154,7 +157,7 @@ export function broadcastHeartbeat(core: Core): void {
       from: core.id,
       to: peer.id,
       term: core.term,
-      // Never beyond what the peer is known to hold: a heartbeat proves nothing about its log.
+      // Limit this to the peer's match index, because a heartbeat does not check that the logs match.
       commit: Math.min(peer.match, core.commit) as LogIndex,
       round: core.round,
     })
@@ -162,8 +165,8 @@ export function broadcastHeartbeat(core: Core): void {
 }
 
 /**
- * Commits what a quorum holds durably. Only entries of the present term are committed by counting
- * (§5.4.2); earlier ones follow, because the log matches.
+ * Commits what a quorum holds durably. Only entries of the current term are committed by counting (§5.4.2);
+ * earlier ones follow, because the log matches.
  */
 export function advanceCommit(core: Core): void {
   assert(core.role === 'leader')
@@ -176,26 +179,28 @@ export function advanceCommit(core: Core): void {
   followUpMembership(core)
 }
 
-/** A membership that is committed is followed up: a joint one is left, one without this leader ends its term. */
+/**
+ * Acts on a committed membership: leaves a joint configuration, and steps down if this leader was removed.
+ */
 export function followUpMembership(core: Core): void {
   assert(core.role === 'leader')
   if (core.isMembershipSettled) return
   const { current, currentIndex } = core.memberships
   if (currentIndex > core.commit || !hasCommittedInTerm(core)) return
   if (isJoint(current)) {
-    // While leadership is handed over the log stands still, or the successor would never be up to date.
+    // Append nothing during a leadership transfer, or the target might never catch up.
     if (core.transferTo !== null) return
     appendOwn(core, EntryKind.membership, encodeMembership(leaveJoint(current)))
     advanceCommit(core)
     return
   }
   core.isMembershipSettled = true
-  dismissPeers(core)
+  removePeers(core)
   releaseReads(core)
   if (!current.voters.includes(core.id)) stepDownRemoved(core)
 }
 
-/** Tells everybody what is committed, names the best successor, and stops leading. */
+/** Sends the commit index to all peers, asks an up-to-date voter to campaign, and steps down. */
 function stepDownRemoved(core: Core): void {
   flushAppends(core)
   const successor = core.peers.find(

@@ -1,4 +1,4 @@
-/** Changes of role other than winning (election.ts): what is forgotten and what is kept. */
+/** Role transitions and the state that each resets. Becoming leader is in election.ts. */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../base/ids.ts'
 import type { Term } from '../base/log-entry.ts'
@@ -7,7 +7,7 @@ import { isPromotable, resetElectionTimer } from './core.ts'
 import { dropReads } from './read-index.ts'
 import { forgetRepairGoal } from './repair.ts'
 
-/** Follows `leader` (null: not known yet) in `term`. A vote given in the current term is kept. */
+/** Follows `leader` (null if unknown) in `term`. A vote cast in the current term is kept. */
 export function becomeFollower(core: Core, term: Term, leader: ReplicaId | null): void {
   assert(term >= core.term, `term ${term} after ${core.term}`)
   if (term > core.term) {
@@ -15,7 +15,8 @@ export function becomeFollower(core: Core, term: Term, leader: ReplicaId | null)
     core.vote = null
     core.heldPreVote = null
     forgetRepairGoal(core)
-    // Promises of an earlier term that have not left: what they speak of may be replaced before it is written.
+    // Drop unsent replies of the earlier term: the entries they acknowledge may be replaced before being
+    // written.
     if (core.messagesAfterPersist.length > 0) core.messagesAfterPersist = []
   }
   leaveRole(core, leader)
@@ -24,7 +25,7 @@ export function becomeFollower(core: Core, term: Term, leader: ReplicaId | null)
   resetElectionTimer(core)
 }
 
-/** Neither term nor vote change: a pre-vote disturbs nobody. */
+/** Changes neither term nor vote, so a pre-vote does not disrupt the group. */
 export function becomePreCandidate(core: Core): void {
   assert(core.role !== 'leader' && isPromotable(core))
   leaveRole(core, null)
@@ -41,7 +42,7 @@ export function becomeCandidate(core: Core): void {
   core.hintedCampaignIn = null
 }
 
-/** Ends what belongs to the present role and leader. */
+/** Resets the state that belongs to the current role and leader. */
 export function leaveRole(core: Core, leader: ReplicaId | null): void {
   if (core.role === 'leader' || core.leader !== leader) dropReads(core)
   core.leader = leader
@@ -50,7 +51,7 @@ export function leaveRole(core: Core, leader: ReplicaId | null): void {
   core.heartbeatElapsed = 0
   core.flushNeeded = false
   core.roundNeeded = false
-  // Their streams would speak for a leadership that is over.
+  // These snapshots would be sent on behalf of a leadership that has ended.
   if (core.snapshotsToSend.length > 0) core.snapshotsToSend = []
   if (core.peers.length > 0) {
     core.peers = []

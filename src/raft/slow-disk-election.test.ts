@@ -1,6 +1,6 @@
 /**
- * Elections where a sync takes longer than an election timeout: a vote counts only when it is durable,
- * so whoever campaigns again before that never wins.
+ * Elections in which a sync takes longer than an election timeout. A vote counts only once it is durable, so
+ * a candidate that restarts its campaign sooner never wins.
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -15,7 +15,7 @@ import { EMPTY_MEMBERSHIP } from './membership.ts'
 const ELECTION_TICKS = 10
 const IDS = [1, 2, 3].map(makeReplicaId)
 
-/** Every sync takes the time of its disk, and covers what was written before it began. */
+/** Each sync takes its disk's fixed time, and covers the writes issued before it began. */
 class SlowGroup {
   readonly #hosts: ReadonlyMap<ReplicaId, RaftHost>
   readonly #syncTicks = new Map<ReplicaId, number>()
@@ -54,14 +54,14 @@ class SlowGroup {
     this.#syncTicks.set(this.host(number).id, syncTicks)
   }
 
-  /** All that was written reaches the disks. */
+  /** Crashes every replica after its pending writes reach the disk. */
   crashAll(): void {
     for (const host of this.#running) host.crash(host.pendingWrites, 0)
     this.#syncs.clear()
     this.#packets = []
   }
 
-  /** True when `condition` held within so many ticks. */
+  /** Returns true if `condition` holds within `ticksMax` ticks. */
   run(ticksMax: number, condition: () => boolean): boolean {
     for (let ticks = 0; ticks < ticksMax && !condition(); ticks++) this.#tick()
     return condition()
@@ -104,7 +104,7 @@ for (const timeouts of [0.1, 1, 2, 5, 8]) {
   const syncTicks = timeouts * ELECTION_TICKS
   const ticksMax = 3 * ELECTION_TICKS + 6 * syncTicks
 
-  test(`two of three find a leader, and commit, when a sync takes ${timeouts} election timeouts`, () => {
+  test(`two of three replicas elect a leader and commit when a sync takes ${timeouts} election timeouts`, () => {
     for (let seed = 1; seed <= 100; seed++) {
       const group = new SlowGroup(seed)
       for (const number of [2, 3]) group.start(number, syncTicks)
@@ -115,7 +115,7 @@ for (const timeouts of [0.1, 1, 2, 5, 8]) {
     }
   })
 
-  test(`and repair the third, whose disk is quicker and whose log is damaged: ${timeouts}`, () => {
+  test(`two replicas whose syncs take ${timeouts} election timeouts repair a third with a faster disk and a corrupt log`, () => {
     for (let seed = 1; seed <= 50; seed++) {
       const group = new SlowGroup(seed)
       for (const number of [1, 2, 3]) group.start(number, 0)

@@ -1,4 +1,4 @@
-/** Takes one message: sorts it by term (Raft §5.1), then to its handler. */
+/** Processes one message: checks its term (Raft §5.1), then dispatches it to its handler. */
 import assert from 'node:assert/strict'
 import { unreachable } from '../base/unreachable.ts'
 import type { Core } from './core.ts'
@@ -26,11 +26,11 @@ export function step(core: Core, message: Message): void {
     return
   }
   if (message.term < core.term) {
-    answerLate(core, message)
+    answerStale(core, message)
     return
   }
-  // Stickiness comes before the term: a candidate that a live leader's follower ignores must not
-  // be able to depose that leader by its term either.
+  // Check stickiness before the term, so that a candidate that this follower ignores cannot depose the live
+  // leader through its higher term either.
   if (message.kind === 'vote' && !message.isTransfer && isSticky(core, message)) return
   if (message.term > core.term && !isPreVoteTerm(message)) {
     const isFromLeader = message.kind === 'append' || message.kind === 'heartbeat'
@@ -74,17 +74,17 @@ function isSticky(core: Core, message: Message): boolean {
   return isLeaderAlive(core) && message.term > core.term
 }
 
-/** The term of a campaign that may never be: nobody moves there for it. */
+/** The message carries the term of a campaign that may never start, so the receiver does not adopt it. */
 function isPreVoteTerm(message: Message): boolean {
   return message.kind === 'preVote' || (message.kind === 'preVoteReply' && message.granted)
 }
 
 /**
- * A sender of an earlier term learns the present one where that frees it: a leader that was
- * replaced (or that a replica stuck in a higher term can't follow) steps down, a candidate stops
- * asking, and a pre-candidate catches up. Everything else is too late to matter.
+ * Sends the current term to a stale sender that can act on it: a leader steps down (it was replaced, or this
+ * replica is stuck in a higher term), a candidate stops campaigning, and a pre-candidate catches up. Other
+ * stale messages are dropped, except term replies.
  */
-function answerLate(core: Core, message: Message): void {
+function answerStale(core: Core, message: Message): void {
   if (message.kind === 'append') {
     answerHeartbeat(core, { from: message.from })
   } else if (message.kind === 'heartbeat') {
