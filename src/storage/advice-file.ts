@@ -1,13 +1,13 @@
 /**
- * Small files in the root of the data directory that only give advice: written in place, because nothing depends on them. One that is
- * missing, torn or rotten says nothing.
+ * Small advisory files in the root of the data directory. Correctness never depends on them, so they are
+ * overwritten in place, and a missing, torn or corrupt one is ignored.
  */
 import { Buffer } from 'node:buffer'
 import type { Disk } from '../env/disk.ts'
 
 const BYTES_MAX = 1024 * 1024
 
-/** Null: there is none, or it makes no sense. */
+/** Returns null if the file is missing or is not valid JSON. */
 export async function readAdvice(disk: Disk, name: string): Promise<unknown> {
   if (!(await disk.exists(name))) return null
   const file = await disk.open(name, 'read')
@@ -18,7 +18,7 @@ export async function readAdvice(disk: Disk, name: string): Promise<unknown> {
   }
 }
 
-/** `value`: as JSON has it. */
+/** `value` must be serializable as JSON. */
 export async function writeAdvice(disk: Disk, name: string, value: unknown): Promise<void> {
   const isThere = await disk.exists(name)
   const file = await disk.open(name, isThere ? 'write' : 'create')

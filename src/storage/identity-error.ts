@@ -1,4 +1,6 @@
-/** How a data directory that can't be this node's says so. None of these heals by itself; all end the start. */
+/**
+ * Errors for a data directory that this node cannot use. All of them abort startup, and none is transient.
+ */
 
 import { type StorageError, storageError } from '../base/errors.ts'
 import type { NodeId } from '../base/ids.ts'

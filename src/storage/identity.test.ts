@@ -49,7 +49,10 @@ async function put(disk: Disk, name: string, bytes: Buffer = Buffer.from('x')): 
   await disk.syncDirectory('')
 }
 
-/** Runs `act` and cuts the power when it makes its call number `calls` + 1; null when it got so far. */
+/**
+ * Runs `act` and simulates a power loss at its disk call number `calls` + 1. Returns null if `act` did not
+ * finish.
+ */
 async function crashAfter<T>(sim: SimDisk, calls: number, act: () => Promise<T>): Promise<T | null> {
   let first: number | null = null
   sim.setFaults(({ number }) => {
@@ -67,7 +70,7 @@ async function crashAfter<T>(sim: SimDisk, calls: number, act: () => Promise<T>)
 
 async function rejection(promise: Promise<unknown>): Promise<StorageError> {
   const error = await promise.then(
-    () => assert.fail('it did not fail'),
+    () => assert.fail('expected a rejection'),
     (thrown: unknown) => thrown,
   )
   assert.ok(error instanceof StorageError, String(error))
@@ -78,7 +81,7 @@ async function rejection(promise: Promise<unknown>): Promise<StorageError> {
 
 const anyRequest = { nodeId: null, joins: false } as const
 
-test('the first start draws an identity, and every further start raises the incarnation', async () => {
+test('the first start generates an identity, and every later start increments the incarnation', async () => {
   const disk = makeSim().disk()
   const first = await openIdentity(disk, countingRandom(), anyRequest)
   assert.match(first.clusterId ?? '', /^[0-9a-f]{32}$/)
@@ -89,7 +92,7 @@ test('the first start draws an identity, and every further start raises the inca
   assert.deepEqual(await readIdentity(disk), second)
 })
 
-test('a node that joins has no cluster until it is told', async () => {
+test('a joining node has no cluster ID until one is assigned', async () => {
   const disk = makeSim().disk()
   const first = await openIdentity(disk, countingRandom(), { nodeId: N1, joins: true })
   const { directoryId } = first
@@ -115,7 +118,7 @@ test('a node that joins has no cluster until it is told', async () => {
   )
 })
 
-test('another node id, or joining with a cluster of its own, is refused and changes nothing', async () => {
+test('a different node ID, or joining from a bootstrapped directory, is rejected and changes nothing', async () => {
   const disk = makeSim().disk()
   const before = await openIdentity(disk, countingRandom(), { nodeId: N1, joins: false })
   const other = await rejection(
@@ -129,7 +132,7 @@ test('another node id, or joining with a cluster of its own, is refused and chan
   assert.deepEqual(await readIdentity(disk), before)
 })
 
-test('a directory with data and without identity never gets a new one', async () => {
+test('a non-empty directory without an identity file never gets a new identity', async () => {
   const disk = makeSim().disk()
   for (const name of ['LOCK', '.keep', 'lost+found', 'endpoints.json', 'identity.tmp']) await put(disk, name)
   await put(disk, 'log')
@@ -140,7 +143,7 @@ test('a directory with data and without identity never gets a new one', async ()
   assert.equal((await openIdentity(disk, countingRandom(), anyRequest)).incarnation, 1)
 })
 
-test('a newer format is told from damage', async () => {
+test('a newer format is distinguished from corruption', async () => {
   const disk = makeSim().disk()
   await put(disk, IDENTITY_FILE, frame('{"format":2,"everything":"else"}\n'))
   const error = await rejection(openIdentity(disk, countingRandom(), anyRequest))
@@ -148,7 +151,7 @@ test('a newer format is told from damage', async () => {
   assert.match(error.message, /its format is 2, this version knows 1/)
 })
 
-test('every flipped bit, every cut and every appended byte is corruption', () => {
+test('every bit flip, truncation and appended byte is reported as corruption', () => {
   const good = encodeIdentity(SAMPLE)
   assert.deepEqual(decodeIdentity(good), SAMPLE)
   const damaged: Buffer[] = [Buffer.concat([good, Buffer.from('\n')])]
@@ -162,7 +165,7 @@ test('every flipped bit, every cut and every appended byte is corruption', () =>
     assert.throws(() => decodeIdentity(bytes), isCorruption, bytes.toString('latin1'))
 })
 
-test('a record with a good checksum and wrong fields is corruption', () => {
+test('a record with a valid checksum and invalid fields is reported as corruption', () => {
   const good = { format: 1, ...SAMPLE }
   const wrong: readonly Record<string, unknown>[] = [
     { ...good, format: 0 },
@@ -187,19 +190,19 @@ test('a record with a good checksum and wrong fields is corruption', () => {
   assert.throws(() => decodeIdentity(frame('{not json}\n')), isCorruption)
 })
 
-test('the bytes of the format page are what is written', () => {
+test('the encoding matches the example on the format page', () => {
   const line = `{"format":1,"clusterId":"${CLUSTER_ID}","nodeId":"n1","origin":"created","replicaId":1,"directoryId":"${DIRECTORY_ID}","incarnation":7}\n`
   assert.equal(encodeIdentity(SAMPLE).toString('latin1'), frame(line).toString('latin1'))
 })
 
-test('an oversized file is refused before it is read', async () => {
+test('an oversized file is rejected before it is read', async () => {
   const disk = makeSim().disk()
   await put(disk, IDENTITY_FILE, Buffer.alloc(5_000, 0x20))
   const error = await rejection(readIdentity(disk))
   assert.ok(isCorruption(error))
 })
 
-test('a disk that fails is neither a missing nor a damaged identity', async () => {
+test('an I/O error is not reported as a missing or corrupt identity', async () => {
   const sim = makeSim()
   const disk = sim.disk()
   await writeIdentity(disk, SAMPLE)
@@ -209,27 +212,27 @@ test('a disk that fails is neither a missing nor a damaged identity', async () =
   }
 })
 
-test('a bit that rots on disk is found', async () => {
+test('a bit flip on disk is detected', async () => {
   const sim = makeSim()
   await writeIdentity(sim.disk(), SAMPLE)
   sim.flipBit(IDENTITY_FILE, 20, 3)
   assert.ok(isCorruption(await rejection(openIdentity(sim.disk(), countingRandom(), anyRequest))))
 })
 
-test('a record that rots under a node is written anew, and what was wrong is told', async () => {
-  const spoilt: readonly (readonly [RegExp | null, (sim: SimDisk) => void])[] = [
+test('repairIdentity rewrites a corrupt record and reports what was wrong', async () => {
+  const faults: readonly (readonly [RegExp | null, (sim: SimDisk) => void])[] = [
     [null, () => undefined],
     [/corrupt/, (sim) => sim.flipBit(IDENTITY_FILE, 20, 3)],
     [/gone/, (sim) => sim.loseFile(IDENTITY_FILE)],
     [/EIO/, (sim) => sim.breakSector(IDENTITY_FILE, 0)],
   ]
-  for (const [told, spoil] of spoilt) {
+  for (const [expected, inject] of faults) {
     const sim = makeSim()
     await writeIdentity(sim.disk(), SAMPLE)
-    spoil(sim)
+    inject(sim)
     const wrong = await repairIdentity(sim.disk(), SAMPLE)
-    if (told === null) assert.equal(wrong, null)
-    else assert.match(wrong ?? '', told)
+    if (expected === null) assert.equal(wrong, null)
+    else assert.match(wrong ?? '', expected)
     sim.crash()
     assert.deepEqual(await readIdentity(sim.disk()), SAMPLE)
   }
@@ -263,7 +266,9 @@ test('a first start that crashed at any call can be repeated', async () => {
   })
 })
 
-/** Moves the crash forward until `run` says that it came too late; with several fates of what was not synced. */
+/**
+ * Moves the crash point forward until `run` completes before it. The seeds vary which unsynced data survives.
+ */
 async function atEveryCrash(run: (sim: SimDisk, calls: number) => Promise<boolean>): Promise<void> {
   for (let seed = 1; seed <= 20; seed++) {
     let isComplete = false
@@ -272,11 +277,11 @@ async function atEveryCrash(run: (sim: SimDisk, calls: number) => Promise<boolea
       assert.ok(calls < 100)
       isComplete = await run(makeSim(seed), calls)
     }
-    assert.ok(calls > 5, 'crashes were really tried')
+    assert.ok(calls > 5, 'too few crash points were tested')
   }
 }
 
-test('any identity reads back as it was written', () => {
+test('every identity round-trips', () => {
   const nodeId = fc.stringMatching(/^[A-Za-z0-9_-]{1,64}$/).map(makeNodeId)
   const clusterId = fc.stringMatching(/^[0-9a-f]{32}$/)
   const positive = fc.integer({ min: 1, max: Number.MAX_SAFE_INTEGER })

@@ -1,11 +1,12 @@
 /**
- * Who this data directory belongs to: `identity` in its root (docs/internals/formats/identity.md).
+ * The `identity` file in the root of the data directory, which records the node that owns it
+ * (docs/internals/formats/identity.md).
  *
- * Failure model: the record is replaced whole (temporary file, datasync, rename, directory sync),
- * so a crash leaves the old one or the new one. Bytes that are neither are corruption and end the
- * start: a node that drew a new identity over an old log could vote twice. The first record is
- * durable before anything else is made in the directory, and each start's incarnation is durable
- * before the node speaks, so no two starts ever speak under the same (node, incarnation).
+ * Failure model: the record is replaced atomically (temporary file, datasync, rename, directory sync), so a
+ * crash leaves the old record or the new one. Anything else is corruption and aborts startup, because a node
+ * that generated a new identity over an old log could vote twice. The first record is durable before anything
+ * else is created in the directory. Each incarnation is durable before the node sends any message, so no two
+ * runs use the same (node, incarnation).
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -26,8 +27,8 @@ const IDENTITY_BYTES_MAX = 4_096
 const HEX_32_PATTERN = /^[0-9a-f]{32}$/
 const FRAME_PATTERN = /^(\{[^\n]*\}\n)crc32 ([0-9a-f]{8})\n$/
 
-/** Names that may stand in a directory that counts as empty: they carry no data of the store. */
-const HARMLESS_NAMES: ReadonlySet<string> = new Set([
+/** Files that hold no stored data. A directory with only these counts as empty. */
+const IGNORED_NAMES: ReadonlySet<string> = new Set([
   TEMPORARY_FILE,
   'LOCK',
   'lost+found',
@@ -38,31 +39,31 @@ const HARMLESS_NAMES: ReadonlySet<string> = new Set([
 ])
 
 export type Identity = {
-  /** null only between the first start of a node that joins and the cluster's answer. */
+  /** Null only between a joining node's first start and the cluster's reply. */
   readonly clusterId: string | null
   readonly nodeId: NodeId
   readonly origin: 'created' | 'joined'
-  /** null until the control group has assigned it. */
+  /** Null until the control group assigns it. */
   readonly replicaId: ReplicaId | null
-  /** 32 hexadecimal digits, drawn with the record: tells this directory from another that claims the same node. */
+  /** 32 random hexadecimal digits that distinguish this directory from another with the same node ID. */
   readonly directoryId: string
-  /** Counts the starts; this one's is durable. */
+  /** The number of starts, including the current one, which is already durable. */
   readonly incarnation: number
 }
 
 export type IdentityRequest = {
-  /** What the operator asked for; null: whatever is there, or a drawn one. */
+  /** The ID that the operator requested. If null, the stored ID is used or a new one is generated. */
   readonly nodeId: NodeId | null
   /** Used instead of a random ID when `nodeId` is null and the directory has no ID yet. */
   readonly defaultNodeId?: NodeId | undefined
-  /** Whether the node was told to join a cluster that exists. */
+  /** Whether the node was started with `--join`. */
   readonly joins: boolean
 }
 
 /**
- * Reads the record, or makes it at the first start, and raises the incarnation. Durable on return.
- * A node that joined earlier may be started with the same `--join` again; one that created its
- * own cluster may not: its data would belong to two.
+ * Reads the record, or creates it on the first start, and increments the incarnation. Durable on return. A
+ * node that joined earlier may be restarted with the same `--join`. A node that bootstrapped its own cluster
+ * may not, because its data would then belong to two clusters.
  */
 export async function openIdentity(disk: Disk, random: Random, request: IdentityRequest): Promise<Identity> {
   const found = await readIdentity(disk)
@@ -88,7 +89,7 @@ export function provisionalNodeId(directoryId: string): NodeId {
   return makeNodeId(`node-${directoryId.slice(0, 12)}`)
 }
 
-/** Only until the first start: no peer knows the node yet. */
+/** True only before the first start, when no peer knows the node yet. */
 function hasProvisionalId({ nodeId, directoryId, incarnation }: Identity): boolean {
   return incarnation === 1 && nodeId === provisionalNodeId(directoryId)
 }
@@ -100,13 +101,13 @@ export async function changeOrigin(
   identity: Identity,
   origin: Identity['origin'],
 ): Promise<Identity> {
-  assert(identity.replicaId === null, 'a member changes its origin')
+  assert(identity.replicaId === null, 'a cluster member cannot change its origin')
   const next = { ...identity, origin, clusterId: origin === 'created' ? drawClusterId(random) : null }
   await writeIdentity(disk, next)
   return next
 }
 
-/** Records what the cluster assigned; both are given once and never change. Durable on return. */
+/** Records the cluster ID and replica ID, which are assigned once and never change. Durable on return. */
 export async function assignReplica(
   disk: Disk,
   identity: Identity,
@@ -125,7 +126,7 @@ export async function assignReplica(
   return next
 }
 
-/** null when there is none. Never guesses: what can't be read back exactly is an error. */
+/** Returns null if the file does not exist, and throws if it is not exactly a valid record. */
 export async function readIdentity(disk: Disk): Promise<Identity | null> {
   if (!(await disk.exists(IDENTITY_FILE))) return null
   const file = await disk.open(IDENTITY_FILE, 'read')
@@ -139,7 +140,7 @@ export async function readIdentity(disk: Disk): Promise<Identity | null> {
   }
 }
 
-/** Writes the record anew unless it is `identity`; answers what was wrong with it. */
+/** Rewrites the file unless it holds `identity`. Returns what was wrong, or null. */
 export async function repairIdentity(disk: Disk, identity: Identity): Promise<string | null> {
   const wrong = await readIdentity(disk).then(
     (found) => {
@@ -232,7 +233,7 @@ function isCount(value: unknown): value is number {
 export async function refuseUnlessEmpty(disk: Disk): Promise<void> {
   const names = await disk.list('')
   if (names.includes(RESTORING_FILE)) throw identityError.unfinishedRestore()
-  const foreign = names.filter((name) => !name.startsWith('.') && !HARMLESS_NAMES.has(name))
+  const foreign = names.filter((name) => !name.startsWith('.') && !IGNORED_NAMES.has(name))
   if (foreign.length > 0) throw identityError.missing(foreign)
 }
 

@@ -24,7 +24,7 @@ function seededRandom(seed: number): Random {
 const ALL = { from: '', to: '\xff\xff', limit: 1_000_000 }
 
 describe('a crash of the memory engine', () => {
-  it('keeps what was persisted and a prefix of what came after, whatever the seed', async () => {
+  it('keeps all persisted batches and a prefix of the later ones, for every seed', async () => {
     const kept = new Set<number>()
     for (let seed = 1; seed <= 60; seed++) {
       const store = createMemoryEngineStore({ random: seededRandom(seed) })
@@ -44,7 +44,7 @@ describe('a crash of the memory engine', () => {
     assert.equal(kept.size, 7)
   })
 
-  it('is the same for the same seed, and may come again before the next persist', async () => {
+  it('is deterministic for a seed, including repeated crashes without a persist', async () => {
     const run = async (seed: number) => {
       const store = createMemoryEngineStore({ random: seededRandom(seed) })
       const seen: unknown[] = []
@@ -69,7 +69,7 @@ describe('a crash of the memory engine', () => {
     assert.deepEqual(await (await store.open('g')).getMany(['a']), ['1'])
   })
 
-  it('never settles the promises of the engine that died', async () => {
+  it('leaves the promises of the crashed engine pending forever', async () => {
     const store = createMemoryEngineStore({ random: seededRandom(3) })
     const engine = await store.open('g')
     const snapshot = await engine.snapshot()
@@ -87,7 +87,7 @@ describe('a crash of the memory engine', () => {
 })
 
 describe('an injected fault of the memory engine', () => {
-  it('ends writing until the engine is opened again; the outcome is all or nothing', async () => {
+  it('blocks writes until the engine is reopened, and the failed batch is atomic', async () => {
     const outcomes = new Set<unknown>()
     for (let seed = 1; seed <= 20; seed++) {
       let failing = false
@@ -116,7 +116,7 @@ describe('an injected fault of the memory engine', () => {
     assert.deepEqual(outcomes, new Set(['1', '2']))
   })
 
-  it('of a read changes nothing', async () => {
+  it('in a read does not affect later calls', async () => {
     let failing = true
     const fault = new EngineFault('corruption', 'g/000007.sst', 'block checksum mismatch')
     const store = createMemoryEngineStore({
@@ -167,7 +167,7 @@ describe('MemoryTable', () => {
       assert.equal(JSON.stringify(fork.table.range({ from: '', to: '\xff', limit: 1e9 })), fork.rows)
   })
 
-  it('survives being emptied', () => {
+  it('accepts writes after all its keys are deleted', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(2000), { maxLength: 1500 }), (numbers) => {
         const table = new MemoryTable()

@@ -1,11 +1,11 @@
 /**
- * A sorted map of byte strings that can be forked in no time: what the memory engine keeps its
- * records in, and what makes its snapshots cheap.
+ * A sorted map of byte strings with cheap copy-on-write forks. The memory engine uses it for its records and
+ * snapshots.
  *
- * Two levels: an ordered list of leaves of at most `LEAF_RECORDS_MAX` records. A fork shares every
- * leaf; whoever changes one first copies it (a leaf belongs to the table whose token it carries).
- * Insertion costs a binary search and a shift within a leaf; the list of leaves is short enough to
- * be shifted too: a million records are some 4,000 leaves.
+ * It has two levels: an ordered list of leaves, each with at most `LEAF_RECORDS_MAX` records. A fork shares
+ * every leaf, and a table copies a leaf before changing it unless the leaf carries that table's token. An
+ * insertion costs a binary search and a shift within one leaf. The leaf list is short enough to shift too: a
+ * million records need about 4,000 leaves.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
@@ -30,7 +30,7 @@ export class MemoryTable {
     return this.#size
   }
 
-  /** An equal table; from now on neither sees the other's changes. */
+  /** Returns an independent copy of the table. */
   fork(): MemoryTable {
     this.#token = {}
     return new MemoryTable(this.#leaves, this.#size)
@@ -59,19 +59,19 @@ export class MemoryTable {
   delete(key: ByteString): void {
     const index = this.#leafOf(key)
     const at = lowerBound(this.#leafAt(index).keys, key)
-    if (this.#leafAt(index).keys[at] === key) this.#cut(index, at, at + 1)
+    if (this.#leafAt(index).keys[at] === key) this.#removeSlice(index, at, at + 1)
   }
 
   /** Removes every key in [from, to). */
   deleteRange(from: ByteString, to: ByteString): void {
     if (from >= to) return
     const first = this.#leafOf(from)
-    // Backwards, so that a leaf that vanishes moves none of those still to be looked at.
+    // Iterate backwards, so that removing a leaf does not shift the ones still to be visited.
     for (let index = this.#leafOf(to); index >= first; index--) {
       const { keys } = this.#leafAt(index)
       const begin = lowerBound(keys, from)
       const end = lowerBound(keys, to)
-      if (begin < end) this.#cut(index, begin, end)
+      if (begin < end) this.#removeSlice(index, begin, end)
     }
   }
 
@@ -121,7 +121,7 @@ export class MemoryTable {
     return copy
   }
 
-  #cut(index: number, begin: number, end: number): void {
+  #removeSlice(index: number, begin: number, end: number): void {
     assert(begin < end)
     const { keys } = this.#leafAt(index)
     assert(end <= keys.length)
@@ -135,7 +135,10 @@ export class MemoryTable {
     leaf.values.splice(begin, end - begin)
   }
 
-  /** Ascending insertion leaves full leaves behind instead of half-empty ones. */
+  /**
+   * An append splits off only the last record, so ascending insertion leaves full leaves instead of
+   * half-empty ones.
+   */
   #split(index: number, isAppend: boolean): void {
     const leaf = this.#ownLeaf(index)
     const at = isAppend ? leaf.keys.length - 1 : leaf.keys.length >>> 1

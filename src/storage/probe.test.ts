@@ -9,13 +9,13 @@ function fixture() {
   return { sim, probe: new StorageProbe(sim.disk(), createSimRandom(8)) }
 }
 
-test('a disk that is well takes it, and keeps nothing of it', async () => {
+test('succeeds on a healthy disk and leaves no files', async () => {
   const { sim, probe } = fixture()
   await probe.run()
   assert.deepEqual(sim.paths(), [])
 })
 
-test('too little room is told before anything is written', async () => {
+test('reports too little free space before writing anything', async () => {
   const { sim, probe } = fixture()
   sim.setCapacity(6_400_000)
   sim.putFile('ballast', new Uint8Array(6_300_001))
@@ -24,18 +24,18 @@ test('too little room is told before anything is written', async () => {
 })
 
 const FAULTS: readonly (readonly [string, SimDiskCall['operation'], SimDiskFault, string])[] = [
-  ['no inode', 'open', { kind: 'error', errno: 'ENOSPC' }, 'diskFull'],
+  ['running out of inodes', 'open', { kind: 'error', errno: 'ENOSPC' }, 'diskFull'],
   ['a write that fails', 'write', { kind: 'error', errno: 'EIO' }, 'diskFault'],
   ['a sync that fails', 'datasync', { kind: 'error', errno: 'EDQUOT' }, 'quotaExceeded'],
   ['a read that fails', 'read', { kind: 'error', errno: 'EIO' }, 'diskFault'],
   ['an unclassified write error', 'write', { kind: 'error', errno: 'EUNATCH' }, 'healthWriteFailed'],
   ['an unclassified read error', 'read', { kind: 'error', errno: 'EUNATCH' }, 'healthReadFailed'],
-  ['bytes from elsewhere', 'read', { kind: 'misread', elsewhere: 512 }, 'healthMismatch'],
-  ['a write that went nowhere', 'write', { kind: 'lose', elsewhere: null }, 'healthMismatch'],
+  ['a misdirected read', 'read', { kind: 'misread', elsewhere: 512 }, 'healthMismatch'],
+  ['a lost write', 'write', { kind: 'lose', elsewhere: null }, 'healthMismatch'],
 ]
 
 for (const [what, operation, fault, name] of FAULTS) {
-  test(`${what} is told by its name, and leaves nothing`, async () => {
+  test(`${what} is reported with its error name and leaves no files`, async () => {
     const { sim, probe } = fixture()
     sim.setFaults((call) => (call.operation === operation && call.path.startsWith('probe/') ? fault : null))
     await assert.rejects(probe.run(), { name })
@@ -45,7 +45,7 @@ for (const [what, operation, fault, name] of FAULTS) {
   })
 }
 
-test('what can not be removed at once, or was left by a crash, goes later', async () => {
+test('a later sweep removes files left by a failed removal or a crash', async () => {
   const { sim, probe } = fixture()
   sim.setFaults((call) => (call.operation === 'remove' ? { kind: 'error', errno: 'EIO' } : null))
   await probe.run()
@@ -55,7 +55,7 @@ test('what can not be removed at once, or was left by a crash, goes later', asyn
   assert.deepEqual(sim.paths(), [])
 })
 
-test('what begins while the last one is swept away is swept away too', async () => {
+test('a probe that starts during a sweep is cleaned up too', async () => {
   const { sim } = fixture()
   const disk = sim.disk()
   const swept = Promise.withResolvers<void>()
@@ -73,7 +73,7 @@ test('what begins while the last one is swept away is swept away too', async () 
     },
     createSimRandom(8),
   )
-  // The answer comes when the new file is there, or a moment later.
+  // Finish the sweep once the new probe file exists, or else on the next event loop turn.
   sim.setFaults(({ operation }) => {
     if (operation === 'read') swept.resolve()
     return null

@@ -1,7 +1,7 @@
 /**
- * Finds out whether the data directory can be written to again: a file of its own is written, synced, read back, compared
- * and removed (docs/internals/design/0009-storage-trouble.md). Whatever can't be removed, or was left by a crash, goes with the next
- * `sweep`.
+ * Checks whether the data directory is writable again by writing, syncing, reading back, comparing and
+ * removing a test file (docs/internals/design/0009-storage-trouble.md). The next `sweep` removes files left
+ * by a failed removal or a crash.
  */
 import { Buffer } from 'node:buffer'
 import { type StorageError, storageError, toStorageError } from '../base/errors.ts'
@@ -10,7 +10,10 @@ import type { Random } from '../env/random.ts'
 
 const FOLDER = 'probe'
 const PROBE_BYTES = 64 * 1024
-/** Reopening an engine needs about this much; with less it would fail again, and be unreadable meanwhile. */
+/**
+ * Reopening an engine needs about this much. With less, the reopen would fail and leave the engine
+ * unreadable.
+ */
 const FREE_BYTES_MIN = 16 * 1024 * 1024
 /** Engines use smaller buffers on a small filesystem. */
 const FREE_SHARE_MAX = 1 / 64
@@ -20,7 +23,7 @@ type ProbedDisk = Pick<Disk, 'open' | 'makeDirectory' | 'freeSpace' | 'removeDir
 export class StorageProbe {
   readonly #disk: ProbedDisk
   readonly #random: Random
-  /** There may be files of this process or an earlier one. */
+  /** Probe files from this process or an earlier one may exist. */
   #mayHoldFiles = true
   #running = 0
   /** The last sweep; never rejects. */
@@ -31,7 +34,7 @@ export class StorageProbe {
     this.#random = random
   }
 
-  /** Fails with what the operating system says where that is known. */
+  /** Rejects with the operating system's error where that is known. */
   async run(): Promise<void> {
     const { freeBytes, totalBytes } = await this.#disk.freeSpace()
     const neededBytes = Math.ceil(Math.min(FREE_BYTES_MIN, totalBytes * FREE_SHARE_MAX))
@@ -41,7 +44,7 @@ export class StorageProbe {
       })
     }
     this.#running += 1
-    // What is being removed must not take the new file with it.
+    // Wait for a running sweep, which could otherwise remove the new file.
     await this.#removal
     this.#mayHoldFiles = true
     const path = `${FOLDER}/${this.#random.u32().toString(16)}`
@@ -54,7 +57,7 @@ export class StorageProbe {
     }
   }
 
-  /** Removes what is left of probes; cheap when nothing can be. */
+  /** Removes leftover probe files. Does no I/O if there can be none. */
   async sweep(): Promise<void> {
     if (!this.#mayHoldFiles || this.#running > 0) return
     this.#mayHoldFiles = false

@@ -1,8 +1,8 @@
 /**
- * The identity of a node that is made from a backup (docs/internals/formats/backup.md).
+ * The identity of a node that is restored from a backup (docs/internals/formats/backup.md).
  *
- * Failure model: `identity.restoring` is there before anything else of the node, and becomes `identity` in one
- * rename when all the rest is durable. So a directory holds a whole node or, for every start, none.
+ * Failure model: `identity.restoring` is written first, and is renamed to `identity` once everything else is
+ * durable. Startup therefore finds either a complete node or none.
  */
 import type { NodeId, ReplicaId } from '../base/ids.ts'
 import type { Disk } from '../env/disk.ts'
@@ -19,7 +19,9 @@ import {
 } from './identity.ts'
 import { identityError } from './identity-error.ts'
 
-/** Refuses a directory with anything in it but an unfinished restore, of which the caller removes what is left. */
+/**
+ * Rejects a non-empty directory unless it holds an unfinished restore, whose leftovers the caller removes.
+ */
 export async function beginRestoredIdentity(
   disk: Disk,
   random: Random,
@@ -35,7 +37,7 @@ export async function beginRestoredIdentity(
   return identity
 }
 
-/** From here on the directory is a node's. */
+/** Commits the restore. A node can start from the directory afterwards. */
 export async function finishRestoredIdentity(disk: Disk): Promise<void> {
   await disk.rename(RESTORING_FILE, IDENTITY_FILE)
   await disk.syncDirectory('')

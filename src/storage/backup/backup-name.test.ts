@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import { isBackupName, makeBackupName, timeOfName } from './backup-name.ts'
 
-test('a name says when, as the calendar does', () => {
+test('a backup name encodes its UTC time, matching Date', () => {
   const random = createSimRandom('names')
   const times = [
     0,

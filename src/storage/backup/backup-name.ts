@@ -1,9 +1,9 @@
-/** Names of backups: when, in UTC, then chance, so that two of one moment differ and the order of names is that of time. */
+/** Backup names: a UTC timestamp, so that names sort by time, and a random suffix that keeps them unique. */
 import { type Random, randomHex } from '../../env/random.ts'
 
 const NAME = /^(\d{4})(\d{2})(\d{2})T(\d{2})(\d{2})(\d{2})[.](\d{3})Z-[0-9a-f]{8}$/
 const DAY_MS = 86_400_000
-/** From 0000-03-01 to 1970-01-01: years that begin in March have their leap day last. */
+/** Days from 0000-03-01 to 1970-01-01. Years are counted from March, so that the leap day comes last. */
 const DAYS_TO_1970 = 719_468
 const DAYS_OF_400_YEARS = 146_097
 
@@ -18,7 +18,7 @@ export function isBackupName(text: string): boolean {
   return NAME.test(text)
 }
 
-/** From the name alone: for a backup whose manifest can't be read. */
+/** Parses the time from the name, for a backup whose manifest is unreadable. */
 export function timeOfName(name: string): number {
   const [, year = 0, month = 0, day = 0, hours = 0, minutes = 0, seconds = 0, milliseconds = 0] = (
     NAME.exec(name) ?? []
@@ -44,7 +44,7 @@ function daysOf(year: number, month: number, day: number): number {
 
 function dateOf(days: number): { readonly year: number; readonly month: number; readonly day: number } {
   const since = days + DAYS_TO_1970
-  // At most one year too high: then the first of March of that year is still to come.
+  // The estimate is at most one year too high, in which case March 1 of that year is after `days`.
   let marchYear = Math.floor((since * 400) / DAYS_OF_400_YEARS) + 1
   while (daysOf(marchYear, 3, 1) > days) marchYear -= 1
   const inYear = days - daysOf(marchYear, 3, 1)

@@ -1,7 +1,8 @@
 /**
- * The objects of a backup location: which backups there are, and which runs belong to none of them.
+ * Lists and removes the backups in a location, and garbage collects runs that no backup references.
  *
- * Removing fails closed: while a manifest can't be read nobody knows which runs it names, and no run is removed.
+ * Garbage collection fails closed: an unreadable manifest could reference any run, so none is removed while
+ * one exists.
  */
 import type { Buffer } from 'node:buffer'
 import { StorageError } from '../../base/errors.ts'
@@ -16,14 +17,14 @@ const BACKUPS = 'backups/'
 const RUNS = 'runs/'
 const PAGE_OBJECTS = 1_000
 const READS_AT_ONCE = 8
-/** Behind every hash. */
+/** Sorts after every hexadecimal hash. */
 const LAST_NAME = 'z'
 
 export function manifestObject(name: string): string {
   return `${BACKUPS}${name}`
 }
 
-/** The oldest first. Those whose manifests are damaged are there too, without one. */
+/** Oldest first. Backups with a corrupt manifest are included, with `manifest: null`. */
 export async function listBackups(store: ObjectStore): Promise<readonly StoredBackup[]> {
   const names: string[] = []
   for await (const { name: object } of objectsUnder(store, BACKUPS)) {
@@ -42,7 +43,7 @@ export async function listBackups(store: ObjectStore): Promise<readonly StoredBa
 
 export type FoundManifest = { readonly manifest: Manifest; readonly bytes: Buffer }
 
-/** Fails with `backupNotFound`, and with `backupDamaged`. */
+/** Fails with `backupNotFound` or `backupDamaged`. */
 export async function readManifest(store: ObjectStore, name: string): Promise<FoundManifest> {
   const object = manifestObject(name)
   const bytes = await getOrNull(store, object)
@@ -62,15 +63,17 @@ async function readStored(store: ObjectStore, name: string): Promise<StoredBacku
   }
 }
 
-/** The manifest goes first: from then on the backup does not exist, whatever is left of it. */
+/**
+ * Deletes only the manifests. A backup no longer exists once its manifest is gone, even if its runs remain.
+ */
 export async function removeBackups(store: ObjectStore, names: readonly string[]): Promise<void> {
   for (const name of names) await store.delete([manifestObject(name)])
 }
 
 /**
- * Removes every run that no manifest names, and returns how many. `hold` makes sure that the caller still has the
- * lease. A machine that stands still between that and the removal wakes up without it: so only what was there before the
- * manifests were read can go, and nothing of whoever has taken over.
+ * Removes every run that no manifest references, and returns their count. `hold` confirms that the caller
+ * still has the lease. A process could stall after that check and resume without the lease, so only runs
+ * listed before the manifests were read are candidates, never those of a new holder.
  */
 export async function removeGarbage(store: ObjectStore, hold: () => Promise<void>): Promise<number> {
   const ids = await listRuns(store)
@@ -102,7 +105,7 @@ async function listRuns(store: ObjectStore): Promise<readonly string[]> {
   }
 }
 
-/** All objects of the run but `kept`. */
+/** Removes all objects of the run except `kept`. */
 export async function removeRun(store: ObjectStore, id: string, kept: ReadonlySet<string>): Promise<void> {
   let page: string[] = []
   for await (const { name: object } of objectsUnder(store, `${RUNS}${id}/`)) {

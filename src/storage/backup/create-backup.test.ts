@@ -20,7 +20,7 @@ function named(name: string, message = /./): (error: unknown) => boolean {
 
 describe('a chain of backups', () => {
   for (const key of [null, KEY]) {
-    test(`each holds its state, to the last byte${key === null ? '' : ', encrypted'}`, async () => {
+    test(`restores each saved state exactly${key === null ? '' : ', encrypted'}`, async () => {
       let changes = 0
       for (let seed = 0; seed < SEEDS; seed++) {
         const workload = new BackupWorkload(seed, key)
@@ -41,25 +41,25 @@ describe('a chain of backups', () => {
         )
         assert.deepEqual(await workload.garbage(), [])
       }
-      assert(changes > SEEDS, `only ${changes} backups held changes alone`)
+      assert(changes > SEEDS, `only ${changes} backups were incremental`)
     })
   }
 })
 
-/** What a backup is begun after; `keepMs` makes it remove some. */
+/** The states from which a backup starts. `keepMs` makes it remove older backups. */
 const SITUATIONS: Readonly<
   Record<string, { readonly before: number; readonly request: Partial<BackupRequest> }>
 > = {
-  'the first one': { before: 0, request: {} },
-  'one that adds to others': { before: 2, request: {} },
-  'a full one that lets older ones go': { before: 3, request: { isFull: true, keepMs: 1.5 * 3_600_000 } },
+  'the first backup': { before: 0, request: {} },
+  'an incremental backup': { before: 2, request: {} },
+  'a full backup that expires older ones': { before: 3, request: { isFull: true, keepMs: 1.5 * 3_600_000 } },
 }
 
 async function prepare(before: number, request: Partial<BackupRequest>): Promise<BackupWorkload> {
   const workload = new BackupWorkload('crashes')
   workload.edit(0, 40)
   for (let round = 0; round < before; round++) {
-    // Two full copies: one that is not the last may go.
+    // Make two full backups, so that the older one can expire.
     await workload.backup({ isFull: round === 2 })
     workload.edit(0.1, 2)
   }
@@ -67,13 +67,14 @@ async function prepare(before: number, request: Partial<BackupRequest>): Promise
   return workload
 }
 
-describe('a crash at any call of disk or store during', () => {
+describe('a crash at any disk or object store call during', () => {
   for (const [name, { before, request }] of Object.entries(SITUATIONS)) {
     test(name, async () => {
       const calls = await (await prepare(before, request)).countCalls(request)
       assert(calls > 20, `only ${calls} calls`)
       for (let at = 1; at <= calls; at++) {
-        // Every other call takes effect; `BACKUP_CRASHES=all` tries both at each.
+        // The interrupted call takes effect in every second run. `BACKUP_CRASHES=all` tries both outcomes at
+        // each call.
         for (const takesEffect of CRASHES === 'all' ? [false, true] : [at % 2 === 0]) {
           const crash = { at, takesEffect, losesPower: at % 4 < 2 }
           await crashOnce(before, request, crash).catch((error: unknown) => {
@@ -90,22 +91,22 @@ describe('a crash at any call of disk or store during', () => {
 async function crashOnce(before: number, request: Partial<BackupRequest>, crash: Crash): Promise<void> {
   const workload = await prepare(before, request)
   const good = (await workload.backups()).at(-1)
-  assert.equal(await workload.backupAndCrash(crash, request), false, 'it was done before the crash')
+  assert.equal(await workload.backupAndCrash(crash, request), false, 'the backup finished before the crash')
   const left = await workload.assertAllWhole()
   if (good !== undefined)
     assert(
       left.some(({ madeMs }) => madeMs >= good.madeMs),
-      'the last good one is gone',
+      'the last good backup was lost',
     )
   workload.edit(0.05, 1)
   const next = await workload.backup()
   assert.equal(next.problem, null)
   await workload.assertHolds(next.manifest)
-  assert.deepEqual(await workload.garbage(), [], 'objects that belong to nothing')
+  assert.deepEqual(await workload.garbage(), [], 'unreferenced objects remain')
 }
 
 describe('a flipped bit', () => {
-  test('in any object is found, and the object is named', async () => {
+  test('in any object is detected, and the error names the object', async () => {
     const workload = new BackupWorkload('rot', KEY)
     workload.edit(0, 60)
     await workload.backup()
@@ -131,14 +132,14 @@ describe('a flipped bit', () => {
     await workload.assertAllWhole()
   })
 
-  test('while a backup is made: it does not count, and the next one is whole and independent', async () => {
+  test('during a backup fails it, and the next backup is full and independent', async () => {
     const workload = new BackupWorkload('rot on the way')
     workload.edit(0, 60)
     const { manifest: before } = await workload.backup()
     workload.edit(0.2, 5)
     const known = new Set(workload.bucket.names())
     workload.bucket.setFaults(({ operation, name }) => {
-      // What was written last rots before it is read back.
+      // Corrupt a newly written object before it is read back.
       if (operation === 'get' && name.startsWith('runs/') && !known.has(name)) {
         workload.bucket.setFaults(null)
         workload.bucket.flipBit(name, 11, 3)
@@ -151,13 +152,13 @@ describe('a flipped bit', () => {
       [before.name],
     )
     const { manifest } = await workload.backup()
-    assert.equal(manifest.fullMs, manifest.madeMs, 'it builds on nothing that was there')
+    assert.equal(manifest.fullMs, manifest.madeMs, 'the backup is full')
     assert.equal((await workload.assertAllWhole()).length, 2)
     assert.deepEqual(await workload.garbage(), [])
   })
 })
 
-test('while a manifest can not be read, nothing is removed that it may need', async () => {
+test('no run is removed while a manifest is unreadable', async () => {
   const workload = new BackupWorkload('unread')
   workload.edit(0, 40)
   const { manifest } = await workload.backup()
@@ -168,15 +169,15 @@ test('while a manifest can not be read, nothing is removed that it may need', as
   assert.deepEqual([problem, removed], [null, []])
   workload.bucket.flipBit(object, 30, 1)
   assert.equal((await workload.assertAllWhole()).length, 2)
-  // When it is too old it goes, and its runs with it.
+  // Once the backup expires, it is removed together with its runs.
   workload.bucket.flipBit(object, 30, 1)
   const { removed: expired } = await workload.backup({ keepMs: 90 * 60_000 })
   assert.deepEqual(expired, [manifest.name])
   assert.deepEqual(await workload.garbage(), [])
 })
 
-describe('a backup is not made', () => {
-  test('of a state that is not what its replica says', async () => {
+describe('a backup is rejected', () => {
+  test('if the state does not match the digest of its replica, or the engine is corrupt', async () => {
     const workload = new BackupWorkload('wrong source')
     workload.edit(0, 20)
     const { manifest } = await workload.backup()
@@ -194,7 +195,7 @@ describe('a backup is not made', () => {
     await workload.assertAllWhole()
   })
 
-  test('while another node makes one; when that is long dead, somebody else makes his own', async () => {
+  test('while another node holds the lease, and succeeds once that lease expires', async () => {
     const workload = new BackupWorkload('two nodes')
     workload.edit(0, 60)
     assert.equal(await workload.backupAndCrash({ at: 30, takesEffect: true, losesPower: false }), false)
@@ -205,13 +206,13 @@ describe('a backup is not made', () => {
   })
 })
 
-test('a backup that is begun again after a crash writes only what is missing', async () => {
+test('a backup resumed after a crash writes only the missing chunks', async () => {
   const workload = new BackupWorkload('again')
   workload.edit(0, 400)
   const crash = { at: 60, takesEffect: true, losesPower: true }
   assert.equal(await workload.backupAndCrash(crash), false)
   const written = workload.bucket.names().filter((name) => name.startsWith('runs/'))
-  assert(written.length > 15, `only ${written.length} pieces`)
+  assert(written.length > 15, `only ${written.length} chunks`)
   workload.edit(0.005, 1)
   let puts = 0
   workload.bucket.setFaults(({ operation, name }) => {
@@ -222,13 +223,13 @@ test('a backup that is begun again after a crash writes only what is missing', a
   const pieces = manifest.groups.flatMap(({ runs }) => runs).reduce((sum, run) => sum + run.pieces, 0)
   assert(
     pieces - puts > written.length / 2,
-    `${puts} of ${pieces} pieces were written, ${written.length} were there`,
+    `${puts} of ${pieces} chunks were written, ${written.length} already existed`,
   )
   await workload.assertAllWhole()
   assert.deepEqual(await workload.garbage(), [])
 })
 
-test('who was overtaken while he stood still breaks nothing of the one who took over', async () => {
+test('a stalled node that lost its lease cannot harm the backup of the new holder', async () => {
   for (let stalls = 5; stalls < 40; stalls += 5) {
     const workload = new BackupWorkload(`overtaken ${stalls}`)
     workload.edit(0, 60)
@@ -245,7 +246,7 @@ test('who was overtaken while he stood still breaks nothing of the one who took 
     const { manifest } = await workload.backup({ holder: 'another' })
     workload.bucket.releaseStalls()
     const outcome = await slow
-    // His pieces may be gone as garbage.
+    // The stalled node's chunks may have been garbage collected.
     assert(['backupInProgress', 'backupDamaged', 'made'].includes(outcome), outcome)
     await workload.assertHolds(manifest)
     await workload.assertAllWhole()
@@ -254,7 +255,7 @@ test('who was overtaken while he stood still breaks nothing of the one who took 
   }
 })
 
-test('a key file that is damaged anywhere makes the next backup a full one, and never a wrong one', async () => {
+test('corruption in any key file makes the next backup full, never incorrect', async () => {
   const workload = new BackupWorkload('key files')
   workload.edit(0, 60)
   await workload.backup()
@@ -263,7 +264,7 @@ test('a key file that is damaged anywhere makes the next backup a full one, and 
   for (const path of paths) {
     workload.edit(0.1, 1)
     const { manifest: added } = await workload.backup()
-    assert(added.fullMs < added.madeMs, 'it holds changes alone')
+    assert(added.fullMs < added.madeMs, 'the backup is incremental')
     const present = workload.disk.paths().find((name) => name.slice(-2) === path.slice(-2)) as string
     workload.disk.flipBit(present, workload.disk.bytes(present).length >> 1, 2)
     workload.edit(0.1, 1)
@@ -273,7 +274,7 @@ test('a key file that is damaged anywhere makes the next backup a full one, and 
   await workload.assertAllWhole()
 })
 
-test('two clusters in one place: neither removes what the other has there', async () => {
+test('two clusters that share a location do not remove the backups of each other', async () => {
   const workload = new BackupWorkload('neighbours')
   workload.edit(0, 10)
   for (let round = 0; round < 5; round++) await workload.backup({ isFull: true })
@@ -288,7 +289,7 @@ test('two clusters in one place: neither removes what the other has there', asyn
   assert.equal(left.length, first.length + 2)
 })
 
-test('attempts that fail leave no lists of keys behind', async () => {
+test('failed attempts do not accumulate key files', async () => {
   const workload = new BackupWorkload('lists')
   workload.edit(0, 40)
   await workload.backup()
@@ -299,13 +300,13 @@ test('attempts that fail leave no lists of keys behind', async () => {
   }
   for (let attempt = 0; attempt < 5; attempt++)
     await assert.rejects(workload.backup({ assertSound: fail }), { name: 'engineDamaged' })
-  // Those of the last attempt.
+  // Only the last attempt's key files remain.
   assert((await lists()) <= 2 * before, `${await lists()} files, ${before} before`)
   await workload.backup()
   assert.equal(await lists(), before)
 })
 
-test('stores and disks that fail at random: every backup there is holds its state, and failures pass', async () => {
+test('under random store and disk faults, every existing backup is correct and later backups succeed', async () => {
   let failures = 0
   for (let seed = 0; seed < 8; seed++) {
     const workload = new BackupWorkload(`faults ${seed}`, seed % 2 === 0 ? KEY : null)
@@ -337,7 +338,7 @@ test('stores and disks that fail at random: every backup there is holds its stat
 })
 
 for (const errno of ['ENOSPC', 'EDQUOT', 'EIO', 'EROFS', 'EMFILE'] as const) {
-  test(`${errno} from every call of the node's disk costs no backup; from the store's, that one only`, async () => {
+  test(`${errno} from the local disk does not fail a backup, and from the store fails only that backup`, async () => {
     const workload = new BackupWorkload(errno)
     workload.edit(0, 40)
     await workload.backup()
@@ -358,7 +359,7 @@ for (const errno of ['ENOSPC', 'EDQUOT', 'EIO', 'EROFS', 'EMFILE'] as const) {
   })
 }
 
-test('on a disk that is nearly full a backup is good all the same, and takes no room there', async () => {
+test('a backup succeeds on a nearly full disk and uses no extra space there', async () => {
   const workload = new BackupWorkload('full disk')
   workload.edit(0, 60)
   await workload.backup()

@@ -1,10 +1,10 @@
 /**
- * Makes a backup: writes runs, reads them back, and only then the manifest that makes it exist
- * (docs/internals/formats/backup.md). Afterwards removes what is too old, and what no backup needs.
+ * Creates a backup: writes the runs, reads them back, and then writes the manifest that commits the backup
+ * (docs/internals/formats/backup.md). Afterwards it removes expired backups and unreferenced runs.
  *
- * Failure model: whatever fails, or crashes, before the manifest is written leaves the backups there were as
- * they were; the next attempt goes on with the pieces of this one. What fails afterwards is returned as a
- * problem: the backup exists.
+ * Failure model: a failure or crash before the manifest is written leaves existing backups unchanged, and the
+ * next attempt reuses this attempt's chunks. A later failure is returned as `problem`, because the backup
+ * exists.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -40,7 +40,7 @@ import { chooseExpired, mayExtend, type StoredBackup } from './retention.ts'
 import { verifyRuns } from './verify-backup.ts'
 import { type StateSource, writeGroup } from './write-group.ts'
 
-/** Of the disk; with less, no list of keys is kept. */
+/** No key file is saved if less than this share of the disk is free. */
 const FREE_SHARE_MIN = 0.1
 
 export type BackupWorld = {
@@ -59,21 +59,23 @@ export type BackupProgress = {
 }
 
 export type BackupRequest = {
-  /** Names whoever asks, for as long as its data directory lives. */
+  /** Identifies the lease holder. It is stable for the lifetime of the data directory. */
   readonly holder: string
   readonly clusterId: string
   readonly nodeId: string
   readonly version: string
-  /** Everything anew, whatever is there. */
+  /** Forces a full backup even if an incremental one is possible. */
   readonly isFull: boolean
   readonly verifies: Verification
-  /** Backups that are older are removed; null: none. */
+  /** Backups older than this are removed; null keeps all. */
   readonly keepMs: number | null
-  /** Every group, ascending; what was acknowledged before the call is in it. */
+  /**
+   * Snapshots every group, in ascending order. The result includes all writes acknowledged before the call.
+   */
   readonly freeze: () => Promise<readonly StateSource[]>
-  /** Throws when the source has reported damage: what was read of it must not count. */
+  /** Throws if the source has reported corruption, which invalidates the data read from it. */
   readonly assertSound: () => Promise<void>
-  /** After a few milliseconds of work; throws to end the job. */
+  /** Called every few milliseconds of work to yield. Throws to cancel the job. */
   readonly giveWay: () => Promise<void>
   readonly onProgress: (progress: BackupProgress) => void
 }
@@ -81,9 +83,9 @@ export type BackupRequest = {
 export type BackupOutcome = {
   readonly manifest: Manifest
   readonly writtenBytes: number
-  /** Backups that were too old. */
+  /** The expired backups that were removed. */
   readonly removed: readonly string[]
-  /** The backup is there and good; something behind it failed. */
+  /** The backup itself is valid, but a secondary step failed. */
   readonly problem: StorageError | null
 }
 
@@ -110,7 +112,7 @@ class Attempt {
   readonly #name: string
   #backups: readonly StoredBackup[] = []
   #runs: readonly UnfinishedRun[] = []
-  /** Of runs that an earlier attempt had begun: what belongs to them now. */
+  /** The objects that now belong to each run resumed from an earlier attempt. */
   readonly #resumed = new Map<string, ReadonlySet<string>>()
   readonly #keyFiles = new Map<number, KeyFile>()
   #keyFailure: unknown = null
@@ -134,7 +136,8 @@ class Attempt {
     await this.#announce(sources)
     const last = await this.#findLast(sources)
     const { written, fullMs } = await this.#writeAll(sources, last)
-    // Before a manifest names them: from then on nobody looks for what does not belong to them.
+    // Remove stale objects from resumed runs now: once a manifest references a run, it is never cleaned
+    // again.
     for (const [id, objects] of this.#resumed) await removeRun(store, id, objects)
     const groups = written.map(({ group }) => group)
     const isNew = new Set(written.map(({ run }) => run))
@@ -144,29 +147,29 @@ class Attempt {
     const keyCheck = codec.key?.check ?? null
     const made = { name: this.#name, madeMs: this.#madeMs, fullMs, clusterId, nodeId, version }
     const manifest: Manifest = { ...made, verified: verifies, keyCheck, groups }
-    // Whoever has lost the lease may have lost runs too.
+    // If the lease was lost, the new holder may have removed these runs.
     await this.#lease.renew()
     await this.#publish(manifest)
     return manifest
   }
 
-  /** What was written stays for the next attempt, unless it is damaged there. */
+  /** Keeps the written chunks for the next attempt, unless they are corrupt. */
   async giveUp(reason: unknown): Promise<void> {
     const { store, disk } = this.#world
     try {
-      // Somebody else may go on with these runs already.
+      // Check the lease first: another node may already have resumed these runs.
       await this.#lease.renew()
       if (!(reason instanceof StorageError) || reason.name !== 'backupDamaged') {
         await this.#lease.release(this.#runs)
         return
       }
-      // The next one is full, and finds nothing of this one.
+      // Remove every trace of this attempt, so that the next backup is full.
       await store.delete([manifestObject(this.#name)])
       await removeOtherKeyFiles(disk, null)
       for (const { id } of this.#runs) await removeRun(store, id, new Set())
       await this.#lease.release([])
     } catch {
-      // Where the store or the disk does not answer, `reason` says so, and the next attempt finds what is left.
+      // If the store or the disk is unavailable, `reason` already reports it. The next attempt cleans up.
     }
   }
 
@@ -180,7 +183,7 @@ class Attempt {
       const last = describeLast(store.location, manifest, this.#keyFiles)
       if (this.#keyFailure === null) await writeLastBackup(disk, last)
       await removeOtherKeyFiles(disk, this.#keyFailure === null ? last : await readLastBackup(disk))
-      // What another cluster has there, perhaps one that is no more, is not this one's to remove.
+      // Never expire another cluster's backups, even if that cluster no longer exists.
       const own = this.#backups.filter((one) => (one.manifest?.clusterId ?? clusterId) === clusterId)
       const backups = [...own, { name: this.#name, madeMs: this.#madeMs, manifest }]
       const expired = keepMs === null ? [] : chooseExpired(backups, clock.wallMs(), keepMs)
@@ -195,7 +198,7 @@ class Attempt {
     }
   }
 
-  /** Goes on with the runs of an attempt that did not get to its manifest. */
+  /** Records this attempt's runs in the lease, resuming those of an attempt that wrote no manifest. */
   async #announce(sources: readonly StateSource[]): Promise<void> {
     const named = new Set(this.#backups.flatMap(({ manifest }) => runIdsOf(manifest)))
     const isReadable = this.#backups.every(({ manifest }) => manifest !== null)
@@ -208,7 +211,7 @@ class Attempt {
     await this.#lease.announce(this.#runs)
   }
 
-  /** The backup that this one may add to. */
+  /** The backup that this one may extend incrementally. */
   async #findLast(sources: readonly StateSource[]): Promise<LastBackup | null> {
     const { store, disk, codec } = this.#world
     if (this.#request.isFull) return null
@@ -236,7 +239,7 @@ class Attempt {
       return { written, fullMs: last?.fullMs ?? this.#madeMs }
     } catch (error) {
       if (last === null || !(error instanceof KeyFileUnusable)) throw error
-      // What was written of them so far does not belong to full ones.
+      // Start over with full runs. The incremental chunks written so far do not belong to them.
       for (const { id } of this.#runs) this.#resumed.set(id, new Set())
       return this.#writeAll(sources, null)
     }
@@ -287,7 +290,7 @@ class Attempt {
     })
   }
 
-  /** Of attempts that failed, each under its own name. */
+  /** Removes the key files of failed attempts, each of which used its own file names. */
   async #removeOldKeyFiles(): Promise<void> {
     const { disk } = this.#world
     try {
@@ -301,7 +304,7 @@ class Attempt {
     const { disk } = this.#world
     const path = `${BACKUP_DIRECTORY}/${this.#name}-${group}`
     try {
-      await assertRoom(disk)
+      await assertFreeSpace(disk)
       await disk.makeDirectory(BACKUP_DIRECTORY)
       if (await disk.exists(path)) await disk.remove(path)
       return await KeyFileWriter.create(disk, path)
@@ -319,7 +322,7 @@ class Attempt {
     })
   }
 
-  /** An answer may get lost: what counts is what can be read back. */
+  /** The response to the write may be lost, so reading the manifest back decides the outcome. */
   async #publish(manifest: Manifest): Promise<void> {
     const { store, codec } = this.#world
     const bytes = encodeManifest(manifest, codec.key)
@@ -332,7 +335,7 @@ class Attempt {
     const found = await readManifest(store, this.#name).catch((error: unknown) => {
       throw failure ?? error
     })
-    assert(found.bytes.equals(bytes), 'a backup of this name was written by somebody else')
+    assert(found.bytes.equals(bytes), 'another writer created a backup with this name')
   }
 
   #report(phase: BackupProgress['phase']): void {
@@ -340,8 +343,8 @@ class Attempt {
   }
 }
 
-/** The list saves work; the room it takes could cost clients their writes. */
-async function assertRoom(disk: Disk): Promise<void> {
+/** A key file only saves work, and the space it takes could cause client writes to be rejected. */
+async function assertFreeSpace(disk: Disk): Promise<void> {
   const { freeBytes, totalBytes } = await disk.freeSpace()
   if (freeBytes >= totalBytes * FREE_SHARE_MIN) return
   throw storageError('diskFull', {

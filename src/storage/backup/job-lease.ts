@@ -1,9 +1,9 @@
 /**
- * The object `job` of a backup location: one at a time makes backups there, or removes them
+ * The lease in a backup location's `job` object, which lets one node at a time create or remove backups there
  * (docs/internals/formats/backup.md).
  *
- * Whoever holds it must renew it, and stops when that fails: somebody else may have taken over. The store
- * decides between two who try at once, by the version they replace.
+ * The holder must renew the lease, and must stop if renewal fails, because another node may have taken it
+ * over. Conditional writes on the object's version decide between concurrent attempts.
  */
 import { Buffer } from 'node:buffer'
 import { StorageError, storageError } from '../../base/errors.ts'
@@ -14,7 +14,7 @@ import { makeRunId } from './backup-name.ts'
 
 const JOB = 'job'
 const RENEW_MS = 60_000
-/** Longer than any clock is off and any upload takes. */
+/** Longer than any expected clock skew or upload. */
 const EXPIRY_MS = 10 * 60_000
 
 /** A run that is being written. */
@@ -31,7 +31,7 @@ export type LeaseWorld = { readonly store: ObjectStore; readonly clock: Clock; r
 export class JobLease {
   readonly #world: LeaseWorld
   readonly #holder: string
-  /** Of an attempt that has ended without finishing them. */
+  /** The runs that the previous attempt left unfinished. */
   readonly unfinished: readonly UnfinishedRun[]
   #version: string
   #runs: readonly UnfinishedRun[]
@@ -50,7 +50,7 @@ export class JobLease {
     this.#renewedMs = world.clock.monotonicMs()
   }
 
-  /** Fails with `backupInProgress` while somebody else holds it. */
+  /** Fails with `backupInProgress` while another node holds the lease. */
   static async take(world: LeaseWorld, holder: string): Promise<JobLease> {
     const { store, clock } = world
     const found = await store.head(JOB)
@@ -59,7 +59,7 @@ export class JobLease {
       const idleMs = clock.wallMs() - found.modifiedMs
       if (idleMs < EXPIRY_MS) throw inProgress(store, before.holder, idleMs)
     }
-    // Somebody who only stood still may write to his runs once more: they are nobody's any more.
+    // Do not resume the runs of an expired holder: it may only have stalled, and could write to them again.
     const isEnded = before?.holder === null || before?.holder === holder
     const runs = isEnded ? (before?.runs ?? []) : []
     const condition: PutCondition =
@@ -73,13 +73,13 @@ export class JobLease {
     }
   }
 
-  /** Names the runs that are written from now on. */
+  /** Records the runs that this holder is about to write. */
   async announce(runs: readonly UnfinishedRun[]): Promise<void> {
     this.#runs = runs
     await this.renew()
   }
 
-  /** Fails with `backupInProgress` when somebody else has taken over. */
+  /** Fails with `backupInProgress` if another node has taken over the lease. */
   async renew(): Promise<void> {
     await this.#replace(this.#holder)
     this.#renewedMs = this.#world.clock.monotonicMs()
@@ -89,7 +89,7 @@ export class JobLease {
     if (this.#world.clock.monotonicMs() - this.#renewedMs >= RENEW_MS) await this.renew()
   }
 
-  /** `unfinished`: who takes it next goes on with them. */
+  /** The next holder resumes the `unfinished` runs. */
   async release(unfinished: readonly UnfinishedRun[]): Promise<void> {
     this.#runs = unfinished
     await this.#replace(null)
@@ -106,7 +106,7 @@ export class JobLease {
   }
 }
 
-/** An answer may have been lost: the token tells whose record is there. */
+/** The response to the write may be lost, so the token identifies whose record is stored. */
 async function put({ store }: LeaseWorld, record: JobRecord, condition: PutCondition): Promise<string> {
   try {
     return (await store.put(JOB, Buffer.from(`${JSON.stringify(record)}\n`, 'utf8'), condition)).version
@@ -115,9 +115,9 @@ async function put({ store }: LeaseWorld, record: JobRecord, condition: PutCondi
     const found = await store.head(JOB)
     if (found === null) throw error
     if (decode(await store.get(JOB))?.token === record.token) return found.version
-    // Of two who write at once a service may leave both without an answer.
-    const isAsBefore = condition.kind === 'ifVersion' && condition.version === found.version
-    if (isUnknown(error) && !isAsBefore) throw storageError('objectChanged', { cause: error })
+    // A service may leave both of two concurrent writers without a response.
+    const isUnchanged = condition.kind === 'ifVersion' && condition.version === found.version
+    if (isUnknown(error) && !isUnchanged) throw storageError('objectChanged', { cause: error })
     throw error
   }
 }
@@ -130,7 +130,7 @@ function isUnknown(error: unknown): boolean {
   return error instanceof StorageError && error.name === 'outcomeUnknown'
 }
 
-/** Null for what can't be read: it says nothing that is needed. */
+/** Returns null for an unreadable record, which holds nothing essential. */
 function decode(bytes: Buffer): JobRecord | null {
   try {
     const record = JSON.parse(bytes.toString('utf8')) as JobRecord

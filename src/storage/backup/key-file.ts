@@ -1,9 +1,9 @@
 /**
- * Every key of a group's state and a fingerprint of its value, as the last backup from this node holds them
- * (docs/internals/formats/backup.md): what the next backup compares with.
+ * A key file lists every key of a group with a fingerprint of its value, as of this node's last backup
+ * (docs/internals/formats/backup.md). The next backup compares against it to find the changes.
  *
- * It saves work and is never needed. Whatever a crash or a bad disk leaves of it is recognised by checksums and
- * lengths: `KeyFileUnusable` means that a full backup has to be made.
+ * It is only an optimisation. Checksums and lengths detect a torn or corrupt file, and `KeyFileUnusable` then
+ * forces a full backup.
  */
 import { Buffer } from 'node:buffer'
 import { createHash } from 'node:crypto'
@@ -15,11 +15,11 @@ import { recordLanes } from '../../base/hash64.ts'
 import type { Disk, DiskFile } from '../../env/disk.ts'
 
 const BLOCK_BYTES = 256 * 1024
-/** A block ends behind the entry that fills it, and a key has a megabyte at most. */
+/** A block ends after the entry that fills it, and a key is at most 1 MiB. */
 const BLOCK_BYTES_MAX = 2 * 1024 * 1024
 const HEADER_BYTES = 8
 const FINGERPRINT_BYTES = 8
-/** Above this the hash of a record is one of 32 bits: too few to tell two values apart. */
+/** For longer values the record hash has only 32 bits, too few to detect every change. */
 const HASHED_VALUE_BYTES = 256
 
 export type KeyFile = { readonly path: string; readonly entries: number; readonly sizeBytes: number }
@@ -28,7 +28,7 @@ export class KeyFileUnusable extends Error {
   override readonly name = 'KeyFileUnusable'
 }
 
-/** Call right after `recordHash` of the record: it takes what that has left. */
+/** Call immediately after `recordHash` for the same record: this reads the `recordLanes` that it set. */
 export function fingerprintOf(value: ByteString): ByteString {
   if (value.length > HASHED_VALUE_BYTES) {
     return createHash('sha256').update(value, 'latin1').digest('latin1').slice(0, FINGERPRINT_BYTES)
@@ -47,7 +47,9 @@ export function fingerprintOf(value: ByteString): ByteString {
   )
 }
 
-/** A disk that refuses it is remembered, not thrown: the backup does without. */
+/**
+ * Disk errors are recorded in `failure` instead of thrown, because the backup can proceed without a key file.
+ */
 export class KeyFileWriter {
   readonly #file: DiskFile
   readonly #block = new ByteWriter(BLOCK_BYTES + 1024)
@@ -64,12 +66,12 @@ export class KeyFileWriter {
     return new KeyFileWriter(await disk.open(path, 'create'))
   }
 
-  /** Why there will be no list. */
+  /** The error that prevented writing the file, or null. */
   get failure(): unknown {
     return this.#failure
   }
 
-  /** Keys ascending. True: call `flush` before the next one. */
+  /** Keys must ascend. If it returns true, call `flush` before adding the next key. */
   add(key: ByteString, fingerprint: ByteString): boolean {
     if (this.#failure !== null) return false
     this.#block.byteString(key)
@@ -89,7 +91,7 @@ export class KeyFileWriter {
     await this.#attempt(() => this.#file.write([block], offset))
   }
 
-  /** Null: see `failure`. */
+  /** Returns null if writing failed; see `failure`. */
   async finish(): Promise<KeyFile | null> {
     if (this.#failure === null) await this.flush()
     if (this.#failure === null) await this.#attempt(() => this.#file.datasync())
@@ -107,7 +109,7 @@ export class KeyFileWriter {
   }
 }
 
-/** Entry by entry; `key` is null at the end. */
+/** A cursor over a key file. `key` is null at the end. */
 export class KeyFileReader {
   readonly #file: DiskFile
   readonly #expected: KeyFile
@@ -122,7 +124,7 @@ export class KeyFileReader {
     this.#expected = expected
   }
 
-  /** At the first entry. */
+  /** Returns a reader positioned at the first entry. */
   static async open(disk: Disk, expected: KeyFile): Promise<KeyFileReader> {
     const file = await orUnusable(expected, disk.open(expected.path, 'read'))
     const reader = new KeyFileReader(file, expected)
@@ -138,7 +140,7 @@ export class KeyFileReader {
     }
   }
 
-  /** False: the next entry has to be loaded. */
+  /** Returns false if the block is exhausted; call `load` for the next entry. */
   advance(): boolean {
     if (this.#block.remaining === 0) return false
     this.key = this.#block.byteString()
@@ -167,7 +169,7 @@ export class KeyFileReader {
     } while (!this.advance())
   }
 
-  /** Nothing was written: how it ends says nothing about what was read. */
+  /** The file is read-only, so a failed close does not affect the data that was read. */
   async close(): Promise<void> {
     await this.#file.close().catch(() => undefined)
   }
@@ -177,7 +179,7 @@ export class KeyFileReader {
   }
 }
 
-/** What the disk refuses is as good as lost. */
+/** Treats any read error as an unusable key file. */
 async function orUnusable<Result>({ path }: KeyFile, reading: Promise<Result>): Promise<Result> {
   try {
     return await reading

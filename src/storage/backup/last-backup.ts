@@ -1,6 +1,7 @@
 /**
- * `backup/last` in the data directory: which backup this node made last, and where the keys it holds are listed
- * (docs/internals/formats/backup.md). Replaced whole. Nothing depends on it: what can't be read means a full backup.
+ * `backup/last` in the data directory records this node's latest backup and its key files
+ * (docs/internals/formats/backup.md). It is replaced atomically. Correctness does not depend on it: if it is
+ * unreadable, the next backup is full.
  */
 import { Buffer } from 'node:buffer'
 import { crc32 } from '../../base/checksum.ts'
@@ -18,7 +19,7 @@ const FORMAT = FORMAT_VERSIONS.lastBackup
 export type LastGroup = { readonly group: number; readonly runs: readonly Run[]; readonly keys: KeyFile }
 
 export type LastBackup = {
-  /** Of the object store. */
+  /** The location of the object store. */
   readonly location: string
   readonly name: string
   readonly fullMs: number
@@ -39,7 +40,7 @@ export function describeLast(
   return { location, name, fullMs, keyCheck, groups }
 }
 
-/** Null: there is none, or none that can be relied on. */
+/** Returns null if the record is missing, unreadable or invalid. */
 export async function readLastBackup(disk: Disk): Promise<LastBackup | null> {
   return readLast(disk).catch(() => null)
 }
@@ -71,7 +72,7 @@ export async function writeLastBackup(disk: Disk, last: LastBackup): Promise<voi
   await disk.syncDirectory(BACKUP_DIRECTORY)
 }
 
-/** Removes lists of keys that `last` does not name; null: everything. */
+/** Removes the key files that `last` does not reference, or all files if `last` is null. */
 export async function removeOtherKeyFiles(disk: Disk, last: LastBackup | null): Promise<void> {
   const kept = new Set(last === null ? [] : [LAST, ...last.groups.map(({ keys }) => keys.path)])
   for (const name of await disk.list(BACKUP_DIRECTORY)) {

@@ -1,6 +1,6 @@
 /**
- * The manifest: the one object that makes a backup exist, and names all that belongs to it
- * (docs/internals/formats/backup.md). What can't be read back exactly is damage.
+ * The manifest: the object that commits a backup and references all its runs
+ * (docs/internals/formats/backup.md). Any decoding failure is reported as corruption.
  */
 
 import assert from 'node:assert/strict'
@@ -26,13 +26,13 @@ import { frameManifest, isSignedWith, unframeManifest } from '../objects/manifes
 import type { Run } from '../objects/run-records.ts'
 
 export const MANIFEST_FORMAT = FORMAT_VERSIONS.backupManifest
-/** Of 256 groups with 24 runs each, twice over. */
+/** Twice the size needed for 256 groups with 24 runs each. */
 export const MANIFEST_BYTES_MAX = 4 * 1024 * 1024
 const HEX_64 = /^[0-9a-f]{64}$/
 const RUN_ID = /^[0-9a-f]{24}$/
 
 export const VERIFICATIONS = ['new', 'all', 'none'] as const
-/** Which pieces were read back before the manifest was written. */
+/** Which chunks were read back before the manifest was written. */
 export type Verification = (typeof VERIFICATIONS)[number]
 
 export type GroupBackup = {
@@ -41,7 +41,7 @@ export type GroupBackup = {
   readonly applied: string
   readonly digest: string
   readonly records: number
-  /** The oldest first. */
+  /** Oldest first. */
   readonly runs: readonly Run[]
 }
 
@@ -65,7 +65,7 @@ export function encodeManifest(manifest: Manifest, key: BackupKey | null): Buffe
   return bytes
 }
 
-/** `object` and `location` are for messages. */
+/** `object` and `location` are used only in error messages. */
 export function decodeManifest(bytes: Buffer, location: string, object: string): Manifest {
   const damaged = (detail: string): Error => backupError.damaged(location, object, detail)
   const { format, ...fields } = unframeManifest(bytes, JSON.parse, damaged) as Manifest & {
@@ -81,7 +81,7 @@ export function decodeManifest(bytes: Buffer, location: string, object: string):
   return fields
 }
 
-/** Call before anything of the backup is unpacked: a wrong key would look like damage. */
+/** Call before decoding any chunk of the backup, where a wrong key would look like corruption. */
 export function checkKey(manifest: Manifest, bytes: Buffer, key: BackupKey | null): void {
   if (manifest.keyCheck === null) return
   if (key === null) throw backupError.keyMissing(manifest.name)

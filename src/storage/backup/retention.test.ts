@@ -23,7 +23,7 @@ function backup(madeMs: number, runs: readonly string[], verified: Verification 
   return { name: about.name, madeMs, manifest: { ...about, verified, groups } satisfies Manifest }
 }
 
-test('what is too old goes, but never the newest good one, nor the newest that shares nothing with it', () => {
+test('old backups expire, except the newest verified one and the newest that shares no run with it', () => {
   const backups = [
     backup(1, ['a']),
     backup(2, ['a', 'b']),
@@ -36,13 +36,13 @@ test('what is too old goes, but never the newest good one, nor the newest that s
   assert.deepEqual(chooseExpired(backups, 100, 99), [])
 })
 
-test('where none was verified the newest ones stay all the same; one that can not be read keeps nothing', () => {
+test('the newest backups are kept even if none was verified, and an unreadable one gets no protection', () => {
   const unread = { name: 'b9', madeMs: 9, manifest: null }
   const backups = [backup(1, ['a'], 'none'), backup(2, ['b'], 'none'), backup(3, ['b', 'c'], 'none'), unread]
   assert.deepEqual(chooseExpired(backups, 100, 10), ['b2', 'b9'])
 })
 
-test('whatever there is, a good one is left, and one without any of its objects if there was one', () => {
+test('random histories always keep a good backup, and an independent one if one existed', () => {
   const random = createSimRandom('retention')
   for (let round = 0; round < 500; round++) {
     const backups: StoredBackup[] = []
@@ -60,7 +60,7 @@ test('whatever there is, a good one is left, and one without any of its objects 
   }
 })
 
-test('a full backup is due when changes add up, when they are many, and after a week', () => {
+test('a full backup is due after large changes, after many incremental backups, and after a week', () => {
   const full = run('f', 1_000)
   assert(mayExtend([[full], [run('g', 10), run('h', 200)]], 0))
   assert(!mayExtend([[full], [run('g', 10), run('h', 600)]], 0))

@@ -1,27 +1,27 @@
 /**
- * Which backups may go, and when a new full copy is due. Pure.
+ * Pure retention rules: which backups may be removed, and when a full backup is due.
  *
- * Whatever their age, the newest verified backup stays, and the newest verified one that shares no
- * object with it: no damaged object and no bad disk sector takes both.
+ * Regardless of age, the newest verified backup is kept, and so is the newest verified one that shares no
+ * object with it. A single corrupt object or bad sector therefore cannot destroy both.
  */
 
 import type { Run } from '../objects/run-records.ts'
 import type { Manifest } from './manifest.ts'
 
-/** Runs of one state, the full one included: reading them back opens all of them. */
+/** The most runs per group, including the full one. A restore opens all of them at once. */
 const RUNS_MAX = 24
-/** Of the full runs' bytes: what a restore reads for nothing. */
+/** Limits incremental bytes as a share of the full runs' bytes, which bounds the extra reads of a restore. */
 const CHANGES_SHARE_MAX = 0.5
 const FULL_AGE_MAX_MS = 7 * 86_400_000
 
-/** `manifest: null`: it is there and can't be read. */
+/** `manifest` is null if the backup exists but its manifest is unreadable. */
 export type StoredBackup = {
   readonly name: string
   readonly madeMs: number
   readonly manifest: Manifest | null
 }
 
-/** Whether the next backup may store only what changed. All groups get new full runs at once: see `lastGood`. */
+/** Whether the next backup may be incremental. All groups start new full runs together: see `lastGood`. */
 export function mayExtend(groups: readonly (readonly Run[])[], fullAgeMs: number): boolean {
   const full = groups.flatMap((runs) => runs.slice(0, 1))
   const changes = groups.flatMap((runs) => runs.slice(1))
@@ -33,13 +33,13 @@ function bytesOf(runs: readonly Run[]): number {
   return runs.reduce((sum, run) => sum + run.storedBytes, 0)
 }
 
-/** Of each cluster that has any there, the oldest first. What can't be read belongs to nobody. */
+/** Groups backups by cluster, oldest first. Unreadable backups belong to no cluster. */
 export function byCluster(backups: readonly StoredBackup[]): ReadonlyMap<string, readonly StoredBackup[]> {
   const readable = backups.filter(({ manifest }) => manifest !== null)
   return Map.groupBy(readable, ({ manifest }) => (manifest as Manifest).clusterId)
 }
 
-/** Names of those that are older than `keepMs` and not needed, among the backups of one cluster. */
+/** Among the backups of one cluster, the names of those that are older than `keepMs` and not protected. */
 export function chooseExpired(
   backups: readonly StoredBackup[],
   nowMs: number,

@@ -1,4 +1,4 @@
-/** Reads backups back. Changes nothing. */
+/** Read-only verification of stored backups. */
 
 import type { ByteString } from '../../base/bytes.ts'
 import { StateHash } from '../../base/hash64.ts'
@@ -11,23 +11,23 @@ import type { GroupBackup, Manifest } from './manifest.ts'
 
 const READS_AT_ONCE = 4
 
-/** Every object of these runs is there, with the bytes that were written. Needs no key. */
+/** Checks that every object of these runs exists and matches its checksum. Needs no encryption key. */
 export async function verifyRuns(
   source: RunSource,
   runs: readonly Run[],
-  afterPiece: (storedBytes: number) => Promise<void>,
+  afterChunks: (storedBytes: number) => Promise<void>,
 ): Promise<void> {
   for (const run of runs) {
-    const pieces = await readList(source, run)
-    for (let at = 0; at < pieces.length; at += READS_AT_ONCE) {
-      const some = pieces.slice(at, at + READS_AT_ONCE)
-      const found = await Promise.all(some.map((piece) => fetchChunk(source.store, run.id, piece)))
-      await afterPiece(found.reduce((sum, bytes) => sum + bytes.length, 0))
+    const chunks = await readList(source, run)
+    for (let at = 0; at < chunks.length; at += READS_AT_ONCE) {
+      const some = chunks.slice(at, at + READS_AT_ONCE)
+      const found = await Promise.all(some.map((chunk) => fetchChunk(source.store, run.id, chunk)))
+      await afterChunks(found.reduce((sum, bytes) => sum + bytes.length, 0))
     }
   }
 }
 
-/** All records of the group, put together from its runs: they are the state that was saved, to the last byte. */
+/** Merges the group's runs and checks that the records match the saved state's digest and count. */
 export async function verifyState(
   source: RunSource,
   manifest: Manifest,

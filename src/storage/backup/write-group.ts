@@ -1,6 +1,6 @@
 /**
- * Writes one group's state as a run: all of it, or what has changed since the backup that the list of keys
- * describes. Either way every record is read, which proves that the state is what its replica says it is.
+ * Writes one group's state as a run: either in full, or as the changes since the backup that the key file
+ * describes. Either way every record is read and checked against the replica's state hash.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors.ts'
@@ -9,40 +9,40 @@ import type { KeyValue } from '../../base/machine.ts'
 import type { RunWriter } from '../objects/run-writer.ts'
 import { fingerprintOf, type KeyFileReader, type KeyFileWriter } from './key-file.ts'
 
-/** A lane with which a record ends no piece before it is full. */
-const CUTS_NOWHERE = 0xffff_ffff
+/** A hash lane that never ends a chunk before its maximum size. */
+const NO_BOUNDARY_LANE = 0xffff_ffff
 
-/** A group's state at one index of its log, frozen. */
+/** A snapshot of a group's state at one log index. */
 export type StateSource = {
   readonly group: number
   /** The applied record. */
   readonly applied: ByteString
-  /** The state hash, as the replica keeps it. */
+  /** The state hash that the replica maintains. */
   readonly digest: string
   partitionOf(key: ByteString): number
-  /** Small pages, keys ascending; from the start at every call. */
+  /** Yields small pages in ascending key order. Each call starts from the beginning. */
   pages(): AsyncIterable<readonly KeyValue[]>
 }
 
 export type GroupParts = {
   readonly source: StateSource
   readonly run: RunWriter
-  /** What the run adds to; null: nothing. */
+  /** The key file of the backup that this run extends; null for a full run. */
   readonly before: KeyFileReader | null
-  /** Of the state as it is now; null: it is not wanted. */
+  /** Receives the keys of the current state; null if no key file is saved. */
   readonly keys: KeyFileWriter | null
-  /** Called after each page, so that others have their turn. */
+  /** Called after each page to yield to other work. */
   readonly giveWay: (records: number) => Promise<void>
 }
 
-/** The number of records of the state. */
+/** Returns the number of records in the state. */
 export async function writeGroup({ source, run, before, keys, giveWay }: GroupParts): Promise<number> {
   const hash = new StateHash()
   let records = 0
   for await (const page of source.pages()) {
     for (const { key, value } of page) {
       hash.add(source.partitionOf(key), key, value)
-      // What that has left: the next record overwrites it.
+      // Read the lane now, because hashing the next record overwrites it.
       const lane = recordLanes[0] as number
       const fingerprint = before === null && keys === null ? '' : fingerprintOf(value)
       if (before !== null && before.key !== null && before.key < key) await skipTo(run, before, key)
@@ -64,10 +64,13 @@ export async function writeGroup({ source, run, before, keys, giveWay }: GroupPa
   })
 }
 
-/** Keys before `key` (null: all that are left) that the state does not have any more. */
+/**
+ * Writes tombstones for the old keys before `key` (all remaining keys if null), which the state no longer
+ * has.
+ */
 async function skipTo(run: RunWriter, before: KeyFileReader, key: ByteString | null): Promise<void> {
   while (before.key !== null && (key === null || before.key < key)) {
-    if (run.add(before.key, null, CUTS_NOWHERE)) await run.cut()
+    if (run.add(before.key, null, NO_BOUNDARY_LANE)) await run.cut()
     if (!before.advance()) await before.load()
   }
 }

@@ -1,4 +1,4 @@
-/** How a backup says what is wrong with it: which object, and what to do. */
+/** Errors about a backup. Each names the affected backup or object. */
 import { type StorageError, storageError } from '../../base/errors.ts'
 
 export const backupError = {

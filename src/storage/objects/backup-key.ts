@@ -1,7 +1,7 @@
 /**
- * The key of an encrypted backup (docs/internals/formats/backup.md). One secret of 32 bytes, from which a key for each
- * purpose is derived. Equal chunks are sealed to equal bytes, so that a backup that is begun again finds what it
- * had written.
+ * The key of an encrypted backup (docs/internals/formats/backup.md): one 32-byte secret, from which a key is
+ * derived for each purpose. Encryption is deterministic, so a resumed backup recognises the chunks it already
+ * wrote.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -16,7 +16,7 @@ export const TAG_BYTES = 16
 export type Sealed = { readonly nonce: Buffer; readonly tag: Buffer; readonly payload: Buffer }
 
 export class BackupKey {
-  /** Tells one key from another, and nothing about it. */
+  /** Identifies the key without revealing it. */
   readonly check: string
   readonly #seal: Buffer
   readonly #nonce: Buffer
@@ -45,7 +45,7 @@ export class BackupKey {
     return { nonce, tag: cipher.getAuthTag(), payload: sealed }
   }
 
-  /** Throws when header, payload or key are not those it was sealed with. */
+  /** Throws if the header, payload or key differ from those used to seal it. */
   open(header: Uint8Array, { nonce, tag, payload }: Sealed): Buffer {
     assert(nonce.length === NONCE_BYTES && tag.length === TAG_BYTES)
     const decipher = createDecipheriv(ALGORITHM, this.#seal, nonce, { authTagLength: TAG_BYTES })
@@ -54,7 +54,7 @@ export class BackupKey {
     return Buffer.concat([decipher.update(payload), decipher.final()])
   }
 
-  /** Hexadecimal digits. */
+  /** Returns a hexadecimal HMAC. */
   sign(line: string): string {
     return createHmac('sha256', this.#manifest).update(line, 'latin1').digest('hex')
   }

@@ -1,6 +1,6 @@
 /**
- * Chunks: what a run is stored as (docs/internals/formats/backup.md). Named by the SHA-256 of their bytes, so that
- * damage is found by whoever reads them, with or without the key.
+ * Chunks, the objects in which a run is stored (docs/internals/formats/backup.md). Each is named by the
+ * SHA-256 of its bytes, so any reader detects corruption, with or without the key.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -14,7 +14,7 @@ import { type BackupKey, NONCE_BYTES, TAG_BYTES } from './backup-key.ts'
 
 const MAGIC = `HFB${FORMAT_VERSIONS.backupChunk}`
 const HEADER_BYTES = 9
-/** Whoever can write to the store can't make a reader run out of memory. */
+/** Prevents an attacker with write access to the store from exhausting a reader's memory. */
 const PLAIN_BYTES_MAX = 64 * 1024 * 1024
 /** Float vectors shrink by less than a tenth, which is not worth decompressing them on every read. */
 const COMPRESSED_RATIO_MAX = 7 / 8
@@ -44,11 +44,11 @@ export async function packChunk({ compression, key }: ChunkCodec, plain: Uint8Ar
   return { hash: sha256Hex(bytes), storedBytes: bytes.length, plainBytes: plain.length, bytes }
 }
 
-/** The bytes of the object, which are those that were written. */
+/** Fetches the stored bytes of a chunk and verifies their checksum. */
 export async function fetchChunk(store: ObjectStore, run: string, chunk: ChunkName): Promise<Buffer> {
   const name = chunkObject(run, chunk.hash)
   const bytes = await store.get(name).catch((error: unknown) => {
-    // Removed by a backup that was made meanwhile, or by somebody who should not.
+    // A concurrent backup expired it, or it was deleted externally.
     if (error instanceof StorageError && error.name === 'objectMissing')
       throw backupError.damaged(store.location, name, 'it is missing', error)
     throw error
@@ -77,11 +77,11 @@ export async function readChunk(
 
 async function unpack({ compression, key }: ChunkCodec, bytes: Buffer, plainBytes: number): Promise<Buffer> {
   const header = bytes.subarray(0, HEADER_BYTES)
-  assert(header.length === HEADER_BYTES && header.latin1Slice(0, 4) === MAGIC, 'not a piece')
+  assert(header.length === HEADER_BYTES && header.latin1Slice(0, 4) === MAGIC, 'not a chunk')
   const flags = header[4] as number
   assert((flags & ~(Flag.compressed | Flag.sealed)) === 0, `unknown flags ${flags}`)
-  assert(header.readUInt32LE(5) === plainBytes, 'of another length than its list says')
-  assert(plainBytes <= PLAIN_BYTES_MAX, `of ${plainBytes} bytes, which nobody writes`)
+  assert(header.readUInt32LE(5) === plainBytes, 'the length differs from the chunk list')
+  assert(plainBytes <= PLAIN_BYTES_MAX, `${plainBytes} bytes exceed the chunk size limit`)
   let payload = bytes.subarray(HEADER_BYTES)
   if ((flags & Flag.sealed) !== 0) {
     assert(key !== null, 'sealed, and there is no key')

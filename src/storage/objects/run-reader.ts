@@ -1,7 +1,8 @@
 /**
- * Reads runs back, and the state that several of them make together: of one key the newest run counts.
+ * Reads runs, and merges several into one state: for each key, the newest run wins.
  *
- * Memory: a few chunks of each run, and the largest value. Damage is an error that names the object.
+ * Memory use is a few chunks per run plus the largest value. Corruption throws an error that names the
+ * object.
  */
 import { Buffer } from 'node:buffer'
 import { ByteReader } from '../../base/byte-reader.ts'
@@ -36,7 +37,7 @@ export async function readList({ store, codec }: RunSource, run: Run): Promise<r
   return chunks
 }
 
-/** Batches of the records from key `from` on, keys ascending. */
+/** Yields batches of the records from key `from` onwards, in ascending key order. */
 export async function* readRun(
   source: RunSource,
   run: Run,
@@ -50,7 +51,7 @@ export async function* readRun(
   for (let at = first, next = first; at < chunks.length; at++) {
     while (next < chunks.length && next <= at + PREFETCH_CHUNKS) {
       const fetching = readChunk(source.store, source.codec, run.id, chunks[next] as ChunkName)
-      // Whoever stops reading leaves it behind; whoever reads on meets its failure below.
+      // Avoid an unhandled rejection if the consumer stops early. Otherwise the failure is thrown below.
       fetching.catch(() => undefined)
       ahead.push(fetching)
       next += 1
@@ -116,7 +117,7 @@ class Cursor {
     return this.#batch[this.#at] ?? null
   }
 
-  /** False: the next record has to be loaded. */
+  /** Returns false if the batch is exhausted; call `load` for the next record. */
   advance(): boolean {
     this.#at += 1
     return this.#at < this.#batch.length
@@ -136,13 +137,13 @@ class Cursor {
   }
 }
 
-/** The state that `runs` (the oldest first) make together: records without those that are gone, keys ascending. */
+/** Merges `runs` (oldest first) into the live records, in ascending key order and without tombstones. */
 export async function* readState(
   source: RunSource,
   runs: readonly Run[],
   from: ByteString = '',
 ): AsyncGenerator<readonly KeyValue[]> {
-  // The newest first: of equal keys the first that is met counts.
+  // Newest first, so that the first cursor with a key wins.
   const cursors = runs.map((run) => new Cursor(readRun(source, run, from))).reverse()
   try {
     for (const cursor of cursors) await cursor.load()

@@ -1,4 +1,4 @@
-/** Records as they stand in the chunks of a run (docs/internals/formats/backup.md). */
+/** The encoding of records within the chunks of a run (docs/internals/formats/backup.md). */
 
 import type { ByteReader } from '../../base/byte-reader.ts'
 import { MalformedBytes } from '../../base/byte-reader.ts'
@@ -16,39 +16,39 @@ export type Run = {
   readonly storedBytes: number
 }
 
-const RecordKind = { gone: 0, value: 1, part: 2 } as const
+const RecordKind = { tombstone: 0, value: 1, part: 2 } as const
 
-/** `value: null`: the key is gone. */
+/** A null `value` is a tombstone. */
 export type RunRecord = { readonly key: ByteString; readonly value: ByteString | null }
 
 export function writeRecord(writer: ByteWriter, key: ByteString, value: ByteString | null): void {
   writer.byteString(key)
-  writer.u8(value === null ? RecordKind.gone : RecordKind.value)
+  writer.u8(value === null ? RecordKind.tombstone : RecordKind.value)
   if (value !== null) writer.byteString(value)
 }
 
-/** The next record has the same key and goes on. */
+/** Writes one part of a large value. The next record has the same key and continues it. */
 export function writePart(writer: ByteWriter, key: ByteString, part: ByteString): void {
   writer.byteString(key)
   writer.u8(RecordKind.part)
   writer.byteString(part)
 }
 
-/** Puts the parts of large values together, over the ends of chunks. */
+/** Reassembles large values whose parts span chunks. */
 export class RecordJoiner {
   #key: ByteString | null = null
   #parts: ByteString[] = []
 
-  /** Every record that ends in this chunk. */
+  /** Returns the records that end in this chunk. */
   read(reader: ByteReader): readonly RunRecord[] {
     const records: RunRecord[] = []
     while (reader.remaining > 0) {
       const key = reader.byteString()
       const kind = reader.u8()
-      if (this.#key !== null && (this.#key !== key || kind === RecordKind.gone)) {
+      if (this.#key !== null && (this.#key !== key || kind === RecordKind.tombstone)) {
         throw new MalformedBytes('a value ends amid its parts')
       }
-      if (kind === RecordKind.gone) records.push({ key, value: null })
+      if (kind === RecordKind.tombstone) records.push({ key, value: null })
       else if (kind === RecordKind.value) records.push({ key, value: this.#join(reader.byteString()) })
       else if (kind === RecordKind.part) {
         this.#key = key

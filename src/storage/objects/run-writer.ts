@@ -1,9 +1,9 @@
 /**
- * Writes one run: cuts records into chunks, packs them and puts them into the store, a few at a time
+ * Writes one run: splits records into chunks, packs them, and uploads a few at a time
  * (docs/internals/formats/backup.md).
  *
- * `add` is synchronous and says when there is something to wait for: `cut` must then be called before the next
- * record. The first failure of a write is thrown by the next `cut` or by `finish`.
+ * `add` is synchronous. When it returns true, the caller must await `cut` before adding the next record. The
+ * first upload failure is thrown by the next `cut` or by `finish`.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -15,14 +15,17 @@ import { type Chunk, type ChunkCodec, type ChunkName, chunkObject, packChunk } f
 import type { Run } from './run-records.ts'
 import { writePart, writeRecord } from './run-records.ts'
 
-/** A chunk has at least this much; the last one, whatever is left. */
-const PIECE_BYTES = 512 * 1024
-/** It ends where a record's hash says so, on average after as much again, and at this many times its least. */
-const PIECE_LENGTHS_MAX = 4
-/** Values above this many lengths of a chunk are cut. */
-const PART_LENGTHS = 2
+/** The minimum size of every chunk but the last. */
+const CHUNK_BYTES_MIN = 512 * 1024
+/**
+ * Record hashes choose the chunk boundaries. A chunk averages twice the minimum size, and ends at this
+ * multiple.
+ */
+const CHUNK_SIZE_FACTOR_MAX = 4
+/** Values larger than this multiple of the minimum chunk size are split into parts. */
+const PART_SIZE_FACTOR = 2
 const UPLOADS_MAX = 4
-/** Their list is one object, which is written in one call. */
+/** The chunk list is a single object, written in one call. */
 export const CHUNKS_MAX = 1_000_000
 const TWO_TO_32 = 0x1_0000_0000
 
@@ -32,10 +35,10 @@ export type RunWriterOptions = {
   readonly id: string
   /** An earlier attempt may have left chunks there. */
   readonly isResumed: boolean
-  /** Before each chunk: who may not write any more throws. */
+  /** Called before each chunk. Throws if the writer may no longer write. */
   readonly beforePiece: () => Promise<void>
   readonly onStored: (bytes: number) => void
-  /** Tests make short ones. */
+  /** Overrides the minimum chunk size, for tests. */
   readonly pieceBytes?: number | undefined
 }
 
@@ -52,24 +55,27 @@ export class RunWriter {
 
   constructor(options: RunWriterOptions) {
     this.#options = options
-    this.#pieceBytes = options.pieceBytes ?? PIECE_BYTES
+    this.#pieceBytes = options.pieceBytes ?? CHUNK_BYTES_MIN
   }
 
   get records(): number {
     return this.#records
   }
 
-  /** Objects of the run, its list included, once it is finished. */
+  /** The run's objects, including its chunk list once it is finished. */
   get objects(): ReadonlySet<string> {
     return new Set(this.#chunks.map(({ hash }) => chunkObject(this.#options.id, hash)))
   }
 
-  /** Keys ascending. `lane`: 32 bits of the record's hash. True: call `cut` before the next record. */
+  /**
+   * Keys must ascend. `lane` is 32 bits of the record's hash. If it returns true, call `cut` before the next
+   * record.
+   */
   add(key: ByteString, value: ByteString | null, lane: number): boolean {
-    assert(!this.#isDue, 'a chunk is due')
+    assert(!this.#isDue, 'cut must be called before the next record')
     this.#records += 1
     const before = this.#buffer.length
-    if (value !== null && value.length > PART_LENGTHS * this.#pieceBytes) {
+    if (value !== null && value.length > PART_SIZE_FACTOR * this.#pieceBytes) {
       this.#pending = { key, value }
       this.#isDue = true
       return true
@@ -77,7 +83,7 @@ export class RunWriter {
     writeRecord(this.#buffer, key, value)
     const { length } = this.#buffer
     const isEnd = lane * this.#pieceBytes < (length - before) * TWO_TO_32
-    this.#isDue = length >= PIECE_LENGTHS_MAX * this.#pieceBytes || (length >= this.#pieceBytes && isEnd)
+    this.#isDue = length >= CHUNK_SIZE_FACTOR_MAX * this.#pieceBytes || (length >= this.#pieceBytes && isEnd)
     return this.#isDue
   }
 
@@ -89,7 +95,7 @@ export class RunWriter {
     this.#isDue = false
   }
 
-  /** Null: the run has no records, and nothing was written. */
+  /** Returns null, and writes nothing, if the run has no records. */
   async finish(): Promise<Run | null> {
     assert(!this.#isDue)
     if (this.#records === 0) return null
@@ -100,7 +106,8 @@ export class RunWriter {
     const chunks = this.#chunks.length
     const storedBytes = this.#chunks.reduce((sum, chunk) => sum + chunk.storedBytes, 0)
     const plainBytes = this.#chunks.reduce((sum, chunk) => sum + chunk.plainBytes, 0)
-    // Not sealed: it tells no more than the names of the objects, and whoever checks them needs no key.
+    // The list is not encrypted: it reveals no more than the object names, and verification then needs no
+    // key.
     const list = await packChunk({ ...this.#options.codec, key: null }, encodeList(this.#chunks))
     await this.#store(list)
     this.#chunks.push(list)
@@ -114,14 +121,14 @@ export class RunWriter {
     }
   }
 
-  /** After a failure: what is under way has ended, and nothing more is written to the run. */
+  /** Waits for pending uploads after a failure, so that nothing more is written to the run. */
   async abandon(): Promise<void> {
     await Promise.all(this.#uploads)
   }
 
-  /** Each part may end a chunk, so that none grows with the value. */
+  /** Each part ends a chunk, so that chunk size does not grow with the value. */
   async #addParts(key: ByteString, value: ByteString): Promise<void> {
-    const partBytes = PART_LENGTHS * this.#pieceBytes
+    const partBytes = PART_SIZE_FACTOR * this.#pieceBytes
     let at = 0
     for (; value.length - at > partBytes; at += partBytes) {
       writePart(this.#buffer, key, value.slice(at, at + partBytes))
@@ -162,9 +169,10 @@ export class RunWriter {
   async #store({ hash, bytes }: Chunk): Promise<void> {
     const { store, id, isResumed, onStored } = this.#options
     const name = chunkObject(id, hash)
-    // Read back like all others before the backup counts: here its length is enough.
-    const isThere = isResumed && (await store.head(name))?.sizeBytes === bytes.length
-    if (isThere) return
+    // Comparing the length is enough here, because the chunk is verified with all others before the backup
+    // commits.
+    const isStored = isResumed && (await store.head(name))?.sizeBytes === bytes.length
+    if (isStored) return
     await store.put(name, bytes)
     onStored(bytes.length)
   }

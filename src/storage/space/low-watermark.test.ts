@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import { storageError } from '../../base/errors.ts'
 import { LowWatermark } from './low-watermark.ts'
 
-test('short below the limit, and until there is half as much again', () => {
+test('a shortage begins below the limit and ends at 1.5 times the limit', () => {
   const watch = new LowWatermark((free, limit) =>
     storageError('diskFull', { message: `${free} of ${limit}` }),
   )
@@ -23,7 +23,7 @@ test('short below the limit, and until there is half as much again', () => {
   ])
 })
 
-test('a limit of nothing is never reached', () => {
+test('a limit of zero never causes a shortage', () => {
   const watch = new LowWatermark(() => assert.fail())
   watch.update(0, 0)
   assert.equal(watch.shortage, null)
