@@ -1,25 +1,26 @@
 /**
- * Time, as the node sees it. The simulator drives a virtual one, with skew and freezes per node.
+ * The node's source of time. The simulator substitutes a virtual clock with per-node skew and freezes.
  *
- * `wallMs` may jump in both directions (a clock adjusted by an operator or NTP); a node keeps it near
- * its peers' (replica/transport/cluster-clock.ts). Every duration and timeout is measured on `monotonicMs`.
+ * `wallMs` may jump in either direction when an operator or NTP adjusts it; a node keeps it close to its
+ * peers' (replica/transport/cluster-clock.ts). Measure every duration and timeout with `monotonicMs`.
  */
 export interface Clock {
-  /** Milliseconds since 1970-01-01 UTC. Whole. */
+  /** Whole milliseconds since 1970-01-01 UTC. */
   wallMs(): number
-  /** Milliseconds since an arbitrary start; never runs backwards. Fractions allowed. */
+  /** Milliseconds since an arbitrary origin, possibly fractional. Never decreases. */
   monotonicMs(): number
-  /** Calls `run` once, in a later turn, not sooner than `delayMs` from now. At most 24 days. */
+  /** Calls `run` once, in a later event loop turn, after at least `delayMs` (at most 24 days). */
   setTimer(delayMs: number, run: () => void): Timer
   /**
-   * Calls `run` once the current turn's events have been handled, before any later event. What `run`
-   * queues here still belongs to the same turn; bytes written to connections leave after all of it.
+   * Calls `run` after the current event loop turn's events have been handled, and before any later event.
+   * Callbacks that `run` queues here belong to the same turn. Connection writes are flushed after all of
+   * them.
    */
   endOfTurn(run: () => void): void
 }
 
 export interface Timer {
-  /** After this, `run` is not called. Cancelling twice, or after it ran, does nothing. */
+  /** Prevents `run` from being called. Does nothing if the timer has fired or was already cancelled. */
   cancel(): void
 }
 

@@ -1,28 +1,31 @@
 /**
- * Files, with exactly the durability POSIX gives and nothing more:
+ * File access with exactly the durability that POSIX guarantees:
  *
- * - Written bytes are durable only after `datasync` of the file returned; before that a crash may
- *   keep all, none or any 512-byte sectors of them, in any order.
- * - A new file, a rename or a removal is durable only after `syncDirectory` of its folder returned.
- * - A `datasync` that failed says nothing about any unsynced byte, and a second `datasync` that
- *   succeeds does not make up for it: the caller must abandon the file.
+ * - Written bytes are durable only after the file's `datasync` returns. Before that, a crash may keep any
+ *   subset of the written 512-byte sectors.
+ * - A new file, a rename or a removal is durable only after `syncDirectory` of its directory returns.
+ * - After a failed `datasync` the state of all unsynced bytes is unknown, even if a second `datasync`
+ *   succeeds. The caller must abandon the file.
  *
- * Paths are relative to the data directory, with `/`, and `''` or `.` is that directory itself; they
- * never contain `..` (EINVAL). Every failure is a `DiskFault`. No operation retries.
+ * Paths are relative to the data directory and use `/`; `''` or `.` is the directory itself, and `..` fails
+ * with EINVAL. Every failure is a `DiskFault`. No operation retries.
  */
 import type { Buffer } from 'node:buffer'
 
 export interface Disk {
-  /** `create`: must not exist yet. `write`: must exist. `read`: must exist, and is not written. */
+  /**
+   * `create` requires that the file does not exist. `write` and `read` require that it does; `read` is
+   * read-only.
+   */
   open(path: string, mode: 'create' | 'write' | 'read', options?: OpenOptions): Promise<DiskFile>
   /** Replaces `to` if it exists. Atomic; durable after `syncDirectory`. */
   rename(from: string, to: string): Promise<void>
   remove(path: string): Promise<void>
-  /** Creates missing parents too; an existing folder is fine. */
+  /** Also creates missing parents. Succeeds if the directory exists. */
   makeDirectory(path: string): Promise<void>
-  /** Removes the folder and everything in it; a missing one is fine. */
+  /** Removes the directory recursively. Succeeds if it is missing. */
   removeDirectory(path: string): Promise<void>
-  /** Names in the folder, sorted; an absent folder is empty. */
+  /** The sorted names in the directory; empty if it is missing. */
   list(path: string): Promise<readonly string[]>
   exists(path: string): Promise<boolean>
   syncDirectory(path: string): Promise<void>
@@ -31,8 +34,8 @@ export interface Disk {
 
 export type OpenOptions = {
   /**
-   * Writes and syncs of this file never wait behind other disk work of the process (the engine's,
-   * say): the log's own lane.
+   * Writes and syncs of this file never queue behind the process's other disk I/O, such as the engine's. Used
+   * by the WAL.
    */
   readonly dedicated?: boolean
 }
@@ -46,18 +49,18 @@ export type FreeSpace = {
 
 export interface DiskFile {
   readonly path: string
-  /** Writes all of `chunks`, one behind the other, starting at `offset`. The bytes must not change until it returns. */
+  /**
+   * Writes `chunks` consecutively, starting at `offset`. The caller must not modify them until it resolves.
+   */
   write(chunks: readonly Uint8Array[], offset: number): Promise<void>
   /** Everything written before the call is durable when it returns. */
   datasync(): Promise<void>
-  /**
-   * `write`, then `datasync`, as one trip. On failure neither is known to have happened.
-   */
+  /** `write` followed by `datasync`, as one I/O batch. On failure, the outcome of both is unknown. */
   writeAndSync(chunks: readonly Uint8Array[], offset: number): Promise<void>
-  /** Fewer bytes than asked only at the end of the file. */
+  /** Returns fewer bytes than requested only at the end of the file. */
   read(offset: number, length: number): Promise<Buffer>
   size(): Promise<number>
-  /** Grows (with zeros) or cuts the file. */
+  /** Shortens the file, or extends it with zeros. */
   truncate(sizeBytes: number): Promise<void>
   close(): Promise<void>
 }
@@ -79,12 +82,12 @@ export type DiskOperation =
   | 'syncDirectory'
   | 'freeSpace'
 
-/** What the operating system answered, unclassified; `base/errors` decides what it means. */
+/** An unclassified operating system error. `base/errors` decides what it means. */
 export class DiskFault extends Error {
   override readonly name = 'DiskFault'
   readonly operation: DiskOperation
   readonly path: string
-  /** The errno's name, `ENOSPC` say. */
+  /** The errno name, such as `ENOSPC`. */
   readonly errno: string
 
   constructor(operation: DiskOperation, path: string, errno: string, cause?: unknown) {

@@ -1,18 +1,18 @@
 /**
  * The ordered key-value store that holds one group's applied state.
  *
- * Durability: `write` is atomic and ordered, but NOT durable when it returns; a crash keeps a
- * prefix of the written batches. The caller puts its applied index into each batch and replays
- * the log from there. Only what a returned `persist` covers is known to be in synced, checksummed
- * table files: only that part of the log may be cut.
+ * Durability: `write` is atomic and ordered, but not durable when it returns; a crash keeps a prefix of the
+ * written batches. The caller stores its applied index in each batch and replays the log from there. Only
+ * writes covered by a completed `persist` are known to be in synced, checksummed table files, so only that
+ * part of the log may be compacted.
  *
- * Integrity: a byte that changed on disk is either returned as it was written or reported as a
- * corruption fault; what an implementation can't detect at read time, `open` or `verify` does.
+ * Integrity: if a byte changes on disk, the engine either still returns the original data or reports a
+ * corruption fault. `open` or `verify` detects any corruption that an implementation cannot detect at read
+ * time.
  *
- * Failure: every operation fails with an `EngineFault`. After a failed `write` or `persist` the
- * outcome of that call is unknown and the engine takes no more writes (a later batch must not
- * survive an earlier one that did not); reads go on. Close and open it again to find out what is
- * there and to write again.
+ * Failure: operations fail with an `EngineFault`. After a failed `write` or `persist`, that call's outcome is
+ * unknown and the engine rejects further writes, so that a later batch cannot survive when an earlier one did
+ * not. Reads continue. Reopen the engine to learn its state and to write again.
  */
 import type { ByteString } from '../base/bytes.ts'
 import {
@@ -28,40 +28,39 @@ export type EngineOperation =
   /** Removes every key in [from, to), before the operations that follow it. */
   | { readonly kind: 'deleteRange'; readonly from: ByteString; readonly to: ByteString }
 
-/** Calls of `write` that may wait for their turn; more is a caller that ignores back-pressure. */
+/** The most `write` calls that may be queued. Exceeding it means that the caller ignores backpressure. */
 export const ENGINE_WRITES_PENDING_MAX = 1024
-/** Keys are never empty; longer ones are refused by an assertion. */
+/** Keys must be non-empty and no longer than this; an assertion enforces it. */
 export const ENGINE_KEY_BYTES_MAX = RECORD_KEY_BYTES_MAX + 64
-/** One batch: a command, and what waited before it. */
+/** One batch holds a command plus the writes buffered before it. */
 export const ENGINE_BATCH_BYTES_MAX = 8 * COMMAND_WRITE_BYTES_MAX
 
 export interface EngineReader {
   /** Values in the order of `keys`; null when absent. */
   getMany(keys: readonly ByteString[]): Promise<readonly (ByteString | null)[]>
-  /** Ends with the record with which there are more than `range.bytesMax` bytes. */
+  /** Stops after the record that takes the total past `range.bytesMax`. */
   range(range: KeyRange): Promise<readonly KeyValue[]>
 }
 
 /** Reads see every `write` called before them. */
 export interface Engine extends EngineReader {
-  /** Applied in order, as one. Batches become visible in the order of the calls. */
+  /** Applies the operations atomically and in order. Batches become visible in call order. */
   write(operations: readonly EngineOperation[]): Promise<void>
-  /** A frozen, consistent view as of all writes called before. Must be closed. */
+  /** A consistent view that includes all earlier `write` calls. The caller must close it. */
   snapshot(): Promise<EngineSnapshot>
   /**
-   * Starts moving everything written so far into synced table files, and resolves when it is
-   * there. Called by the host when it wants to cut its log.
+   * Flushes all earlier writes to synced table files. The replica host calls it before compacting its log.
    */
   persist(): Promise<void>
   /**
-   * Reads every file that the engine depends on and compares it with what was written, as fast as `pace` lets it: it
-   * is called after each piece, and waited for. Throws a corruption fault that names the damage. Files that only repeat
-   * what the engine knows are written anew; returned is what was wrong with them.
+   * Reads every file that the engine depends on and verifies its checksums, awaiting `pace` after each chunk.
+   * Throws a corruption fault that names the corrupt file. Redundant files that the engine can regenerate are
+   * rewritten instead, and the result describes what was wrong with them.
    */
   verify(pace?: VerifyPace): Promise<readonly string[]>
   /**
-   * Waits for the operations under way, persists what was written unless an earlier write failed,
-   * and closes. The engine is closed even when it throws. Snapshots still open are closed too.
+   * Waits for pending operations, persists all writes unless one has failed, and closes the engine and its
+   * open snapshots. The engine is closed even if this throws.
    */
   close(): Promise<void>
 }
@@ -77,35 +76,35 @@ export type VerifyPace = (progress: VerifyProgress) => Promise<void> | undefined
 
 export interface EngineStore {
   /**
-   * Opens or creates the engine in the folder `name` of the data directory. One opener at a time.
-   * Damage of the files that say which data exists is found here, before anything is read.
+   * Opens or creates the engine in the subdirectory `name` of the data directory. It can be open only once at
+   * a time. Corruption in the engine's metadata files is detected here, before any read.
    */
   open(name: string): Promise<Engine>
-  /** Removes an engine that is not open, and every trace of it. A missing one is fine. */
+  /** Removes a closed engine and all its files. Succeeds if it is missing. */
   destroy(name: string): Promise<void>
   /**
-   * Puts an engine that is not open aside, as evidence, in the place of the one of that name that was put aside
-   * before, and answers where. `why` is kept with it. A missing one is fine.
+   * Moves a closed engine aside as evidence, together with `why`, and returns the new location. Replaces an
+   * earlier quarantined engine of the same name. Succeeds if the engine is missing.
    */
   quarantine(name: string, why: string): Promise<string>
-  /** Gives an engine that is not open another name, which no other has. */
+  /** Renames a closed engine. `to` must not exist. */
   rename(from: string, to: string): Promise<void>
-  /** Names of the engines that exist, sorted; not those in quarantine. */
+  /** The sorted names of existing engines, excluding quarantined ones. */
   list(): Promise<readonly string[]>
 }
 
 /**
- * `corruption`: bytes on disk are not those that were written; re-seed this replica from a good copy.
- * `io`: the operating system refused; `errno` says what, when the library tells.
- * `closed`: the engine or snapshot was closed before the call.
+ * - `corruption`: the bytes on disk differ from those written. Rebuild this replica from a good copy.
+ * - `io`: an operating system error. `errno` names it if the library reports it.
+ * - `closed`: the engine or snapshot was closed before the call.
  */
 export type EngineFaultKind = 'corruption' | 'io' | 'closed'
 
-/** What an engine answered, unclassified: which fault heals by itself is decided elsewhere. */
+/** An unclassified engine error. Higher layers decide whether it is transient. */
 export class EngineFault extends Error {
   override readonly name = 'EngineFault'
   readonly kind: EngineFaultKind
-  /** The engine's folder, or the damaged file in it, relative to the data directory where known. */
+  /** The engine's directory or the corrupt file in it, relative to the data directory where known. */
   readonly path: string
   readonly errno: string | null
 

@@ -1,6 +1,6 @@
 /**
- * Requests and answers of the HTTP port, decoded. Whoever owns the socket keeps the limits (bytes,
- * time, connections) and hands over no request body; the handler is code without I/O.
+ * Decoded requests and responses of the HTTP port. The listener enforces the limits on bytes, time and
+ * connections, and passes no request body. Handlers do no I/O.
  */
 import type { Address } from './network.ts'
 
@@ -9,7 +9,7 @@ export type HttpRequest = {
   readonly method: string
   /** Decoded, without the query: `/status`. */
   readonly path: string
-  /** Of a repeated name, the last value. */
+  /** If a name is repeated, its last value is used. */
   readonly query: ReadonlyMap<string, string>
   /** Names in lower case. */
   readonly headers: ReadonlyMap<string, string>
@@ -25,17 +25,17 @@ export type HttpResponse = {
   readonly isAuthenticated?: boolean
 }
 
-/** A rejection becomes a 500 answer and an error line in the log. */
+/** A rejection produces a 500 response and an error in the log. */
 export type HttpHandler = (request: HttpRequest) => Promise<HttpResponse>
 
 export interface HttpListener {
-  /** The real port, never 0. */
+  /** Has the bound port, never 0. */
   readonly address: Address
-  /** No new requests; those that are being answered get a second to end. */
+  /** Stops accepting requests, and gives those in progress one second to finish. */
   close(): Promise<void>
 }
 
-/** How an error is said over HTTP: RFC 9457. */
+/** Builds an RFC 9457 error response. */
 export function problemResponse(status: number, title: string, detail: string): HttpResponse {
   return {
     status,
@@ -44,11 +44,11 @@ export function problemResponse(status: number, title: string, detail: string): 
   }
 }
 
-/** Requests that a node sends itself. */
+/** Outgoing HTTP requests. */
 export interface HttpClient {
   /**
-   * Resolves with the status of whatever is answered; the answer's body is not read, and a redirection is not
-   * followed. Rejects with a `NetworkFault` when there is no answer within `timeoutMs`: it always settles.
+   * Resolves with the response status, without reading the body or following redirects. Rejects with a
+   * `NetworkFault` if no response arrives within `timeoutMs`, so it always settles.
    */
   post(url: string, body: string, timeoutMs: number): Promise<number>
 }

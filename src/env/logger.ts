@@ -1,4 +1,6 @@
-/** Structured log lines. `fields` are plain data; secrets and values of users' keys never go in. */
+/**
+ * Structured logging. `fields` are plain data, and must never contain secrets or the values of users' keys.
+ */
 export type LogFields = Readonly<Record<string, unknown>>
 
 export interface Logger {

@@ -1,10 +1,11 @@
 /**
- * Approximate search among the vectors of one sealed segment. An index is a file that is built once and never changed; it
- * holds no truth: when one is damaged, missing or of an older kind, it is built again from the vectors.
+ * Approximate nearest-neighbour search over the vectors of one sealed segment. An index is an immutable file
+ * of derived data: a corrupt, missing or outdated one is rebuilt from the vectors.
  *
- * Everything here blocks its thread, for minutes when it builds, so it runs in workers. Vectors and queries are f32 for all
- * types; bits of binary ones are 0 and 1. Scores are approximate, in Milvus' sense of each metric, and both they and the
- * rows may differ between machines: ask for more rows than are wanted, and rank them by their exact scores.
+ * Every call blocks its thread, for minutes during a build, so indexes run in workers. Vectors and queries
+ * are f32 for all types, with the bits of binary vectors as 0 and 1. Scores follow Milvus' definition of each
+ * metric but are approximate, and both scores and rows may differ between hosts. Callers should request extra
+ * rows and rerank them by exact score.
  */
 
 /** JACCARD has no index: it is scanned. */
@@ -14,20 +15,22 @@ export type IndexMetric = (typeof INDEX_METRICS)[number]
 export type IndexShape = {
   readonly metric: IndexMetric
   readonly dimension: number
-  /** Vectors in it: fewer than the segment has rows when some have none. */
+  /** The number of indexed vectors, which is below the segment's row count if some rows have no vector. */
   readonly count: number
 }
 
 export type IndexSettings = {
   /** Neighbours of a vector in the graph. */
   readonly connectivity: number
-  /** Candidates that are looked at for them. */
+  /** The number of candidates examined when choosing a new vector's neighbours. */
   readonly expansionAdd: number
   /** How an index without 8-bit codes stores components; the bits of HAMMING stay bits. */
   readonly quantization: 'bf16' | 'f16' | 'f32'
 }
 
-/** An index does without codes where 8 bits are too coarse. bf16 has no more significant bits, and f16 overflows. */
+/**
+ * An index uses no codes where 8 bits are too coarse. bf16 has no more significant bits, and f16 overflows.
+ */
 export const INDEX_SETTINGS: IndexSettings = { connectivity: 16, expansionAdd: 100, quantization: 'f32' }
 
 export type BuildOptions = {
@@ -39,28 +42,30 @@ export type BuildOptions = {
 }
 
 export type VectorBatch = {
-  /** The numbers by which a search returns the vectors; each may come once. */
+  /** The row numbers that a search returns for the vectors. Each must be unique. */
   readonly rows: Uint32Array
   readonly vectors: Float32Array
   /**
-   * Not to be added, and only in the first batch. A sample of the base, which checks that it is still searched well, or without a
-   * base a sample of all vectors, which trains the quantiser.
+   * Marks a batch that is a sample and is not added; only the first batch may be one. With a base, it samples
+   * the base's vectors to check their recall. Otherwise it samples all vectors to train the quantiser.
    */
   readonly isSample?: boolean
 }
 
-/** An index that another one begins with: only what it lacks has to be added. Its rows keep their numbers. */
+/**
+ * An existing index that a build extends, so that only new vectors are added. Its rows keep their numbers.
+ */
 export type IndexBase = { readonly path: string; readonly shape: IndexShape }
 
 export type BuildReport = {
   readonly sizeBytes: number
-  /** Share of a sample of the vectors that a search for themselves finds. */
+  /** The share of sampled vectors that are found when each is used as the query. */
   readonly selfRecall: number
   /** The 8-bit codes represent these vectors too poorly. The caller should discard the file. */
   readonly isDistorted?: boolean
 }
 
-/** Below it the graph has parts that searches do not reach: scan the segment instead. */
+/** Below this recall, parts of the graph are unreachable, and the segment should be scanned instead. */
 export const SELF_RECALL_MIN = 0.99
 
 /** Best first, by the approximate scores. */
@@ -68,11 +73,12 @@ export type Candidates = { readonly rows: Uint32Array; readonly scores: Float32A
 
 export interface NearestIndexes {
   /**
-   * Durable under its name when it returns; when it throws there is none. `batches` of a few thousand vectors keep memory
-   * low; a vector with a number that is none is refused (`invalidFormat`). `shape`: with all that is in `base`.
+   * The file is durable when this returns, and absent if it throws. `batches` of a few thousand vectors keep
+   * memory use low. A vector with a non-finite component is rejected with `invalidFormat`. `shape` includes
+   * the vectors in `base`.
    */
   build(path: string, shape: IndexShape, batches: Iterable<VectorBatch>, options?: BuildOptions): BuildReport
-  /** Reads and checks every byte first. Throws a corruption for a file that is damaged or of another shape. */
+  /** Verifies the whole file first. Throws a corruption error if it is corrupt or has a different shape. */
   open(path: string, shape: IndexShape): NearestIndex
 }
 
@@ -89,13 +95,13 @@ export interface NearestIndex {
     expansion: number,
     threads: number,
   ): Candidates[]
-  /** Lets go of the file. No search may follow. */
+  /** Releases the file. No search may follow. */
   close(): void
 }
 
 /** Builds one index at a time on background threads. */
 export interface IndexBuilder {
-  /** As `NearestIndexes.build`. `next`: called again and again, whenever the last batch is in; null: that was all. */
+  /** Like `NearestIndexes.build`. Calls `next` after each batch has been added, until it returns null. */
   build(
     path: string,
     shape: IndexShape,
@@ -103,6 +109,6 @@ export interface IndexBuilder {
     base: IndexBase | null,
     isQuantized?: boolean,
   ): Promise<BuildReport>
-  /** What is being built is given up. */
+  /** Cancels the build in progress. */
   close(): Promise<void>
 }

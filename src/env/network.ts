@@ -1,23 +1,23 @@
 /**
- * Byte streams between processes, as TCP gives them: in order, unlimited in size, cut anywhere,
- * and gone without a word when the other side dies. Peers and client protocols both speak over
- * this; framing and checksums are theirs.
+ * Byte streams between processes, with TCP semantics: ordered, unbounded, split at arbitrary points, and
+ * possibly silent when the other side dies. Peer and client protocols both use this, and supply their own
+ * framing and checksums.
  */
 import type { Buffer } from 'node:buffer'
 import type { ByteString } from '../base/bytes.ts'
 
 /**
- * A connection whose `bufferedBytes` passed this tells its writer by `onDrain` when it may go on.
- * Nothing stops a writer here: each protocol decides what it does with a slow reader.
+ * Once `bufferedBytes` reaches this, the connection calls `onDrain` when the writer may continue. Writes are
+ * never blocked here: each protocol decides how to handle a slow reader.
  */
 export const HIGH_WATER_BYTES = 1024 * 1024
 
 export type Address = { readonly host: string; readonly port: number }
 
 export interface Network {
-  /** Fails with `NetworkFault` EADDRINUSE, EADDRNOTAVAIL, EACCES. Port 0 = any free one. */
+  /** Fails with a `NetworkFault`: EADDRINUSE, EADDRNOTAVAIL or EACCES. Port 0 selects any free port. */
   listen(address: Address, onConnection: (connection: Connection) => void): Promise<Listener>
-  /** Returns at once; `onOpen` or `onClose` of the handler tells how it went. */
+  /** Returns immediately. The handler's `onOpen` or `onClose` reports the outcome. */
   connect(address: Address, options: ConnectOptions): Connection
 }
 
@@ -25,13 +25,13 @@ export type ConnectOptions = { readonly timeoutMs: number }
 
 export interface Listener {
   readonly address: Address
-  /** No new connections; those that exist go on. */
+  /** Stops accepting connections. Existing ones stay open. */
   close(): Promise<void>
 }
 
 /**
- * Set once with `connection.handle`, before the turn ends in which the connection was made. No
- * handler function is ever called from inside a call of the connection's own methods.
+ * Set once with `connection.handle`, in the event loop turn that created the connection. Handler functions
+ * are never called from within the connection's own methods.
  */
 export type ConnectionHandler = {
   readonly onOpen?: () => void
@@ -40,11 +40,12 @@ export type ConnectionHandler = {
   /** `bufferedBytes` had reached `HIGH_WATER_BYTES` and fell below half of it. */
   readonly onDrain?: () => void
   /**
-   * The other side sends nothing more, but may still read: once, behind the last `onData`. Whoever sets
-   * this ends the connection itself; without it, the connection closes as soon as the other side has.
+   * Called once, after the last `onData`, when the other side has stopped sending but may still read. A
+   * handler that sets this must end the connection itself. Without it, the connection closes when the other
+   * side ends.
    */
   readonly onEnd?: () => void
-  /** Exactly once, after which nothing else is called. `error` is absent after an orderly close. */
+  /** Called exactly once, and last. `error` is absent after an orderly close. */
   readonly onClose: (error?: NetworkFault) => void
 }
 
@@ -54,21 +55,21 @@ export interface Connection {
   readonly limits?: ConnectionLimits | undefined
   handle(handler: ConnectionHandler): void
   /**
-   * Queues bytes, which must not change afterwards. They leave at the end of the turn at the latest, all in one
-   * system call. Ignored once closed or ended.
+   * Queues bytes, which the caller must not modify afterwards. They are sent in one system call, by the end
+   * of the event loop turn at the latest. Ignored after the connection is closed or ended.
    */
   write(bytes: Uint8Array | ByteString): void
   /** Bytes queued and not yet given to the operating system. */
   readonly bufferedBytes: number
   /**
-   * Stops `onData` until `resume`: back-pressure on the sender. While paused, the other side's
-   * closing may go unnoticed.
+   * Suspends `onData` until `resume`, applying backpressure to the sender. A close by the other side may go
+   * unnoticed while paused.
    */
   pause(): void
   resume(): void
   /** Sends what is queued, then closes; `onData` is not called again. */
   end(): void
-  /** Closes now, drops what is queued. `onClose` follows in a later turn. */
+  /** Closes immediately and drops queued bytes. `onClose` follows in a later event loop turn. */
   destroy(): void
 }
 
@@ -116,7 +117,7 @@ export interface ConnectionLimits {
 
 export class NetworkFault extends Error {
   override readonly name = 'NetworkFault'
-  /** The errno's name: ECONNREFUSED, ECONNRESET, ETIMEDOUT, EADDRINUSE … */
+  /** The errno name, such as ECONNREFUSED, ECONNRESET, ETIMEDOUT or EADDRINUSE. */
   readonly errno: string
 
   constructor(message: string, errno: string, cause?: unknown) {

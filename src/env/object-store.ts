@@ -1,59 +1,66 @@
 /**
- * Named objects outside of the data directory: a folder, an S3 bucket, an Azure container, a Google
- * bucket. Backups live there; whoever writes decides what the objects mean.
+ * Named objects outside the data directory: in a directory, an S3 bucket, an Azure container or a Google
+ * Cloud Storage bucket. Backups are stored here; the store does not interpret the objects.
  *
- * - An object is written whole or not at all, and is durable when `put` returned. Readers never see a
- *   part of it, nor a mixture of two versions.
- * - Conditions are decided by the store: of several writers with `ifAbsent`, exactly one succeeds. A
- *   store that only pretends to is found by `probe` and must not be used for anything that needs it.
- * - Every failure is a `StorageError`: adapters classify, retry what is worth it and break circuits, so
- *   that callers never retry. A write whose answer was lost may have happened: with a condition it ends as
- *   `outcomeUnknown`, so read before you decide; without one, the same write may be done again.
- * - A missing bucket, container or folder is `bucketMissing`, never an empty store: nobody makes one here.
- * - `close` gives up what is under way: those calls end as `cancelled`, and so does any later one.
+ * - Writes are atomic, and durable when `put` returns. Readers never see a partial object or a mix of
+ *   versions.
+ * - The store evaluates conditions: of several writers with `ifAbsent`, exactly one succeeds. `probe` detects
+ *   a store that ignores conditions, which must not be used where they matter.
+ * - Every failure is a `StorageError`. Adapters classify errors, retry transient ones and apply a circuit
+ *   breaker, so callers never retry. A write whose response was lost may have happened. A conditional one
+ *   then fails with `outcomeUnknown`, so read the object before deciding; an unconditional one may be
+ *   repeated.
+ * - A missing bucket, container or directory is `bucketMissing`, never an empty store, and is not created.
+ * - `close` cancels pending calls. They and all later calls fail with `cancelled`.
  *
- * Names are `/`-separated parts of `[A-Za-z0-9._=-]`, none of them `.` or `..`, 200 characters at most
- * each, 512 together. No name is a folder of another: where there is `a/b`, there can be no `a`.
+ * A name consists of `/`-separated parts of `[A-Za-z0-9._=-]`, other than `.` and `..`, with at most 200
+ * characters per part and 512 in total. A name cannot be a directory of another: if `a/b` exists, `a` cannot.
  */
 import assert from 'node:assert/strict'
 import type { Buffer } from 'node:buffer'
 
 export const OBJECT_NAME_MAX = 512
 export const OBJECT_NAME_PART_MAX = 200
-/** One `put` and one `get`; larger things are written by `putStream` and read in ranges. */
+/** The limit of one `put` or `get`. Larger objects are written with `putStream` and read in ranges. */
 export const OBJECT_BYTES_MAX = 64 * 1024 * 1024
-/** What `list` gives at most, and when it is not told a limit. */
+/** The default and maximum page size of `list`. */
 export const OBJECT_LIST_MAX = 1_000
 
 export interface ObjectStore {
-  /** For messages: where it is, without secrets: `s3://bucket/prefix`. */
+  /** The store's URL without secrets, for messages: `s3://bucket/prefix`. */
   readonly location: string
-  /** `objectExists` when `ifAbsent` and there is one; `objectChanged` when `ifVersion` is not the present version. */
-  put(name: string, bytes: Uint8Array, condition?: PutCondition): Promise<ObjectInfo>
-  /** Of any length, in pieces of any size; appears under `name` only when all of it is there. */
-  putStream(name: string, pieces: AsyncIterable<Uint8Array>): Promise<ObjectInfo>
   /**
-   * `objectMissing` when there is none. Fewer bytes than asked only at the end of the object; behind it,
-   * none. Without a range, an object of more than OBJECT_BYTES_MAX is refused with `valueOutOfRange`.
+   * Fails with `objectExists` if `ifAbsent` does not hold, and with `objectChanged` if `ifVersion` does not.
+   */
+  put(name: string, bytes: Uint8Array, condition?: PutCondition): Promise<ObjectInfo>
+  /** Writes an object of any length from parts of any size. It appears under `name` only when complete. */
+  putStream(name: string, parts: AsyncIterable<Uint8Array>): Promise<ObjectInfo>
+  /**
+   * Fails with `objectMissing` if the object does not exist. Returns fewer bytes than requested only at the
+   * end of the object, and none past it. Without a range, an object larger than OBJECT_BYTES_MAX fails with
+   * `valueOutOfRange`.
    */
   get(name: string, range?: ByteRange): Promise<Buffer>
-  /** null: there is none. */
+  /** Returns null if the object does not exist. */
   head(name: string): Promise<ObjectInfo | null>
-  /** Names that begin with `prefix`, in the order of their bytes, behind `after`. Fewer than `limit` only at the end. */
+  /**
+   * Lists names that start with `prefix` and follow `after`, in byte order. Only the last page is shorter
+   * than `limit`.
+   */
   list(prefix: string, page?: ListPage): Promise<readonly ObjectInfo[]>
-  /** Those that are missing already are no error. */
+  /** Missing objects are ignored. */
   delete(names: readonly string[]): Promise<void>
-  /** Finds out with objects of its own below `PROBE_PREFIX`, which it removes, what the store really does. */
+  /** Tests which features the store really supports, using temporary objects under `PROBE_PREFIX`. */
   probe(): Promise<ObjectStoreAbilities>
   close(): Promise<void>
 }
 
-/** Objects here are those of probes: nobody else reads, counts or lists them as his own. */
+/** Reserved for probes. Other code must ignore objects under this prefix. */
 export const PROBE_PREFIX = 'holdfast-probe/'
 
 export type PutCondition =
   | { readonly kind: 'ifAbsent' }
-  /** `version` as a `put`, `head` or `list` gave it. */
+  /** `version` comes from a `put`, `head` or `list`. */
   | { readonly kind: 'ifVersion'; readonly version: string }
 
 export type ByteRange = { readonly offset: number; readonly length: number }
@@ -63,37 +70,39 @@ export type ListPage = { readonly after?: string; readonly limit?: number }
 export type ObjectInfo = {
   readonly name: string
   readonly sizeBytes: number
-  /** Opaque; another one after each change of the bytes. The same bytes again may have the same version. */
+  /** Opaque. It changes when the bytes change, but rewriting identical bytes may keep it. */
   readonly version: string
-  /** Milliseconds since 1970 UTC, by the store's clock. That of a `put` may be a second or two off. */
+  /**
+   * Milliseconds since 1970 UTC by the store's clock. The value from a `put` may be off by a second or two.
+   */
   readonly modifiedMs: number
 }
 
 export type ObjectStoreAbilities = {
-  /** Of two creations of one name, the second was refused. */
+  /** A second `ifAbsent` write of the same name was rejected. */
   readonly createsOnce: boolean
-  /** A write on a version that is not the present one was refused. */
+  /** A write conditional on a stale version was rejected. */
   readonly comparesVersions: boolean
   readonly readsRanges: boolean
-  /** What was written was read back as it was. */
+  /** A read returned exactly the bytes that were written. */
   readonly readsBack: boolean
   readonly tookMs: number
 }
 
-/** Opens stores by their URL (`file:`, `s3:`, `azure:`, `gs:`); heavy clients are loaded only then. */
+/** Opens stores by their URL (`file:`, `s3:`, `azure:`, `gs:`); each cloud SDK is loaded on first use. */
 export interface ObjectStores {
-  /** `invalidConfiguration` for a URL that is none. Does not ask the store anything. */
+  /** Fails with `invalidConfiguration` for an invalid URL. Does not contact the store. */
   open(url: string): Promise<ObjectStore>
 }
 
 const NAME_PART = /^[A-Za-z0-9._=-]+$/
 
-/** A name that is none is a mistake of the caller, not of the store. */
+/** An invalid name is a bug in the caller, not a store error. */
 export function assertObjectName(name: string): void {
   assert(name.length <= OBJECT_NAME_MAX, `the name of an object is too long: ${name.length} characters`)
   for (const part of name.split('/')) {
     const isPart =
       NAME_PART.test(part) && part !== '.' && part !== '..' && part.length <= OBJECT_NAME_PART_MAX
-    assert(isPart, `no name of an object: ${JSON.stringify(name)}`)
+    assert(isPart, `invalid object name: ${JSON.stringify(name)}`)
   }
 }

@@ -6,7 +6,7 @@ export interface Random {
   u32(): number
 }
 
-/** A name that nothing else has: so many random bytes, two digits each. */
+/** A random identifier of `bytes` bytes, in hexadecimal. */
 export function randomHex(random: Random, bytes: number): string {
   let digits = ''
   while (digits.length < bytes * 2) digits += random.u32().toString(16).padStart(8, '0')
