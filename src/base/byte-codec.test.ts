@@ -1,6 +1,6 @@
 /**
- * What `ByteWriter` writes `ByteReader` reads back, also when the buffer grows in the middle of a
- * value, and bytes that end too soon are reported, whatever is read.
+ * `ByteReader` reads back what `ByteWriter` writes, even if the buffer grows in the middle of a value.
+ * Truncated input is rejected for every type.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -38,8 +38,8 @@ function write(writer: ByteWriter, { kind, value }: Item): void {
   else writer[kind](value)
 }
 
-describe('bytes written and read back', () => {
-  it('returns every value, however small the buffer was to begin with', () => {
+describe('a round trip through ByteWriter and ByteReader', () => {
+  it('returns every value for any initial buffer size', () => {
     fc.assert(
       fc.property(
         fc.array(item, { maxLength: 30 }),
@@ -78,7 +78,7 @@ describe('bytes written and read back', () => {
     }
   })
 
-  it('hands bytes over that later writes never touch', () => {
+  it('leaves the result of takeBytes unchanged by later writes', () => {
     const writer = new ByteWriter()
     writer.u32(1)
     const first = writer.takeBytes()
@@ -87,8 +87,8 @@ describe('bytes written and read back', () => {
   })
 })
 
-describe('bytes that end too soon', () => {
-  it('are malformed at every cut', () => {
+describe('malformed input', () => {
+  it('is detected for every truncation', () => {
     const writer = new ByteWriter()
     writer.byteString('hello')
     const whole = writer.takeBytes()
@@ -98,19 +98,19 @@ describe('bytes that end too soon', () => {
     assert.equal(new ByteReader(whole).byteString(), 'hello')
   })
 
-  it('and bytes too many are told too', () => {
+  it('includes trailing bytes', () => {
     const reader = new ByteReader(Buffer.from([1, 2]))
     reader.u8()
     assert.throws(() => reader.expectEnd(), MalformedBytes)
   })
 
-  it('refuses integers beyond 2^53', () => {
+  it('includes integers beyond 2^53', () => {
     assert.throws(() => new ByteReader(Buffer.alloc(8, 0xff)).u64(), MalformedBytes)
     assert.throws(() => new ByteReader(Buffer.alloc(8, 0xff)).varint(), MalformedBytes)
   })
 })
 
-it('what is written in place with its size is what `bytes` writes', () => {
+it('`sized` writes the same encoding as `bytes`', () => {
   for (const length of [0, 1, 127, 128, 253, 254, 255, 16_383, 16_384, 2_097_152]) {
     const value = Buffer.alloc(length, 'abcdefg')
     const [inPlace, copied] = [new ByteWriter(), new ByteWriter()]

@@ -1,7 +1,6 @@
 /**
- * Reads what `ByteWriter` wrote. Every read is bounds-checked: bytes that end too soon, or numbers
- * that don't fit, throw `MalformedBytes`, which the caller turns into the error of its format
- * (corruption of a file, a protocol error of a peer).
+ * Reads what `ByteWriter` wrote. Every read is bounds-checked: truncated input or an out-of-range number
+ * throws `MalformedBytes`, which the caller maps to its own error (a corrupt file, a peer protocol error).
  */
 import { Buffer } from 'node:buffer'
 import type { ByteString } from './bytes.ts'
@@ -14,7 +13,7 @@ export class ByteReader {
   readonly #buffer: Buffer
   #at: number
 
-  /** Reads from `position` on. */
+  /** Starts reading at `position`. */
   constructor(bytes: Uint8Array, position: number = 0) {
     this.#at = position
     this.#buffer = Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
@@ -71,7 +70,7 @@ export class ByteReader {
     throw new MalformedBytes(`varint at ${this.#at} is longer than 8 bytes`)
   }
 
-  /** The next varint, without moving on. */
+  /** Returns the next varint without advancing. */
   peekVarint(): number {
     const at = this.#at
     const value = this.varint()
@@ -102,12 +101,12 @@ export class ByteReader {
 
   #take(length: number): number {
     const at = this.#at
-    if (length > this.#buffer.length - at) this.#endsTooSoon(length)
+    if (length > this.#buffer.length - at) this.#throwTruncated(length)
     this.#at = at + length
     return at
   }
 
-  #endsTooSoon(length: number): never {
+  #throwTruncated(length: number): never {
     throw new MalformedBytes(`wants ${length} bytes at ${this.#at}, has ${this.remaining}`)
   }
 }

@@ -1,8 +1,8 @@
 /**
  * Writes binary records into one growing buffer. All integers are little-endian.
  *
- * `takeBytes` hands the written bytes over and starts afresh; the bytes are never touched again,
- * so they may be kept, sent and logged without a copy.
+ * `takeBytes` returns the written bytes and resets the writer. It never modifies them again, so they may be
+ * kept, sent and logged without a copy.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -10,14 +10,16 @@ import type { ByteString } from './bytes.ts'
 import { crc32OfRange } from './checksum.ts'
 
 const INITIAL_BYTES = 256
-/** A few bytes often follow a large value: they must not cost a buffer of twice its size. */
+/** A few bytes often follow a large value, and should not double the buffer. */
 const SLACK_BYTES = 32
 const NONE = Buffer.alloc(0)
 
 export class ByteWriter {
   #buffer: Buffer
   #length = 0
-  /** Of the next buffer after `takeBytes`: allocated when something is written, since most writers are used once. */
+  /**
+   * The size of the next buffer after `takeBytes`. It is allocated lazily, since most writers are used once.
+   */
   #nextBytes = 0
 
   constructor(initialBytes: number = INITIAL_BYTES) {
@@ -59,7 +61,7 @@ export class ByteWriter {
 
   /** A non-negative safe integer in 1–8 bytes: seven bits a byte, low bits first (LEB128). */
   varint(value: number): void {
-    // Most take one byte.
+    // Fast path: most values need one byte.
     if ((value & 0x7f) === value) {
       const at = this.#reserve(1)
       this.#buffer[at] = value
@@ -83,7 +85,7 @@ export class ByteWriter {
     this.raw(value)
   }
 
-  /** As `bytes` of what `encode` writes, without a buffer of its own. */
+  /** Like `bytes` for the output of `encode`, but encodes in place without a temporary buffer. */
   sized<Value>(value: Value, encode: (value: Value, writer: ByteWriter) => void): void {
     const at = this.#reserve(1)
     encode(value, this)
@@ -97,7 +99,7 @@ export class ByteWriter {
     putVarint(this.#buffer, at, length)
   }
 
-  /** The bytes alone. */
+  /** Writes the bytes without a length prefix. */
   raw(value: Uint8Array): void {
     const at = this.#reserve(value.length)
     this.#buffer.set(value, at)
@@ -109,13 +111,13 @@ export class ByteWriter {
     putU32(this.#buffer, at, value)
   }
 
-  /** Takes back what was written behind `length`. */
+  /** Discards everything written after `length`. */
   truncate(length: number): void {
     assert(length >= 0 && length <= this.#length)
     this.#length = length
   }
 
-  /** What was written so far, without handing it over: valid until the next write. */
+  /** A view of the bytes written so far, valid until the next write. */
   view(from: number = 0): Buffer {
     return this.#buffer.subarray(from, this.#length)
   }
@@ -149,13 +151,13 @@ export class ByteWriter {
   }
 }
 
-// Apart from the callers: a text built for each number that is written would cost more than the writing.
+// A separate function, because building the message for every number would cost more than writing it.
 function notUnsigned(value: number): never {
   assert.fail(`not an unsigned safe integer: ${value}`)
 }
 
 function putU32(buffer: Buffer, at: number, value: number): void {
-  // Node's own is slower, and knows what to say of a number that does not fit.
+  // Node's method is slower, so call it only to throw its range error.
   if (value >>> 0 !== value) buffer.writeUInt32LE(value, at)
   buffer[at] = value
   buffer[at + 1] = value >>> 8

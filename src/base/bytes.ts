@@ -1,11 +1,10 @@
 /**
- * Byte strings: the form in which keys and values travel through the pure machines.
+ * Byte strings: the form in which keys and values pass through the pure state machines.
  *
- * A `ByteString` is a JavaScript string whose every char code is 0–255: one char is one byte
- * (latin1). V8 keeps such strings at one byte per char, compares them bytewise with `<`, hashes
- * them for `Map`, slices and joins them without copying, and latin1 is byte-exact, so binary
- * data is safe. Text becomes a byte string only through `utf8ToBytes`: a plain string literal
- * with a char above U+00FF is not one.
+ * A `ByteString` is a JavaScript string whose every char code is 0–255: one char is one byte (latin1). V8
+ * keeps such strings at one byte per char, compares them bytewise with `<`, hashes them for `Map`, slices and
+ * joins them without copying, and latin1 is byte-exact, so binary data is safe. Text becomes a byte string
+ * only through `utf8ToBytes`: a plain string literal with a char above U+00FF is not one.
  */
 import { Buffer } from 'node:buffer'
 
@@ -13,7 +12,7 @@ export type ByteString = string
 
 export const EMPTY_BYTES: ByteString = ''
 
-/** Where two trips through a buffer become cheaper than a loop over the chars. */
+/** Above this length, converting through a buffer is cheaper than a loop over the chars. */
 const LONG_TEXT_CHARS = 128
 
 /** The UTF-8 bytes of `text`, one char per byte. */

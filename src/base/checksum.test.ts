@@ -1,4 +1,4 @@
-/** Published vectors of each algorithm, and that an unknown algorithm is refused. */
+/** Checks each algorithm against published test vectors, and that an unknown algorithm is rejected. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { describe, it } from 'node:test'
@@ -20,13 +20,13 @@ describe('checksums', () => {
     assert.equal(checksum('SHA256', Buffer.from('abc')), abc)
   })
 
-  it('continue over the parts of a record', () => {
+  it('can be computed incrementally', () => {
     for (let cut = 0; cut <= DIGITS.length; cut++) {
       assert.equal(crc32(DIGITS.subarray(cut), crc32(DIGITS.subarray(0, cut))), 0xcbf43926)
     }
   })
 
-  it('of every range, short or long, are those of zlib', () => {
+  it('match zlib for every short or long range', () => {
     const bytes = Uint8Array.from({ length: 140 }, (_, at) => at * 167 + 13)
     for (const seed of [0, 1, 0x8000_0000, 0xffff_ffff])
       for (const from of [0, 1, 12])
@@ -35,7 +35,7 @@ describe('checksums', () => {
     assert.throws(() => crc32OfRange(bytes, 130, 141))
   })
 
-  it('refuse an algorithm that is not known, also under names every object has', () => {
+  it('reject an unknown algorithm, including the names of Object.prototype members', () => {
     for (const name of ['', 'crc32', 'CRC32C', 'SHA1', 'toString', '__proto__']) {
       assert.throws(() => checksum(name, DIGITS), { name: 'invalidFormat' }, name)
     }

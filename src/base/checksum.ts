@@ -1,8 +1,8 @@
 /**
- * Checksums of bytes. CRC32 guards frames and values against accident, SHA-256 names and guards
- * blobs and manifests; MD5 is there only to check what others send with it.
+ * Checksums. CRC32 protects frames and values against accidental corruption. SHA-256 names and protects blobs
+ * and manifests. MD5 is used only to verify data that other systems send with it.
  *
- * A checksum algorithm that isn't known is an error.
+ * An unknown algorithm is an error.
  */
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
@@ -12,13 +12,16 @@ import { storageError } from './errors.ts'
 export const CHECKSUM_NAMES = ['CRC32', 'MD5', 'SHA256'] as const
 export type ChecksumName = (typeof CHECKSUM_NAMES)[number]
 
-/** Unsigned 32 bits. `seed` is the checksum of the bytes before, so that a record can be checked in parts. */
+/**
+ * Returns an unsigned 32-bit value. Pass the checksum of the preceding bytes as `seed` to compute it
+ * incrementally.
+ */
 export function crc32(bytes: Uint8Array, seed: number = 0): number {
   return crc32OfRange(bytes, 0, bytes.length, seed)
 }
 
 const CRC32_POLYNOMIAL = 0xedb88320
-/** At 256 n + byte: what that byte does when n more follow it, so that four are taken at once ("slicing by 4"). */
+/** The slicing-by-4 table. Entry 256n + byte is that byte's contribution when n more bytes follow it. */
 const CRC32_TABLE = Int32Array.from({ length: 4 * 256 }, (_, at) => {
   let crc = at & 0xff
   for (let bit = 0; bit < 8 * (1 + (at >> 8)); bit++)
@@ -26,10 +29,10 @@ const CRC32_TABLE = Int32Array.from({ length: 4 * 256 }, (_, at) => {
   return crc
 })
 
-/** Up to here a loop is quicker than a view of the bytes and a call into zlib. */
+/** Up to this size, a loop is faster than creating a view and calling zlib. */
 const SHORT_RANGE_BYTES = 128
 
-/** `crc32` of the bytes from `from` up to `to`, which is not included. Most frames between peers are short. */
+/** `crc32` of the range [from, to). Optimised for short ranges, which most peer frames are. */
 export function crc32OfRange(bytes: Uint8Array, from: number, to: number, seed: number = 0): number {
   assert(from >= 0 && from <= to && to <= bytes.length)
   if (to - from > SHORT_RANGE_BYTES)
@@ -45,12 +48,12 @@ export function crc32OfRange(bytes: Uint8Array, from: number, to: number, seed: 
   return ~crc >>> 0
 }
 
-/** `crc32` of the four little-endian bytes of a whole number below 2^32, without a call into zlib. */
+/** `crc32` of the four little-endian bytes of an integer below 2^32, without a call into zlib. */
 export function crc32OfU32(value: number): number {
   return ~afterWord(~value) >>> 0
 }
 
-/** `mixed`: the checksum so far, exclusive-or the next four bytes. */
+/** `mixed` is the running checksum XOR the next four bytes. */
 function afterWord(mixed: number): number {
   return (
     (CRC32_TABLE[0x300 + (mixed & 0xff)] as number) ^
@@ -64,7 +67,7 @@ export function sha256Hex(bytes: Uint8Array): string {
   return createHash('sha256').update(bytes).digest('hex')
 }
 
-/** Lower-case hexadecimal digits. `name` comes from a file or a request, so it may be anything. */
+/** Returns lower-case hexadecimal. `name` is untrusted input from a file or a request. */
 export function checksum(name: string, bytes: Uint8Array): string {
   switch (checksumName(name)) {
     case 'CRC32':

@@ -1,23 +1,23 @@
 /**
- * Which error of the catalogue an error name of the operating system, of Node's resolver or of
- * the storage engine stands for: one table for code, tests and docs/reference/errors.md. Type,
- * Redis prefix, hint, and whether it heals by itself, are those of the catalogue row it names.
+ * Maps the error names of the operating system, Node's resolver and the storage engine to catalogue errors.
+ * Code, tests and docs/reference/errors.md all use this table. The catalogue row supplies the type, Redis
+ * prefix, hint and `healsByItself`.
  *
- * Errors are told apart by errno alone, never by their text. An errno that is not here is an
- * `internalError`: not retried, because nobody has thought about what it left behind.
+ * Errors are classified by errno only, never by message. An unlisted errno is an `internalError` and is not
+ * retried, because its side effects are unknown.
  */
 import { type ErrorName, errorRow } from './error-catalogue.ts'
 import { type ErrorRow } from './error-row.ts'
 
 export const ERRNO_TABLE = {
-  // Space and other things that run out and come back.
+  // Exhausted resources that can become available again.
   ENOSPC: 'diskFull',
   EDQUOT: 'quotaExceeded',
   ENOMEM: 'memoryExhausted',
   EMFILE: 'fileHandlesExhausted',
   ENFILE: 'fileHandlesExhausted',
   ENOBUFS: 'memoryExhausted',
-  // The disk fails, or is gone.
+  // A failing or missing disk.
   EIO: 'diskFault',
   EREMOTEIO: 'diskFault',
   EROFS: 'readOnlyFileSystem',
@@ -25,10 +25,10 @@ export const ERRNO_TABLE = {
   ENXIO: 'deviceGone',
   ENOMEDIUM: 'deviceGone',
   ESTALE: 'deviceGone',
-  // The file system found its own structures damaged.
+  // The file system detected corruption in its own structures.
   EUCLEAN: 'checksumMismatch',
   EBADMSG: 'checksumMismatch',
-  // Rights, and files that are not what they should be.
+  // Permissions, and missing or unexpected files.
   EACCES: 'accessDenied',
   EPERM: 'accessDenied',
   ENOENT: 'fileMissing',
@@ -38,14 +38,14 @@ export const ERRNO_TABLE = {
   ENOTEMPTY: 'fileConflict',
   ELOOP: 'fileConflict',
   EXDEV: 'fileConflict',
-  // Passing.
+  // Transient conditions.
   EAGAIN: 'resourceBusy',
   EBUSY: 'resourceBusy',
   EINTR: 'resourceBusy',
   ETXTBSY: 'resourceBusy',
   EDEADLK: 'resourceBusy',
   ENOLCK: 'resourceBusy',
-  // Calls the system does not take.
+  // Invalid or unsupported system calls.
   EBADF: 'systemCallRefused',
   EFBIG: 'systemCallRefused',
   EINVAL: 'systemCallRefused',
@@ -89,8 +89,8 @@ export function isKnownErrno(errno: string): errno is KnownErrno {
 }
 
 /**
- * The error an errno stands for. `operation` matters once: an input/output error of a sync leaves
- * other doubts behind than one of a read.
+ * The catalogue error for an errno. `operation` matters only for I/O errors: a failed sync leaves written
+ * data in an unknown state, whereas a failed read does not.
  */
 export function errorNameOfErrno(errno: string, operation?: string): ErrorName {
   if (!isKnownErrno(errno)) return 'internalError'
@@ -100,7 +100,7 @@ export function errorNameOfErrno(errno: string, operation?: string): ErrorName {
     : name
 }
 
-/** The table joined with the catalogue, in the order in which it is written. */
+/** The table joined with the catalogue, in source order. */
 export function errnoRows(): readonly ErrnoRow[] {
   const names = Object.keys(ERRNO_TABLE).filter(isKnownErrno)
   return names.map((errno) => ({ errno, name: ERRNO_TABLE[errno], ...errorRow(ERRNO_TABLE[errno]) }))

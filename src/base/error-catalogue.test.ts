@@ -1,4 +1,4 @@
-/** Rules every row of the catalogue and of the errno table must keep, and the numbers that must never change. */
+/** Rules for every row of the error catalogue and the errno table, and the codes that must never change. */
 import assert from 'node:assert/strict'
 import { constants } from 'node:os'
 import { describe, it } from 'node:test'
@@ -34,7 +34,7 @@ const ORIGINAL: readonly (readonly [number, ErrorName, ErrorType])[] = [
   [7003, 'healthMismatch', 'corruption'],
 ]
 
-describe('the catalogue of errors', () => {
+describe('the error catalogue', () => {
   for (const name of errorNames()) {
     it(`explains ${ERROR_CATALOGUE[name].code} ${name} completely`, () => {
       const row = errorRow(name)
@@ -48,14 +48,14 @@ describe('the catalogue of errors', () => {
     })
   }
 
-  it('keeps the numbers it took over', () => {
+  it('keeps the codes adopted from Milvus', () => {
     for (const [code, name, type] of ORIGINAL) {
       assert.equal(errorNameOfCode(code), name)
       assert.equal(errorRow(name).type, type)
     }
   })
 
-  it('knows no code but its own', () => {
+  it('rejects unknown codes, names and types', () => {
     for (const code of [0, -1, 1000, 1.5, Number.NaN, 99_999]) assert.equal(explainCode(code), null)
     assert.equal(isErrorName('toString'), false)
     assert.equal(isErrorType('__proto__'), false)
@@ -66,13 +66,13 @@ describe('the catalogue of errors', () => {
     assert.deepEqual(retryable, ['temporary', 'resourceExhausted', 'network'])
   })
 
-  it('never invites a retry of a write that may have happened', () => {
+  it('never marks a write with an unknown outcome as retryable', () => {
     assert.equal(explainCode(8004)?.retryable, false)
     assert.equal(explainCode(9001)?.retryable, false)
   })
 })
 
-describe('the table of errnos', () => {
+describe('the errno table', () => {
   for (const row of errnoRows()) {
     it(`${row.errno} is ${row.name}, ${row.healsByItself ? 'heals by itself' : 'needs a human'}`, () => {
       assert.equal(errorNameOfErrno(row.errno), row.name)
@@ -80,7 +80,7 @@ describe('the table of errnos', () => {
     })
   }
 
-  // What an operator relies on, written out: a change of one of these is a change of a promise.
+  // Operators rely on these mappings, so they are pinned here. Changing one breaks compatibility.
   const MATRIX: readonly (readonly [string, ErrorType, boolean, string])[] = [
     ['ENOSPC', 'resourceExhausted', true, 'MISCONF'],
     ['EDQUOT', 'resourceExhausted', true, 'MISCONF'],
@@ -101,7 +101,7 @@ describe('the table of errnos', () => {
     ['EADDRINUSE', 'configuration', false, 'ERR'],
   ]
   for (const [errno, type, healsByItself, redis] of MATRIX) {
-    it(`promises for ${errno}: ${type}, ${redis}`, () => {
+    it(`maps ${errno} to ${type} and ${redis}`, () => {
       const row = errorRow(errorNameOfErrno(errno))
       assert.deepEqual([row.type, row.healsByItself, row.redis], [type, healsByItself, redis])
     })
@@ -130,14 +130,14 @@ describe('the table of errnos', () => {
     assert.deepEqual(unknown, [])
   })
 
-  it('treats a failed sync apart from a failed read, and only that', () => {
+  it('distinguishes a failed sync from a failed read for I/O errors only', () => {
     assert.equal(errorNameOfErrno('EIO', 'read'), 'diskFault')
     assert.equal(errorNameOfErrno('EIO', 'datasync'), 'syncFailed')
     assert.equal(errorNameOfErrno('EIO', 'syncDirectory'), 'syncFailed')
     assert.equal(errorNameOfErrno('ENOSPC', 'datasync'), 'diskFull')
   })
 
-  it('never guesses: an unknown errno is an internal error', () => {
+  it('maps an unknown errno to an internal error', () => {
     for (const errno of ['EWHATEVER', '', 'toString', '__proto__'])
       assert.equal(errorNameOfErrno(errno), 'internalError')
   })

@@ -1,11 +1,11 @@
 /**
- * Every error Holdfast can report, in one table: what it means, what kind of error it is, whether
- * it heals by itself, what to do, and how each protocol says it.
+ * Every error that Holdfast can report: its meaning, its type, whether it heals by itself, what to do, and
+ * how each protocol represents it.
  *
- * Codes are for people and for `holdfast explain CODE`; they are stable once released and never
- * given a second meaning. They are internal numbers: protocols carry their own (a Milvus client
- * gives 1001 another meaning), so each edge translates. 1001–7003 keep the numbers and meanings of
- * Milvus' StorageV2 page; where a row departs from it, its comment says why.
+ * Codes are for operators and for `holdfast explain CODE`. They are stable once released and never reused.
+ * They are internal numbers: protocols have their own (1001 means something else to a Milvus client), so each
+ * protocol translates them. 1001–7003 keep the numbers and meanings of Milvus' StorageV2 page; a row that
+ * differs has a comment that says why.
  */
 import assert from 'node:assert/strict'
 import { type ErrorRow, type ErrorType, TYPE_ADVICE } from './error-row.ts'
@@ -47,11 +47,11 @@ export function errorNameOfCode(code: number): ErrorName | null {
 export type Explanation = ErrorRow & {
   readonly name: ErrorName
   readonly retryable: boolean
-  /** What the type says to do, in a word or two; `hint` is the specific advice. */
+  /** Short generic advice for the error type; `hint` is the specific advice. */
   readonly advice: string
 }
 
-/** What `holdfast explain CODE` prints, as data; null for a code that was never given out. */
+/** The data that `holdfast explain CODE` prints; null for an unassigned code. */
 export function explainCode(code: number): Explanation | null {
   const name = errorNameOfCode(code)
   if (name === null) return null
@@ -65,13 +65,13 @@ function indexCodes(): ReadonlyMap<number, ErrorName> {
   const index = new Map<number, ErrorName>()
   for (const name of names) {
     const { code } = ERROR_CATALOGUE[name]
-    assert(!index.has(code), `error code ${code} is given twice: ${index.get(code)} and ${name}`)
+    assert(!index.has(code), `error code ${code} is assigned twice: ${index.get(code)} and ${name}`)
     index.set(code, name)
   }
   assert.equal(
     index.size,
     [STORAGE_ERRORS, NETWORK_ERRORS, CLUSTER_ERRORS].reduce((sum, rows) => sum + Object.keys(rows).length, 0),
-    'an error name is given twice',
+    'an error name is defined twice',
   )
   return index
 }

@@ -1,4 +1,4 @@
-/** Every code as each protocol says it: one line for Redis, problem+json for HTTP. */
+/** Every error in each protocol's format: one line for Redis, problem+json for HTTP. */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { bytesToUtf8, isByteString } from './bytes.ts'
@@ -11,7 +11,7 @@ import {
 } from './error-edges.ts'
 import { retriesExhausted, storageError } from './errors.ts'
 
-describe('errors at the edges', () => {
+describe('protocol errors', () => {
   for (const name of errorNames()) {
     it(`${name} has a Redis line and an HTTP problem`, () => {
       const error = storageError(name)
@@ -36,7 +36,7 @@ describe('errors at the edges', () => {
     })
   }
 
-  it('stay one line, whatever the message holds', () => {
+  it('stay on one line for any message', () => {
     const line = redisErrorLine(storageError('diskFault', { message: 'a\r\n+OK\r\nb\0c\nwörld' }))
     assert.doesNotMatch(line, /[\r\n\0]/)
     assert(isByteString(line))
@@ -45,13 +45,13 @@ describe('errors at the edges', () => {
     assert(long.length <= REDIS_ERROR_LINE_BYTES_MAX)
   })
 
-  it('are told from those of Redis itself', () => {
+  it('are distinguished from ordinary Redis errors', () => {
     for (const line of ['WRONGTYPE no', 'ERR 5 apples', 'ERR 0000 nothing: x', 'LOADING 2002', '']) {
       assert.equal(errorTypeOfRedisLine(line), null, line)
     }
   })
 
-  it('of exhausted retries speak as the failure beneath', () => {
+  it('for exhausted retries use the Redis prefix and HTTP status of their cause', () => {
     const full = storageError('diskFull')
     const error = retriesExhausted(retriesExhausted(full, 3), 2)
     assert(redisErrorLine(error).startsWith('MISCONF 4001 '))

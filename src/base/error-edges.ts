@@ -1,8 +1,8 @@
 /**
- * How each protocol says an error. Pure functions: who has a connection sends what they return.
+ * Pure functions that format an error for each protocol. The caller sends the result.
  *
- *   Redis   `MISCONF 2002 diskFull: <message>. <hint>`   (the error line without `-` and CRLF)
- *   HTTP    problem+json (RFC 9457) with our code, type and flags beside the standard members
+ * - Redis: `MISCONF 2002 diskFull: <message>. <hint>` (the error line without `-` and CRLF).
+ * - HTTP: problem+json (RFC 9457), with Holdfast's code, type and flags added to the standard members.
  */
 import assert from 'node:assert/strict'
 import { type ByteString, utf8ToBytes } from './bytes.ts'
@@ -20,21 +20,24 @@ export function redisErrorLine(error: StorageError): ByteString {
   return line
 }
 
-/** The type of the error that such a line says; null for a line that is none of ours. */
+/** The error type of a line from `redisErrorLine`; null for any other line. */
 export function errorTypeOfRedisLine(line: ByteString): ErrorType | null {
   const code = /^[A-Z]+ (\d{4}) /.exec(line)?.[1]
   const name = code === undefined ? null : errorNameOfCode(Number(code))
   return name === null ? null : errorRow(name).type
 }
 
-/** What stands for another error answers as that one: a disk that stayed full is a full disk to every client. */
+/**
+ * An error that inherits its type is reported like its cause, so clients see a persistently full disk as a
+ * full disk.
+ */
 function edgeRow(error: StorageError): ErrorRow {
   const row = errorRow(error.name)
   return row.inheritsType === true && error.cause instanceof StorageError ? edgeRow(error.cause) : row
 }
 
 export type HttpProblem = {
-  /** Identifies the kind of problem; not a place to fetch. */
+  /** Identifies the kind of problem. It is not a fetchable URL. */
   readonly type: string
   readonly title: string
   readonly status: number

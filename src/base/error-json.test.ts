@@ -1,4 +1,4 @@
-/** Errors survive the way to a peer and back; what is malformed or unknown never becomes a wrong error. */
+/** Errors round-trip through JSON, and malformed or unknown input never decodes to the wrong error. */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { errorNames } from './error-catalogue.ts'
@@ -19,7 +19,7 @@ function overTheWire(error: ReturnType<typeof storageError>): ReturnType<typeof 
 
 describe('errors as plain data', () => {
   for (const name of errorNames()) {
-    it(`${name} comes back as it was`, () => {
+    it(`${name} round-trips`, () => {
       const error = storageError(name, {
         message: 'what happened',
         timeMs: 12.5,
@@ -35,7 +35,7 @@ describe('errors as plain data', () => {
     })
   }
 
-  it('keeps chains of causes, to a limit', () => {
+  it('keeps cause chains up to the depth limit', () => {
     const error = retriesExhausted(storageError('diskFull', { cause: storageError('diskFault') }), 3)
     const back = overTheWire(error)
     assert.deepEqual(errorToJson(back), errorToJson(error))
@@ -56,7 +56,7 @@ describe('errors as plain data', () => {
     assert.equal(isCorruption(overTheWire(storageError('diskFault'))), false)
   })
 
-  it('leaves secrets behind', () => {
+  it('omits secrets', () => {
     const error = storageError('clientConfiguration', {
       message: 'cannot reach https://user:hunter2@store/x',
       context: {
@@ -71,7 +71,7 @@ describe('errors as plain data', () => {
     assert.match(text, new RegExp(REDACTED.replaceAll(/[[\]]/g, '\\$&')))
   })
 
-  it('of a code from a newer version is an internal error that says so', () => {
+  it('decodes a code from a newer version as an internal error with the unknown code in its context', () => {
     const json = { ...errorToJson(storageError('noLeader')), code: 8999, name: 'fromTheFuture' }
     const error = errorFromJson(json)
     assert.equal(error.name, 'internalError')
@@ -79,7 +79,7 @@ describe('errors as plain data', () => {
     assert.deepEqual(error.context, { unknownCode: 8999, unknownName: 'fromTheFuture' })
   })
 
-  it('refuses everything else', () => {
+  it('rejects malformed input', () => {
     const good = errorToJson(storageError('noLeader', { cause: new Error('x') }))
     const broken: readonly unknown[] = [
       null,

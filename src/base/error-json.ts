@@ -1,9 +1,8 @@
 /**
- * Errors as plain data, for peers, logs and the status page, and back.
+ * Converts errors to and from plain data, for peers, logs and the status page.
  *
- * What is read back may come from another version: an unknown code becomes an `internalError`
- * that says so, and a known one keeps its name, type, context and causes. The stack does not
- * travel.
+ * The input may come from another version. An unknown code becomes an `internalError` that records it, and a
+ * known one keeps its name, type, context and causes. The stack trace is not serialized.
  */
 import { errorNameOfCode, isErrorType } from './error-catalogue.ts'
 import { type ErrorType } from './error-row.ts'
@@ -24,14 +23,14 @@ export type ErrorJson = {
   readonly cause: ErrorJson | ForeignCauseJson | null
 }
 
-/** A cause that is none of ours: only what it said. */
+/** A cause that is not a `StorageError`. Only its name and message are kept. */
 export type ForeignCauseJson = { readonly name: string; readonly message: string }
 
 export function errorToJson(error: StorageError): ErrorJson {
   return toJson(error, 0)
 }
 
-/** Throws a `TypeError` when `json` is not what `errorToJson` gives. */
+/** Throws a `TypeError` if `json` is not the output of `errorToJson`. */
 export function errorFromJson(json: unknown): StorageError {
   return fromJson(json, 0)
 }

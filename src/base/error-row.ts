@@ -1,8 +1,8 @@
 /**
- * What the catalogue says about each error.
+ * The columns of the error catalogue.
  *
- * `healsByItself` means: Holdfast watches for the end of the cause and goes on without a restart
- * and without a command. It does not mean that the cause ends by itself.
+ * `healsByItself` means that Holdfast detects when the cause is gone and resumes without a restart or a
+ * command. It does not mean that the cause goes away by itself.
  */
 
 export const ERROR_TYPES = [
@@ -16,7 +16,7 @@ export const ERROR_TYPES = [
 ] as const
 export type ErrorType = (typeof ERROR_TYPES)[number]
 
-/** What the caller may do about an error of a type, and whether the same request may simply be sent again. */
+/** For each error type, what the caller should do and whether the same request may be retried. */
 export const TYPE_ADVICE = {
   temporary: { retryable: true, advice: 'retry' },
   network: { retryable: true, advice: 'retry' },
@@ -45,10 +45,10 @@ export type ErrorRow = {
   readonly healsByItself: boolean
   readonly redis: RedisPrefix
   readonly httpStatus: number
-  /** One sentence: what happened. The message of an error that brings none of its own. */
+  /** One sentence that says what happened. It is the default message. */
   readonly what: string
-  /** What to do, for the person who operates or calls. */
+  /** What the operator or caller should do. */
   readonly hint: string
-  /** The type is that of the error beneath; `type` is only what holds when there is none. */
+  /** The error takes the type of its cause; `type` applies only if it has none. */
   readonly inheritsType?: boolean
 }

@@ -1,7 +1,6 @@
 /**
- * Errors on the way to something else: connections (3xxx), retries (4xxx), protection from
- * overload (5xxx), backups (6xxx) and the health probe (7xxx).
- * See `error-row.ts` for what the columns mean.
+ * Errors of connections (3xxx), retries (4xxx), overload protection (5xxx), backups (6xxx) and the health
+ * probe (7xxx). See `error-row.ts` for what the columns mean.
  */
 import type { ErrorRow } from './error-row.ts'
 
@@ -177,7 +176,7 @@ export const NETWORK_ERRORS = {
     what: 'An external service rejected data that was corrupted in transit.',
     hint: 'Holdfast retries. If this recurs, check the network hardware, proxies and memory.',
   },
-  // Keeps the type of its cause: a disk that was full three times is still one that may be emptied.
+  // Inherits the type of its cause: a disk that was full on every attempt can still be freed.
   retriesExhausted: {
     code: 4001,
     type: 'temporary',

@@ -1,6 +1,6 @@
 /**
- * Errors of the data (1xxx) and of the machine's own disk, memory and file handles (2xxx).
- * See `error-row.ts` for what the columns mean.
+ * Errors of the data (1xxx) and of the host's disk, memory and file descriptors (2xxx). See `error-row.ts`
+ * for what the columns mean.
  */
 import type { ErrorRow } from './error-row.ts'
 
@@ -32,8 +32,7 @@ export const STORAGE_ERRORS = {
     what: 'A value does not match the type of its field.',
     hint: 'Convert the value, or change the schema.',
   },
-  // Permanent, not corruption: a number that surprises a reader must never cause a repair that
-  // overwrites good data.
+  // Permanent, not corruption: an unexpected number must never trigger a repair that overwrites good data.
   valueOutOfRange: {
     code: 1004,
     type: 'permanent',

@@ -1,4 +1,7 @@
-/** What becomes of whatever is thrown: type, code, cause, mark; never a retry by accident, never a secret. */
+/**
+ * How thrown values are classified: type, code, cause and corruption mark. None becomes retryable by accident
+ * or leaks a secret.
+ */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { errnoRows } from './errno.ts'
@@ -20,7 +23,7 @@ function fault(errno: string, operation: string, path: string): Error {
   return Object.assign(new Error(`${operation} ${path}: ${errno}`), { errno, operation, path })
 }
 
-describe('an error of the catalogue', () => {
+describe('a catalogue error', () => {
   for (const name of errorNames()) {
     it(`${name} carries its code, type and advice`, () => {
       const error = storageError(name)
@@ -40,7 +43,7 @@ describe('an error of the catalogue', () => {
     })
   }
 
-  it('takes message, cause, time, context and hint from where it happened', () => {
+  it('takes its message, cause, time, context and hint from the details', () => {
     const cause = new Error('beneath')
     const error = storageError('diskFull', {
       message: 'write log/1: ENOSPC',
@@ -59,7 +62,7 @@ describe('an error of the catalogue', () => {
     assert.throws(() => storageError('diskFull', { timeMs: Number.NaN }), { name: 'AssertionError' })
   })
 
-  it('keeps a copy of its context that nobody can change', () => {
+  it('keeps a frozen, redacted copy of its context', () => {
     const context = { path: 'a', password: 'hunter2', nested: { list: [1] } }
     const error = storageError('diskFault', { context })
     context.path = 'b'
@@ -69,7 +72,7 @@ describe('an error of the catalogue', () => {
   })
 })
 
-describe('whatever is thrown', () => {
+describe('a thrown value', () => {
   for (const { errno, name } of errnoRows()) {
     it(`with ${errno} becomes ${name}`, () => {
       const thrown = fault(errno, 'open', 'log/1')
@@ -83,7 +86,7 @@ describe('whatever is thrown', () => {
     })
   }
 
-  it("of Node's own shape is read by its code", () => {
+  it('in the shape of a Node error is classified by its code', () => {
     const thrown = Object.assign(new Error('connect ECONNREFUSED'), {
       errno: -111,
       code: 'ECONNREFUSED',
@@ -94,18 +97,18 @@ describe('whatever is thrown', () => {
     assert.deepEqual(error.context, { errno: 'ECONNREFUSED', operation: 'connect' })
   })
 
-  it('keeps a failed sync apart', () => {
+  it('from a failed sync is distinguished from a failed read', () => {
     assert.equal(toStorageError(fault('EIO', 'datasync', 'log/1')).name, 'syncFailed')
     assert.equal(toStorageError(fault('EIO', 'read', 'log/1')).name, 'diskFault')
   })
 
-  it('is returned as it is when it is ours, also from beneath wrappers', () => {
+  it('is returned unchanged if it is a StorageError, even inside wrappers', () => {
     const ours = storageError('noLeader')
     assert.equal(toStorageError(ours), ours)
     assert.equal(toStorageError(new Error('outer', { cause: new Error('middle', { cause: ours }) })), ours)
   })
 
-  it('is searched for an errno beneath wrappers, but not for ever', () => {
+  it('is searched for an errno in its causes, up to the depth limit', () => {
     const beneath = fault('ENOSPC', 'write', 'log/1')
     assert.equal(toStorageError(new Error('outer', { cause: beneath })).name, 'diskFull')
     let deep: Error = beneath
@@ -116,7 +119,7 @@ describe('whatever is thrown', () => {
     assert.equal(toStorageError(cycle).name, 'internalError')
   })
 
-  it('and not recognised is never retried', () => {
+  it('that is not recognised is never retryable', () => {
     const strange: readonly unknown[] = [
       new Error('boom'),
       new TypeError('x is not a function'),
@@ -140,20 +143,20 @@ describe('whatever is thrown', () => {
     }
   })
 
-  it('without an errno is what the caller knows it to be, unless an assertion failed', () => {
+  it('without an errno gets the fallback name, unless it is an assertion failure', () => {
     assert.equal(toStorageError(new Error('bad frame'), { otherwise: 'peerProtocol' }).name, 'peerProtocol')
     const broken = new assert.AssertionError({ message: 'invariant' })
     assert.equal(toStorageError(broken, { otherwise: 'peerProtocol' }).name, 'internalError')
   })
 
-  it('tells a deadline from a cancellation', () => {
+  it('from a timeout is distinguished from a cancellation', () => {
     assert.equal(toStorageError(AbortSignal.abort().reason).name, 'cancelled')
     assert.equal(toStorageError(new DOMException('late', 'TimeoutError')).name, 'deadlineExceeded')
   })
 })
 
 describe('the corruption mark', () => {
-  it('can be borne by any error, frozen ones too, and shows through wrappers', () => {
+  it('can be set on any error, even a frozen one, and is found through wrappers', () => {
     const plain = Object.freeze(new Error('block 7'))
     assert.equal(isCorruption(plain), false)
     assert.equal(markCorruption(plain), plain)
@@ -162,7 +165,7 @@ describe('the corruption mark', () => {
     assert.equal(isCorruption('text'), false)
   })
 
-  it('makes a corruption of what looked like a passing fault, so nothing retries it', () => {
+  it('turns a transient fault into a corruption that is not retried', () => {
     const error = toStorageError(markCorruption(fault('EIO', 'read', 'engine/1')))
     assert.equal(error.type, 'corruption')
     assert.equal(error.code, 2005)
@@ -173,7 +176,7 @@ describe('the corruption mark', () => {
 })
 
 describe('retries exhausted', () => {
-  it('keeps the type, hint and place of the last failure', () => {
+  it('keeps the type, hint and context of the last failure', () => {
     for (const name of errorNames()) {
       const cause = storageError(name, { context: { path: 'log/1' } })
       const error = retriesExhausted(cause, 3, 7)
@@ -188,7 +191,7 @@ describe('retries exhausted', () => {
     }
   })
 
-  it('is an instance of the one class', () => {
+  it('is a StorageError, and needs at least one attempt', () => {
     assert(retriesExhausted(storageError('diskFull'), 1) instanceof StorageError)
     assert.throws(() => retriesExhausted(storageError('diskFull'), 0), { name: 'AssertionError' })
   })

@@ -1,9 +1,10 @@
 /**
- * The one error that leaves a layer: what happened, where, whether it heals by itself, what to do.
+ * `StorageError`, the only error type that crosses a layer boundary. It says what happened, where, whether it
+ * heals by itself, and what to do.
  *
- * `storageError` makes one from the catalogue; `toStorageError` turns whatever was thrown into
- * one; nothing else decides what an error means. What is not recognised is an `internalError`,
- * which is never retried. Base has no clock: who handles an error passes the time in.
+ * `storageError` creates one from the catalogue, and `toStorageError` converts any thrown value. No other
+ * code classifies errors. An unrecognised value becomes an `internalError`, which is never retried. This
+ * layer has no clock, so the caller passes the time.
  */
 import assert from 'node:assert/strict'
 import { errorNameOfErrno } from './errno.ts'
@@ -11,20 +12,20 @@ import { type ErrorName, errorRow } from './error-catalogue.ts'
 import { type ErrorType, TYPE_ADVICE } from './error-row.ts'
 import { type PlainRecord, redact, redactText } from './redaction.ts'
 
-/** How far a chain of causes is followed: longer ones are a bug, perhaps a cycle. */
+/** The most causes that are followed. A longer chain is a bug, perhaps a cycle. */
 export const CAUSE_DEPTH_MAX = 8
 
 export type ErrorDetails = {
-  /** What happened, with names and numbers; the catalogue's sentence when absent. */
+  /** What happened, with names and numbers. Defaults to the catalogue's sentence. */
   readonly message?: string
   readonly cause?: unknown
   /** Operation, path, errno, group, index … Secrets are redacted by key name. */
   readonly context?: Readonly<Record<string, unknown>>
   /** When it happened, in milliseconds since 1970 UTC. */
   readonly timeMs?: number
-  /** More specific than the catalogue's. */
+  /** Overrides the catalogue's hint. */
   readonly hint?: string
-  /** When this case differs from the catalogue's rule. */
+  /** Overrides the catalogue's value. */
   readonly healsByItself?: boolean
 }
 
@@ -38,7 +39,7 @@ export class StorageError extends Error {
   readonly hint: string
   readonly healsByItself: boolean
 
-  /** `storageError`, `retriesExhausted` and `toStorageError` call this; `type` is theirs to decide. */
+  /** Use `storageError`, `retriesExhausted` or `toStorageError`, which choose `type`. */
   constructor(name: ErrorName, type: ErrorType, details: ErrorDetails) {
     const row = errorRow(name)
     const timeMs = details.timeMs ?? null
@@ -57,13 +58,16 @@ export class StorageError extends Error {
     if (type === 'corruption') markCorruption(this)
   }
 
-  /** The same request may be sent again, if it may happen twice or carries a request id. */
+  /** The same request may be retried, if it is idempotent or carries a request ID. */
   get retryable(): boolean {
     return TYPE_ADVICE[this.type].retryable
   }
 }
 
-/** An error of the catalogue; its type is the catalogue's, or its cause's where the row says so. */
+/**
+ * Creates a catalogue error. Its type comes from the catalogue, or from its cause if the row has
+ * `inheritsType`.
+ */
 export function storageError(name: ErrorName, details: ErrorDetails = {}): StorageError {
   const row = errorRow(name)
   const inherited = row.inheritsType === true ? storageErrorIn(details.cause)?.type : undefined
@@ -71,8 +75,8 @@ export function storageError(name: ErrorName, details: ErrorDetails = {}): Stora
 }
 
 /**
- * What is reported when the last attempt failed: still of the type its cause has, so that a later
- * call is judged as before.
+ * The error to report after the last attempt fails. It keeps its cause's type, so callers treat it the same
+ * way.
  */
 export function retriesExhausted(cause: StorageError, attempts: number, timeMs?: number): StorageError {
   assert(Number.isSafeInteger(attempts) && attempts >= 1, `not a number of attempts: ${attempts}`)
@@ -89,14 +93,14 @@ export function retriesExhausted(cause: StorageError, attempts: number, timeMs?:
 export type NormaliseOptions = {
   readonly timeMs?: number
   readonly context?: Readonly<Record<string, unknown>>
-  /** What an error without an errno is, where the caller knows better than `internalError`. */
+  /** The name to use instead of `internalError` for an error without an errno. */
   readonly otherwise?: ErrorName
 }
 
 /**
- * The one way from `unknown` to a `StorageError`. A `StorageError` is returned as it is, also from
- * beneath wrappers; an errno anywhere in the chain of causes decides; a corruption mark makes
- * whatever it is a corruption.
+ * Converts any thrown value to a `StorageError`. An existing `StorageError` is returned unchanged, even from
+ * inside wrappers. Otherwise an errno anywhere in the cause chain selects the name, and a corruption mark
+ * sets the type to corruption.
  */
 export function toStorageError(thrown: unknown, options: NormaliseOptions = {}): StorageError {
   const known = storageErrorIn(thrown)
@@ -111,14 +115,14 @@ export function toStorageError(thrown: unknown, options: NormaliseOptions = {}):
     cause: thrown,
     context,
     ...(options.timeMs === undefined ? {} : { timeMs: options.timeMs }),
-    // A fault that was recognised as damage does not pass like the fault it looked like.
+    // Corruption does not heal by itself, even if it surfaced as an otherwise transient fault.
     ...(type === 'corruption' && errorRow(name).type !== 'corruption' ? { healsByItself: false } : {}),
   })
 }
 
 const corruptionMarks = new WeakSet<Error>()
 
-/** Marks any error as the discovery of damaged data; returns it. */
+/** Marks any error as caused by corrupt data, and returns it. */
 export function markCorruption<E extends Error>(error: E): E {
   corruptionMarks.add(error)
   return error
@@ -136,9 +140,8 @@ function storageErrorIn(thrown: unknown): StorageError | null {
 type Fault = { readonly errno: string; readonly operation?: string; readonly path?: string }
 
 /**
- * The first error in the chain that bears an errno's name: as `errno` (env's faults), or as `code`
- * beside a numeric `errno` (Node's own) or with the engine's prefix. Recognised by shape, since
- * base must not know env.
+ * Finds the first error in the chain with an errno name: in `errno` (env's faults) or in `code` (Node's and
+ * the engine's errors). Errors are recognised by shape, because base must not import env.
  */
 function findFault(thrown: unknown): Fault | null {
   return findInChain(thrown, (error) => {

@@ -1,7 +1,6 @@
 /**
- * The state hash must not depend on the order of writes, must return to zero when everything is
- * taken away, and must see any single changed bit. Its arithmetic is part of what replicas agree
- * on, so some values are pinned.
+ * The state hash must be independent of write order, return to zero when all records are removed, and detect
+ * any single-bit change. Replicas must agree on its arithmetic, so some values are pinned.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -34,7 +33,7 @@ function flipBit(text: string, bit: number): string {
   return buffer.latin1Slice()
 }
 
-describe('the hash of a record', () => {
+describe('the record hash', () => {
   it('is pinned: replicas of different builds compare it', () => {
     const mixed = (length: number): string => '\xfe\x01z'.repeat(length).slice(0, length)
     const pinned: readonly (readonly [string, string, string])[] = [
@@ -64,7 +63,7 @@ describe('the hash of a record', () => {
     }
   })
 
-  it('changes both lanes, so that either alone would notice', () => {
+  it('changes in both lanes, so that either one detects a bit flip', () => {
     const value = 'some value of a record'
     recordHash('key', value)
     const [a, b] = recordLanes
@@ -75,21 +74,21 @@ describe('the hash of a record', () => {
     }
   })
 
-  it('tells where the key ends', () => {
+  it('depends on the boundary between key and value', () => {
     const whole = 'abcdefghijkl'
     const hashes = new Set<string>()
     for (let at = 0; at <= whole.length; at++) hashes.add(hashOf(whole.slice(0, at), whole.slice(at)))
     assert.equal(hashes.size, whole.length + 1)
   })
 
-  it('sees zero bytes at the end, in short, long and chunked values', () => {
+  it('depends on trailing zero bytes in short, long and chunked values', () => {
     for (const length of [0, 1, 3, 4, 255, 256, 257, 65_535, 65_536, 65_537, 131_072]) {
       const value = '\0'.repeat(length)
       assert.notEqual(hashOf('k', value), hashOf('k', `${value}\0`), `length ${length}`)
     }
   })
 
-  it('spreads: of 200,000 similar records no two share 64 bits, few share a lane', () => {
+  it('has no 64-bit collisions and few lane collisions among 200,000 similar records', () => {
     const whole = new Set<string>()
     const laneA = new Set<number>()
     const laneB = new Set<number>()
@@ -106,7 +105,7 @@ describe('the hash of a record', () => {
   })
 })
 
-describe('the hash of a state', () => {
+describe('the state hash', () => {
   it('does not depend on the order of writes', () => {
     fc.assert(
       fc.property(records, fc.integer(), (list, salt) => {
@@ -122,7 +121,7 @@ describe('the hash of a state', () => {
     )
   })
 
-  it('returns to nothing when everything is taken away, in any order', () => {
+  it('returns to zero when all records are removed in reverse order', () => {
     const empty = new StateHash().digest()
     fc.assert(
       fc.property(records, (list) => {
@@ -145,7 +144,7 @@ describe('the hash of a state', () => {
     assert.notEqual(left.digest(), right.digest())
   })
 
-  it('forgets one partition, or all data but not the bookkeeping', () => {
+  it('can clear one partition, or all data but not the metadata', () => {
     const hash = new StateHash()
     hash.add(1, 'a', '1')
     hash.add(2, 'b', '2')
@@ -171,7 +170,7 @@ describe('the hash of a state', () => {
     assert.equal(
       hash.lanesOf(6, 9).slice(8, 16),
       hash.lanesOf(7, 8),
-      'a stretch of partitions is theirs in a row',
+      'a partition range is the concatenation of its partitions',
     )
     for (const [from, to] of [
       [-1, 2],
@@ -182,7 +181,7 @@ describe('the hash of a state', () => {
     assert.throws(() => copy.setLanes(-1, 0, 0), { name: 'AssertionError' })
   })
 
-  it('refuses partitions that do not exist', () => {
+  it('rejects partitions that do not exist', () => {
     const hash = new StateHash()
     for (const partition of [-1, PARTITION_COUNT, Number.NaN]) {
       assert.throws(() => hash.add(partition, 'k', 'v'), { name: 'AssertionError' })
@@ -191,8 +190,8 @@ describe('the hash of a state', () => {
   })
 })
 
-describe('the hash of a state on disk', () => {
-  it('is read back as it was', () => {
+describe('the serialized state hash', () => {
+  it('round-trips', () => {
     fc.assert(
       fc.property(records, (list) => {
         const hash = new StateHash()
@@ -205,7 +204,7 @@ describe('the hash of a state on disk', () => {
     )
   })
 
-  it('is refused when it is cut, of another version, or names a partition wrongly', () => {
+  it('is rejected if it is truncated, has another version, or has an invalid partition', () => {
     const hash = new StateHash()
     hash.add(3, 'a', '1')
     hash.add(9, 'b', '2')

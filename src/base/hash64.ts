@@ -1,20 +1,17 @@
 /**
- * A 64-bit hash of a set of records that is kept up to date write by write: the sum of the hashes
- * of all records, so that adding a record and taking it away again costs nothing but two
- * additions, and the order in which records came doesn't matter. Replicas that hold the same
- * records have the same sums; those that don't are found by comparing a few bytes.
+ * An incrementally maintained 64-bit hash of a set of records: the sum of the records' hashes. Adding or
+ * removing a record costs two additions, and the order of writes does not matter. Replicas with the same
+ * records have the same sums, so comparing a few bytes detects divergence.
  *
- * The 64 bits are two lanes of 32, each mixed and summed (modulo 2^32) on its own, because
- * JavaScript multiplies 32-bit integers in one instruction and 64-bit ones not at all. Each step
- * of a lane is a bijection of the word it takes in, so records that differ in one word never
- * collide in either lane. This finds accidents and bugs; it is no defence against somebody who
- * constructs collisions.
+ * The 64 bits are two 32-bit lanes, each mixed and summed modulo 2^32 on its own, because JavaScript has fast
+ * 32-bit but no 64-bit integer multiplication. Each step of a lane is a bijection of its input word, so
+ * records that differ in one word never collide in either lane. The hash detects corruption and bugs; it does
+ * not resist deliberately constructed collisions.
  *
- * Long values are taken in as CRC32s of chunks: faster than a loop over chars, with the same
- * certainty about a single damaged bit; two long values that differ in more than that are mistaken
- * for one another once in 2^32.
+ * Long values are absorbed as CRC32s of chunks. That is faster than a loop over chars and equally certain to
+ * detect a single flipped bit. Other differences between long values collide with probability 2^-32.
  *
- * Replicas of different builds compare these hashes: a change of the arithmetic is a new machine
+ * Replicas of different builds compare these hashes, so changing the arithmetic needs a new state machine
  * version.
  */
 import assert from 'node:assert/strict'
@@ -39,7 +36,7 @@ const MULTIPLIER_B = 0x5bd1b365
 const START_A = 0x1f83d9ab
 const START_B = 0x3c6ef372
 
-/** Where `recordHash` leaves its result: overwritten by the next call. */
+/** The output of `recordHash`. The next call overwrites it. */
 export const recordLanes: Uint32Array = new Uint32Array(2)
 
 const chunk = Buffer.allocUnsafeSlow(CHUNK_BYTES)
@@ -50,8 +47,8 @@ let laneA = 0
 let laneB = 0
 
 /**
- * The hash of one record, in `recordLanes`. Both lengths go in first, so that moving a byte from
- * the key to the value changes it.
+ * Hashes one record into `recordLanes`. Both lengths are absorbed first, so that moving a byte from the key
+ * to the value changes the hash.
  */
 export function recordHash(key: ByteString, value: ByteString): void {
   laneA = START_A
@@ -72,7 +69,7 @@ function absorbWord(word: number): void {
   laneB = (b << 13) | (b >>> 19)
 }
 
-/** Four chars a word. The lanes live in locals while the loop runs: that halves its cost. */
+/** Absorbs four chars per word. Keeping the lanes in locals during the loop halves its cost. */
 function absorbChars(chars: ByteString): void {
   const { length } = chars
   const whole = length & ~3
@@ -138,14 +135,17 @@ function finish(): void {
   recordLanes[1] = b ^ (b >>> 16)
 }
 
-/** Partitions that share a mark which says that some of them may hold something. */
+/** The number of partitions that share one "may be non-zero" mark. */
 const MARKED_PARTITIONS = 64
 
 /** The hash of a replica's state: one 64-bit sum per partition. 131 KB. */
 export class StateHash {
-  /** Lane A of partition p at 2p, lane B at 2p + 1; wrapping at 2^32 is the arithmetic wanted. */
+  /** Lane A of partition p is at 2p, and lane B at 2p + 1. Wrapping at 2^32 is intended. */
   readonly #lanes = new Uint32Array(PARTITION_COUNT * 2)
-  /** 0: all partitions of that stretch are zero. Most states use few of them, and a digest reads them all. */
+  /**
+   * 0 if all partitions in the block are zero. Most states use few partitions, so this lets a digest skip the
+   * rest.
+   */
   readonly #marks = new Uint8Array(Math.ceil(PARTITION_COUNT / MARKED_PARTITIONS))
 
   add(partition: number, key: ByteString, value: ByteString): void {
@@ -157,7 +157,7 @@ export class StateHash {
     this.#lanes[at + 1] = (this.#lanes[at + 1] as number) + (recordLanes[1] as number)
   }
 
-  /** Takes away exactly what `add` added for the same record. */
+  /** Reverses `add` for the same record. */
   subtract(partition: number, key: ByteString, value: ByteString): void {
     if (!(partition >= 0 && partition < PARTITION_COUNT)) noSuchPartition(partition)
     recordHash(key, value)
@@ -167,19 +167,19 @@ export class StateHash {
     this.#lanes[at + 1] = (this.#lanes[at + 1] as number) - (recordLanes[1] as number)
   }
 
-  /** All records of the partition are gone. */
+  /** Call when all records of the partition were removed. */
   clear(partition: number): void {
     if (!(partition >= 0 && partition < PARTITION_COUNT)) noSuchPartition(partition)
     this.#lanes.fill(0, partition * 2, partition * 2 + 2)
   }
 
-  /** All data records are gone; the machine's bookkeeping stays. */
+  /** Call when all data records were removed. The state machine's metadata partition is kept. */
   clearData(): void {
     this.#lanes.fill(0, 0, META_PARTITION * 2)
     this.#marks.fill(0, 0, Math.floor(META_PARTITION / MARKED_PARTITIONS))
   }
 
-  /** Both lanes of the partitions in [from, to) as little-endian words, for those who store them elsewhere. */
+  /** Both lanes of the partitions in [from, to) as little-endian words, for external storage. */
   lanesOf(from: number, to: number): ByteString {
     if (!(from >= 0 && from < to && to <= PARTITION_COUNT)) noSuchPartition(from)
     const words = Buffer.from(this.#lanes.buffer, from * 8, (to - from) * 8)
@@ -200,7 +200,7 @@ export class StateHash {
     return hex(this.#lanes[at] as number) + hex(this.#lanes[at + 1] as number)
   }
 
-  /** One value for everything, by which replicas compare themselves: SHA-256 over `serialise`. */
+  /** The single value that replicas compare: the SHA-256 of `serialise`. */
   digest(): string {
     const writer = new ByteWriter()
     this.serialise(writer)
@@ -259,13 +259,12 @@ export class StateHash {
     this.#marks[Math.floor(partition / MARKED_PARTITIONS)] = 1
   }
 
-  /** Ascending. */
   #usedPartitions(): readonly number[] {
     const used: number[] = []
-    for (let stretch = 0; stretch < this.#marks.length; stretch++) {
-      if (this.#marks[stretch] === 0) continue
-      const end = Math.min((stretch + 1) * MARKED_PARTITIONS, PARTITION_COUNT)
-      for (let partition = stretch * MARKED_PARTITIONS; partition < end; partition++) {
+    for (let block = 0; block < this.#marks.length; block++) {
+      if (this.#marks[block] === 0) continue
+      const end = Math.min((block + 1) * MARKED_PARTITIONS, PARTITION_COUNT)
+      for (let partition = block * MARKED_PARTITIONS; partition < end; partition++) {
         if (this.#lanes[partition * 2] !== 0 || this.#lanes[partition * 2 + 1] !== 0) used.push(partition)
       }
     }

@@ -1,7 +1,7 @@
 /**
- * Branded identities, so that a term can't be passed where an index is wanted.
- * All numbers are non-negative safe integers; `makeX` asserts it once, at the edge where the
- * number enters (codec, configuration, test), and the brand carries the proof from there.
+ * Branded ID types, so that one kind of number cannot be passed as another. All are non-negative safe
+ * integers. `makeX` asserts that once, where the number enters (codec, configuration, test), and the brand
+ * records it.
  */
 import assert from 'node:assert/strict'
 
@@ -10,12 +10,11 @@ declare const replicaIdTag: unique symbol
 declare const groupIdTag: unique symbol
 declare const slotTag: unique symbol
 
-/** The name of a node: chosen by the operator or drawn at first start; `[A-Za-z0-9_-]{1,64}`. */
+/** The name of a node: chosen by the operator or generated at first start; `[A-Za-z0-9_-]{1,64}`. */
 export type NodeId = string & { readonly [nodeIdTag]: true }
 /**
- * The number under which one incarnation of a node votes, ≥ 1. Assigned by the control group when
- * the node joins, the same in every group, and never used again: a node whose disk was wiped
- * joins as a new replica, so it can't vote twice.
+ * The ID (≥ 1) under which a node votes, the same in every group. The control group assigns it when the node
+ * joins, and never reuses it: a node whose disk was wiped joins as a new replica, so it cannot vote twice.
  */
 export type ReplicaId = number & { readonly [replicaIdTag]: true }
 /** A Raft group; 0 is the control group. */

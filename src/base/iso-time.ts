@@ -1,4 +1,6 @@
-/** A point in time as text. It comes from a clock of env: nothing here asks what time it is. */
+/**
+ * Formats a time as ISO 8601. The caller gets it from env's clock; this layer never reads the current time.
+ */
 
 export function isoTime(wallMs: number): string {
   // oxlint-disable-next-line no-restricted-globals -- only as a calendar

@@ -5,7 +5,7 @@ import { KeyOrder } from './key-order.ts'
 
 const SEED = 20261223
 
-test('ranks are those of a sorted list, however many keys come between two questions', () => {
+test('ranks match a sorted list, however many keys are added between queries', () => {
   const key = fc.string({ maxLength: 3 })
   const batches = fc.array(fc.array(key, { size: 'max', maxLength: 100 }), { maxLength: 12 })
   fc.assert(

@@ -1,8 +1,7 @@
 /**
- * Limits that more than one layer must agree on. Every queue, loop, message and retry has a named
- * limit; one that concerns a single file stands in that file, and what an operator may set is an
- * option of `cli`, so little is left for this page. Whoever adds a limit here makes sure that what
- * is let in at the edge can be carried on by every layer below it.
+ * Limits that several layers must agree on. Every queue, loop, message and retry has a named limit, but most
+ * are defined in the one file that uses them or are operator options, so few belong here. When adding one,
+ * make sure that every lower layer can handle whatever the edge accepts.
  */
 
 /** Size of a WAL segment; smaller on a small filesystem. */

@@ -1,6 +1,5 @@
 /**
- * The vocabulary that consensus (`raft`) and the log on disk (`storage`) share.
- * Neither imports the other; both import this.
+ * The types that consensus (`raft`) and the WAL (`storage`) share, so that neither has to import the other.
  */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from './ids.ts'
@@ -42,7 +41,7 @@ export type Entry = {
 
 export type LogPosition = { readonly term: Term; readonly index: LogIndex }
 
-/** Raft's persistent state beside the log (Raft Fig. 2). `commit` may lag; it only saves replay work. */
+/** Raft's persistent state other than the log (Raft Fig. 2). `commit` may lag; it only saves replay work. */
 export type HardState = {
   readonly term: Term
   readonly vote: ReplicaId | null

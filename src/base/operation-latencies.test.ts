@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import fc from 'fast-check'
 import { DurationHistogram, LATENCY_BOUNDS_SECONDS, OperationLatencies } from './operation-latencies.ts'
 
-test('every duration is counted at each bound that it does not exceed, and at no other', () => {
+test('a duration is counted in exactly the cumulative buckets whose bound it does not exceed', () => {
   const microseconds = fc.oneof(
     fc.nat(200),
     fc.nat(100_000_000),
@@ -24,13 +24,13 @@ test('every duration is counted at each bound that it does not exceed, and at no
   )
 })
 
-test('durations no clock should give are counted, and break nothing', () => {
+test('zero, huge, infinite and NaN durations are counted without errors', () => {
   const histogram = new DurationHistogram()
   for (const value of [0, 0.0004, 1e12, Number.POSITIVE_INFINITY, Number.NaN]) histogram.add(value)
   assert.deepEqual([histogram.cumulative()[0], histogram.cumulative().at(-1)], [2, 5])
 })
 
-test('an operation has one histogram for each way to end', () => {
+test('an operation has one histogram per status', () => {
   const latencies = new OperationLatencies()
   latencies.histogram('log-append', 'success').add(1)
   latencies.histogram('log-append', 'success').add(2)

@@ -1,8 +1,10 @@
 /**
- * How long operations took, by operation and by how they ended. Recording is on the path of every command, so
- * it finds its bucket by counting leading zeros and allocates nothing: nanoseconds (docs/internals/design/0013-monitoring.md).
+ * Latency histograms by operation and status. Every command records one, so recording takes nanoseconds: it
+ * finds the bucket by counting leading zeros and allocates nothing
+ * (docs/internals/design/0013-monitoring.md).
  *
- * A bucket ends at a power of two of microseconds, from 16 µs to 34 s: a quantile is known to within a factor of two.
+ * Bucket bounds are powers of two in microseconds, from 16 µs to 34 s, so a quantile is accurate to a factor
+ * of two.
  */
 import assert from 'node:assert/strict'
 import type { ErrorType } from './error-row.ts'
@@ -25,8 +27,8 @@ export const TIMED_OPERATIONS = [
 export type TimedOperation = (typeof TIMED_OPERATIONS)[number]
 
 /**
- * `refused`: a command that Redis refuses too (a wrong type, a syntax error): the client's error, not ours.
- * `unknown`: what failed is in no table, or nobody can say how it ended.
+ * `refused` is a client error that Redis would also return, such as a wrong type or a syntax error. `unknown`
+ * is an unclassified failure or an unknown outcome.
  */
 export type OperationStatus = 'success' | ErrorType | 'refused' | 'unknown'
 
@@ -40,14 +42,14 @@ const LAST_BOUND_BITS = 25
 const BOUNDS = LAST_BOUND_BITS - FIRST_BOUND_BITS + 1
 const LAST_BOUND_MS = 2 ** LAST_BOUND_BITS / 1_000
 
-/** Upper ends of the buckets, included, in seconds; one more has no end. */
+/** Inclusive upper bounds of the buckets, in seconds. One further bucket is unbounded. */
 export const LATENCY_BOUNDS_SECONDS: readonly number[] = Array.from(
   { length: BOUNDS },
   (_, index) => 2 ** (FIRST_BOUND_BITS + index) / 1e6,
 )
 
 export class DurationHistogram {
-  /** The last one is for what is longer than all bounds. */
+  /** The last bucket counts durations above all bounds. */
   readonly #counts = new Float64Array(BOUNDS + 1)
   #sumMs = 0
 
@@ -61,7 +63,7 @@ export class DurationHistogram {
     return this.#sumMs
   }
 
-  /** How many took at most as long as each bound; the last number is all. */
+  /** The number of durations at or below each bound, followed by the total count. */
   cumulative(): readonly number[] {
     let sum = 0
     return Array.from(this.#counts, (count) => {
@@ -86,7 +88,7 @@ export type OperationLatency = {
 export class OperationLatencies {
   readonly #known = new Map<string, OperationLatency>()
 
-  /** Always the same for the same operation and status: who records often keeps it. */
+  /** Always returns the same histogram for an operation and status, so hot paths can keep it. */
   histogram(operation: TimedOperation, status: OperationStatus): DurationHistogram {
     const key = `${operation} ${status}`
     let known = this.#known.get(key)

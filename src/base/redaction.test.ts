@@ -1,4 +1,6 @@
-/** No secret by name, no credential in a URL, no vector, nothing endless in what is logged or sent. */
+/**
+ * Logged and transmitted data must contain no named secrets, URL credentials, vectors or unbounded values.
+ */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { describe, it } from 'node:test'
@@ -38,12 +40,12 @@ describe('redaction', () => {
     }
   })
 
-  it('shows what is no secret', () => {
+  it('keeps values that are not secret', () => {
     const shown = { path: 'log/1', key: 'k', author: 'x', passed: 3, keys: ['a'], group: 1, none: null }
     assert.deepEqual(redact(shown), shown)
   })
 
-  it('cuts credentials out of URLs inside any text', () => {
+  it('removes credentials from URLs inside any text', () => {
     const text = redactText('GET redis://user:hunter2@host:6379/0 and https://:hunter2@x')
     assert.doesNotMatch(text, /hunter2/)
     assert.match(text, /@host:6379/)
@@ -51,7 +53,7 @@ describe('redaction', () => {
     assert.equal(redactText('mail a@b.example, ratio 1/2@3'), 'mail a@b.example, ratio 1/2@3')
   })
 
-  it('gives plain, finite, limited data', () => {
+  it('returns plain data of bounded size and depth', () => {
     const cycle: Record<string, unknown> = { name: 'x' }
     cycle['self'] = cycle
     assert.match(JSON.stringify(redact(cycle)), /\[cut\]/)
@@ -74,13 +76,13 @@ describe('redaction', () => {
     })
   })
 
-  it('takes time in proportion to the text', () => {
+  it('runs in time linear in the length of the text', () => {
     const started = performance.now()
     for (const unit of ['x', 'a://', 'a:', '@', 'a://x@']) redactText(unit.repeat(200_000))
     assert(performance.now() - started < 5_000, 'quadratic')
   })
 
-  it('keeps a key named __proto__ a key', () => {
+  it('keeps a key named __proto__ as an own property', () => {
     const plain = redact(JSON.parse('{"__proto__": {"a": 1}}') as Record<string, unknown>)
     assert.deepEqual(Object.keys(plain), ['__proto__'])
     assert.equal(Object.getPrototypeOf(plain), Object.prototype)

@@ -1,10 +1,10 @@
 /**
- * Makes plain data fit to be logged, stored and sent: secrets and vectors are replaced by key
- * name, credentials inside URLs are cut out, and size and depth are limited, so that an error's
- * context can neither leak a password nor fill a log.
+ * Makes data safe to log, store and send. Secrets and vectors are recognised by key name and replaced,
+ * credentials are removed from URLs, and size and depth are limited. An error's context can therefore neither
+ * leak a password nor fill a log.
  *
- * Redaction errs on the side of hiding: `maxTokens` is hidden too. It can't see a secret that is
- * put under an innocent name; users' values and passwords don't belong in contexts at all.
+ * Redaction errs on the side of hiding: `maxTokens` is hidden too. It cannot detect a secret under an
+ * unrelated name, so never put users' values or passwords in a context.
  */
 
 export type PlainValue =
@@ -25,7 +25,7 @@ const ITEMS_MAX = 32
 
 const SECRET_KEY =
   /pass(word|wd|phrase|code)?s?$|^pwd$|secret|token|credential|authori[sz]ation|^auth$|cookie|(api|access|private|encryption|signing|master|account)[-_ ]?key|vector|embedding/i
-// The scheme is bounded, so that a long text costs time in proportion to its length, not its square.
+// Bounding the scheme's length keeps matching linear rather than quadratic in the length of the text.
 const URL_CREDENTIALS = /([a-z][a-z0-9+.-]{0,15}:\/\/)[^/\s]+@/gi
 
 /** A frozen plain copy of `record` without secrets. */
@@ -33,7 +33,7 @@ export function redact(record: Readonly<Record<string, unknown>>): PlainRecord {
   return redactRecord(record, 0)
 }
 
-/** `text` without credentials in URLs, and not longer than a log line should be. */
+/** Removes URL credentials from `text` and truncates it to a length that suits a log line. */
 export function redactText(text: string): string {
   const clean = text.replace(URL_CREDENTIALS, `$1${REDACTED}@`)
   return clean.length <= STRING_CHARS_MAX ? clean : `${clean.slice(0, STRING_CHARS_MAX)}…`

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { rememberLast } from './remember-last.ts'
 
-test('the last results are given again, older ones and failures are not', () => {
+test('caches the most recent results, but not older ones or failures', () => {
   const decoded: string[] = []
   const decode = rememberLast(2, (bytes) => {
     decoded.push(bytes)

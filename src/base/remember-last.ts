@@ -1,17 +1,17 @@
-/** For records that are decoded again and again, by several parts of a node, and seldom change. */
+/** A small cache for rarely changing records that several parts of a node decode repeatedly. */
 import assert from 'node:assert/strict'
 import type { ByteString } from './bytes.ts'
 
 /**
- * `decode` with a memory of its last `count` results. It must depend on the bytes alone, and nobody may modify what it
- * returns. What it throws is not remembered.
+ * Memoizes the last `count` results of `decode`, which must depend only on the bytes. Callers must not modify
+ * the results. Exceptions are not cached.
  */
 export function rememberLast<Value>(
   count: number,
   decode: (bytes: ByteString) => Value,
 ): (bytes: ByteString) => Value {
   assert(count >= 1)
-  // Newest first. No map: to hash a long record costs more than to compare it with a few.
+  // Newest first. Comparing a long record with a few others is cheaper than hashing it for a Map.
   const known: { readonly bytes: ByteString; readonly value: Value }[] = []
   return (bytes) => {
     for (const one of known) if (one.bytes === bytes) return one.value

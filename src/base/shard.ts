@@ -1,18 +1,19 @@
 /**
- * Sequences of records that live in a slot beside keys, and what runs commands on them. The key machine gives each shard its
- * slot, its sessions and its place in the log; what the records mean is known only to whoever brings the executor.
+ * Shards: sequences of records that are stored in a slot alongside keys, and the executor that runs commands
+ * on them. The key-value state machine provides each shard's slot, deduplication sessions and log ordering.
+ * Only the executor interprets the records.
  */
 import type { ByteString } from './bytes.ts'
 import type { KeyValue } from './machine.ts'
 
-/** Names a shard in all groups, and decides its slot. */
+/** A shard ID is unique across groups and determines the shard's slot. */
 export const SHARD_ID_BYTES = 10
 
-/** What a command sees: the records of one shard. Keys are without what all of them begin with. */
+/** The records of one shard, as a command sees them. Keys exclude the shard's common prefix. */
 export interface ShardRecords {
   /** The group's logical time. */
   readonly timeMs: number
-  /** Null when absent, undefined when it isn't in memory (and is now noted as needed). */
+  /** Null if absent. Undefined if not in memory, in which case the key is recorded for fetching. */
   get(key: ByteString): ByteString | null | undefined
   /** The first `limit` records in [from, to), ending early with the one that exceeds `bytesMax`. */
   range(from: ByteString, to: ByteString, limit: number, bytesMax?: number): readonly KeyValue[] | undefined
@@ -21,8 +22,9 @@ export interface ShardRecords {
 }
 
 /**
- * Pure. Undefined when something it must read isn't in memory: it then runs again from the start, so it reads everything
- * before it writes. `args[0]` names what is to be done. `isQuery`: it must not write.
+ * A pure function. It returns undefined if a record it needs is not in memory, and is then rerun from the
+ * start, so it must do all reads before any write. `args[0]` names the operation. It must not write if
+ * `isQuery` is set.
  */
 export type ShardExecutor = (
   records: ShardRecords,

@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import fc from 'fast-check'
 import { fromWideJson, toWideJson } from './wide-json.ts'
 
-test('whatever clients choose as names and values comes back', () => {
+test('any value round-trips, including objects with an int64 key', () => {
   const { value } = fc.letrec((tie) => ({
     value: fc.oneof(
       { maxDepth: 4 },
@@ -18,7 +18,7 @@ test('whatever clients choose as names and values comes back', () => {
   )
 })
 
-test('integers of 64 bits are written as before', () => {
+test('64-bit integers keep their stored encoding', () => {
   assert.equal(toWideJson({ a: 2n ** 60n }), '{"a":{"int64":"1152921504606846976"}}')
   assert.deepEqual(fromWideJson('{"a":{"int64":"5"}}'), { a: 5n })
 })

@@ -1,9 +1,9 @@
 /**
- * JSON that keeps integers of 64 bits, which numbers are too short for: `{ "int64": "digits" }`. An object that has just that key by itself
- * is told from them by a list: `{ "int64": [value] }`.
+ * JSON that preserves 64-bit integers, which do not fit in a number, as `{ "int64": "digits" }`. An ordinary
+ * object whose only key is `int64` is escaped with a list: `{ "int64": [value] }`.
  */
 const KEY = 'int64'
-/** Looked for first: a function called for each value makes writing and reading several times slower. */
+/** Checked first, because a replacer or reviver makes serializing and parsing several times slower. */
 const MARK = `{"${KEY}":`
 
 export function toWideJson(value: unknown): string {
@@ -11,13 +11,13 @@ export function toWideJson(value: unknown): string {
     const text = JSON.stringify(value)
     if (!text.includes(MARK)) return text
   } catch (error) {
-    // That is how a bigint shows; what else is wrong shows again below.
+    // A bigint throws a TypeError. Any other TypeError is thrown again by the call below.
     if (!(error instanceof TypeError)) throw error
   }
   return JSON.stringify(value, mark)
 }
 
-/** Throws a `SyntaxError` for what is not JSON. */
+/** Throws a `SyntaxError` for invalid JSON. */
 export function fromWideJson(text: string): unknown {
   return text.includes(MARK) ? JSON.parse(text, revive) : JSON.parse(text)
 }
