@@ -20,13 +20,13 @@ async function makeWorld() {
 
 const GET: TinyCommand = { kind: 'get', key: 'a' }
 
-test('answers what memory knows, once all that is committed is applied', async () => {
+test('answers from memory once all committed entries are applied', async () => {
   const { reads } = await makeWorld()
   assert(reads.begin())
   assert.equal(reads.read(GET), 'v')
 })
 
-test('none where others have a say, or where the applying is behind', async () => {
+test('is unavailable without a sole-voter read index, or while apply lags', async () => {
   const world = await makeWorld()
   world.granted = null
   assert.equal(world.reads.begin(), false)
@@ -34,7 +34,7 @@ test('none where others have a say, or where the applying is behind', async () =
   assert.equal(world.reads.begin(), false)
 })
 
-test('what memory does not know, must wait for time, takes long or throws is not answered', async () => {
+test('declines a read that misses the cache, waits for logical time, is long, or throws', async () => {
   const { reads, clock } = await makeWorld()
   clock.wall = 5_000
   assert(reads.begin())
@@ -44,7 +44,7 @@ test('what memory does not know, must wait for time, takes long or throws is not
   assert.equal(reads.read({ kind: 'throw' }), undefined)
 })
 
-test('those of one turn take only so long; the next turn begins anew', async () => {
+test('stops when the time slice of an event loop turn is used up, and resumes in the next turn', async () => {
   const { reads, clock } = await makeWorld()
   clock.stepMs = 3
   assert(reads.begin())

@@ -1,12 +1,12 @@
 /**
- * Linearizable reads that are answered inside the call that asks for them.
+ * Linearizable reads that are answered synchronously.
  *
- * They can be where the leader is the only voter: its commit index of this moment is granted without a round
- * (Raft thesis §6.4), so that all that is left to ask is whether it is applied. One such grant, and one look at
- * the clock, serve all reads until the caller returns to the event loop: nothing else happens meanwhile.
+ * This is possible when the leader is the only voter. Its current commit index is then a valid read index
+ * without a heartbeat round (Raft thesis §6.4), and only has to be applied. One read index and one clock
+ * reading serve all reads until the caller returns to the event loop, since nothing can change meanwhile.
  *
- * A read that memory can't answer, or that takes long, goes the way of all others (reader.ts). So do all when
- * those of this turn have taken `SLICE_MS`: other events get their turn.
+ * A long read, or one that needs data from disk, takes the normal path (reader.ts). So do all reads once this
+ * turn's have used `SLICE_MS`, so that other events can run.
  */
 import type { Machine, QueryContext } from '../../base/machine.ts'
 import type { Clock } from '../../env/clock.ts'
@@ -15,7 +15,7 @@ import { ExecutionView } from '../execution.ts'
 import type { StateStore } from '../state/state-store.ts'
 import { nextSeed } from './read-seed.ts'
 
-/** Main-loop time that they may take in one turn. */
+/** The time that immediate reads may use in one event loop turn. */
 const SLICE_MS = 4
 const READS_PER_CLOCK_READ = 64
 
@@ -27,7 +27,7 @@ export class ImmediateReads<Command, Reply> {
   readonly #view: ExecutionView
   #context = { timeMs: 0, seed: 0, machineVersion: 0, scope: '', clockMs: 0 } satisfies QueryContext
   #untilClockRead = READS_PER_CLOCK_READ
-  /** Null while they have taken too little of this turn for anybody to look. */
+  /** Null until this turn has served enough reads to check the clock. */
   #sliceEndMs: number | null = null
   #isSliceOver = false
   readonly #endSlice = (): void => {
@@ -43,7 +43,7 @@ export class ImmediateReads<Command, Reply> {
     this.#view = new ExecutionView(store)
   }
 
-  /** Whether `read` may be called, until the caller returns to the event loop. */
+  /** Returns whether `read` may be called. The result holds until the caller returns to the event loop. */
   begin(): boolean {
     if (this.#isSliceOver) return false
     const index = this.#raft.soleReadIndex()
@@ -55,7 +55,7 @@ export class ImmediateReads<Command, Reply> {
     return true
   }
 
-  /** undefined: ask the reader. */
+  /** Returns undefined if the read must go through `Reader`. */
   read(command: Command): Reply | undefined {
     this.#untilClockRead -= 1
     if (this.#untilClockRead === 0) this.#readClock()
@@ -65,7 +65,7 @@ export class ImmediateReads<Command, Reply> {
       const outcome = this.#machine.query(this.#view, command, this.#context)
       return outcome.kind === 'done' ? outcome.reply : undefined
     } catch {
-      // It throws for the reader too, who says so.
+      // The read throws again in `Reader`, which reports the error.
       return undefined
     }
   }

@@ -18,14 +18,14 @@ async function makeWorld(engine?: Engine) {
   const store = freshStore(engine ?? (await createMemoryEngineStore().open('e')))
   const ends: End[] = []
   let begun = 0
-  const walker = new LongReadRunner<TinyCommand, string>(createTinyMachine(), store, clock, {
+  const runner = new LongReadRunner<TinyCommand, string>(createTinyMachine(), store, clock, {
     onEnd: (_read, end) => ends.push(end),
   })
   return {
     clock,
     store,
     ends,
-    walker,
+    runner,
     get begun() {
       return begun
     },
@@ -33,10 +33,10 @@ async function makeWorld(engine?: Engine) {
       const responder = { reply: () => {}, fail: () => {}, begun: () => (begun += 1) }
       const command = { kind: 'tour', prefix: 'k', timeMs } as const
       const read = { command, responder, isPeek: false, clockMs: CLOCK_MS, seed: 1 }
-      walker.add(read)
+      runner.add(read)
       return read
     },
-    /** Others' turns, as many as it takes. */
+    /** Runs timers until none is pending. */
     async finish(): Promise<void> {
       do await settled()
       while (clock.runTimer())
@@ -72,7 +72,7 @@ function repliesOf(ends: readonly End[]): readonly string[] {
   return ends.map((end) => (end.kind === 'done' ? end.reply : end.kind))
 }
 
-test('a long read sees one moment, whatever is written, flushed and cleared between its pages', async () => {
+test('a long read sees a consistent snapshot despite writes, flushes and clears between its pages', async () => {
   const world = await makeWorld()
   const before = records(500, 'old')
   await apply(world.store, before)
@@ -80,7 +80,7 @@ test('a long read sees one moment, whatever is written, flushed and cleared betw
   assert.equal(world.begun, 1)
   await settled()
   await settled()
-  assert.deepEqual(world.ends, [], 'the first page is not all of it')
+  assert.deepEqual(world.ends, [], 'the read needs more than one page')
   await apply(world.store, { k0001: null, k0400: 'new', k0400a: 'more' })
   world.clock.runTimer()
   await settled()
@@ -93,12 +93,12 @@ test('a long read sees one moment, whatever is written, flushed and cleared betw
   assert.deepEqual(repliesOf(world.ends.slice(1)), ['k=only'])
 })
 
-test('a few go at a time, in their order, and each is answered', async () => {
+test('a few long reads run at a time, in order, and all are answered', async () => {
   const world = await makeWorld()
   await apply(world.store, records(100, 'v'))
   const reads = Array.from({ length: WALKS_MAX + 2 }, () => world.tour())
   await settled()
-  assert.equal(world.begun, reads.length, 'those that wait are not given up either')
+  assert.equal(world.begun, reads.length, 'queued reads also report that they have begun')
   await world.finish()
   assert.deepEqual(
     repliesOf(world.ends),
@@ -106,7 +106,7 @@ test('a few go at a time, in their order, and each is answered', async () => {
   )
 })
 
-test('a read that must wait for logical time says so at once, with the time it needs', async () => {
+test('a read that must wait for logical time ends immediately with the time it needs', async () => {
   const world = await makeWorld()
   await apply(world.store, records(2_000, 'v'))
   world.tour(CLOCK_MS)
@@ -115,7 +115,7 @@ test('a read that must wait for logical time says so at once, with the time it n
   assert.deepEqual(world.ends, [{ kind: 'needTime', timeMs: CLOCK_MS }], 'before the second page')
 })
 
-test('reads that are failed from outside are forgotten, and close what they have open', async () => {
+test('reads cancelled by takeAll report no result and close their snapshots', async () => {
   let open = 0
   const engine = await createMemoryEngineStore().open('e')
   const counting: Engine = {
@@ -144,7 +144,7 @@ test('reads that are failed from outside are forgotten, and close what they have
   await settled()
   await settled()
   assert.equal(open, WALKS_MAX)
-  assert.deepEqual(world.walker.takeAll(), reads)
+  assert.deepEqual(world.runner.takeAll(), reads)
   await world.finish()
   assert.deepEqual([world.ends, open], [[], 0])
   world.tour()
@@ -152,7 +152,7 @@ test('reads that are failed from outside are forgotten, and close what they have
   assert.deepEqual(repliesOf(world.ends), [show(records(1_000, 'v'))])
 })
 
-test('an engine that fails ends the read with its error', async () => {
+test('an engine failure ends the read with that error', async () => {
   const gated = createGatedEngine(await createMemoryEngineStore().open('e'))
   const world = await makeWorld({ ...gated.engine, snapshot: () => Promise.reject(new Error('bad block')) })
   await apply(world.store, records(10, 'v'))

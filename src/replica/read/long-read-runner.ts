@@ -1,13 +1,13 @@
 /**
- * Carries out the reads of a group that take longer than a turn of the main loop (base/machine.ts,
- * `Walk`): each on a state that is frozen for it, in pages, with other work between the pages.
+ * Runs a group's reads that take longer than one event loop turn (`Walk` in base/machine.ts). Each reads its
+ * own snapshot in pages, and yields between pages.
  *
- * A few at a time, in the order they came; the others wait, so that many clients that ask for
- * everything hold no more memory, and keep no more of the engine's past, than a few do.
+ * Only a few run at a time, in arrival order. The rest wait, so that many clients scanning everything use no
+ * more memory, and pin no more old engine data, than a few would.
  *
- * Failure model: an error of the engine or of the machine fails that read alone and is reported; who
- * reports decides what it means. Reads that are failed from outside are answered at once; what they
- * have open is closed when the engine's next answer comes.
+ * Failure model: an engine or state machine error fails only that read, and is passed to the callback to
+ * classify. The caller answers cancelled reads immediately; their snapshots are closed when the pending
+ * engine call returns.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
@@ -27,9 +27,9 @@ import type { Responder } from '../outcome.ts'
 import type { FrozenState } from '../state/frozen-state.ts'
 import type { StateStore } from '../state/state-store.ts'
 
-/** More wait. Two, so that one that takes minutes doesn't stop all others. */
+/** The number of concurrent long reads. With two, one that takes minutes does not block all the others. */
 export const WALKS_MAX = 2
-/** A page ends at about so many bytes, as far as the page before tells, or at so many records. */
+/** The target size of a page, estimated from the previous page, and its record limit. */
 const PAGE_BYTES = 256 * 1024
 const PAGE_RECORDS_MAX = 512
 const FIRST_PAGE_RECORDS = 64
@@ -39,18 +39,21 @@ export type LongRead<Command, Reply> = {
   readonly responder: Responder<Reply>
   /** As in reader.ts. */
   readonly isPeek: boolean
-  /** Read when the read was begun first: what it waits for can't move away from it. */
+  /**
+   * The clock when the read first started. It is fixed, so that the logical time the read waits for cannot
+   * advance.
+   */
   readonly clockMs: number
   readonly seed: number
 }
 
-/** Time as the reader's clock shows it, where that is further on. */
+/** Advances the context's time to the reader's clock, if that is later. */
 export function atItsClock(context: QueryContext): QueryContext {
   return { ...context, timeMs: Math.max(context.timeMs, context.clockMs) }
 }
 
 export type LongReadCallbacks<Command, Reply> = {
-  /** Called for each read, unless it was failed: once, in a turn of its own. */
+  /** Called asynchronously, once for each read that was not cancelled. */
   readonly onEnd: (
     read: LongRead<Command, Reply>,
     end: Done<Reply> | NeedTime | { readonly kind: 'error'; readonly error: unknown },
@@ -66,7 +69,7 @@ export class LongReadRunner<Command, Reply> {
   readonly #callbacks: LongReadCallbacks<Command, Reply>
   #waiting: LongRead<Command, Reply>[] = []
   readonly #running = new Set<LongRead<Command, Reply>>()
-  /** Failed reads whose snapshots are not closed yet count as well. */
+  /** Includes cancelled reads whose snapshots are not closed yet. */
   #open = 0
 
   constructor(
@@ -87,7 +90,7 @@ export class LongReadRunner<Command, Reply> {
     this.#beginNext()
   }
 
-  /** Ends all of them; the caller answers them. */
+  /** Cancels all reads and returns them for the caller to answer. */
   takeAll(): readonly LongRead<Command, Reply>[] {
     const all = [...this.#running, ...this.#waiting]
     this.#running.clear()
@@ -107,26 +110,26 @@ export class LongReadRunner<Command, Reply> {
 
   /** Never rejects. */
   async #run(read: LongRead<Command, Reply>): Promise<void> {
-    const end = await this.#carryOut(read).catch((error: unknown) => ({ kind: 'error' as const, error }))
+    const end = await this.#execute(read).catch((error: unknown) => ({ kind: 'error' as const, error }))
     this.#open -= 1
     assert(this.#open >= 0)
-    // Absent: it was failed meanwhile, and answered.
+    // A read that is no longer in the set was cancelled and has been answered.
     if (this.#running.delete(read) && end !== null) this.#callbacks.onEnd(read, end)
     this.#beginNext()
   }
 
-  /** Null when it was failed meanwhile. */
-  async #carryOut(read: LongRead<Command, Reply>): Promise<Outcome<Reply> | null> {
+  /** Returns null if the read was cancelled. */
+  async #execute(read: LongRead<Command, Reply>): Promise<Outcome<Reply> | null> {
     const state = await this.#store.freezeForRead()
     try {
-      const walk = await this.#ask(state, read)
+      const walk = await this.#startQuery(state, read)
       return walk === null || walk.kind !== 'walk' ? walk : await this.#walk(state, walk, read)
     } finally {
       await state.close()
     }
   }
 
-  async #ask(
+  async #startQuery(
     state: FrozenState,
     { command, isPeek, clockMs, seed }: LongRead<Command, Reply>,
   ): Promise<Outcome<Reply> | Walk<Reply>> {
@@ -167,7 +170,7 @@ export class LongReadRunner<Command, Reply> {
       if (page.done === true) return null
       const needTime = take(page.value)
       if (needTime !== null) return needTime
-      // Others' turn, also where the engine answers within this one.
+      // Yield to the event loop, even if the engine answers within the same turn.
       await sleep(this.#clock, 0)
     }
     return null

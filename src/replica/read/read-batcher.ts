@@ -1,10 +1,11 @@
 /**
- * Fetches for many reads at once: what the reads of one turn miss in memory travels in a few calls of
- * the engine, because a call costs as much as a dozen keys in it.
+ * Combines the cache misses of one event loop turn's reads into a few engine calls, because a call costs as
+ * much as a dozen keys.
  *
- * A few and not one: the engine answers a call in one thread, and from a disk that takes a while.
+ * It uses several calls rather than one, because the engine serves each call on a single thread, which is
+ * slow when it reads from disk.
  *
- * Failure model: a trip that fails fails the reads that were on it, each told alone.
+ * Failure model: a failed batch fails each of its reads individually.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import type { Clock } from '../../env/clock.ts'
@@ -12,13 +13,16 @@ import { ExecutionView } from '../execution.ts'
 import { AHEAD_KEYS_MIN, nextKeysMax } from '../look-ahead.ts'
 import type { StateStore } from '../state/state-store.ts'
 
-/** Into so many the reads of a turn are split: the threads in which an engine reads. */
+/** The number of batches per turn, which matches the engine's read threads. */
 const BATCHES_PER_TURN = 3
-/** Fewer keys are not worth a trip of their own. */
+/** Fewer keys do not justify a separate batch. */
 const BATCH_KEYS_MIN = 16
 
 export type ReadBatchCallbacks<Read> = {
-  /** The view is current, and has what the read needed, unless values are large; for each read, in order, before anything else happens. */
+  /**
+   * Called synchronously for each read of a batch, in order. The view is current and holds the keys that the
+   * read needed, unless the values are large.
+   */
   readonly onFetched: (read: Read, view: ExecutionView) => void
   readonly onFailed: (read: Read, error: unknown) => void
 }
@@ -29,10 +33,10 @@ export class ReadBatcher<Read> {
   readonly #store: StateStore
   readonly #clock: Clock
   readonly #callbacks: ReadBatchCallbacks<Read>
-  readonly #depart = (): void => this.#departAll()
+  readonly #flush = (): void => this.#dispatchAll()
   #waiting: Waiting<Read>[] = []
   #waitingKeys = 0
-  /** Keys of one trip: as many as large values allow. */
+  /** The most keys per batch. It adapts to the size of the values. */
   #keysMax = AHEAD_KEYS_MIN
 
   constructor(store: StateStore, clock: Clock, callbacks: ReadBatchCallbacks<Read>) {
@@ -41,14 +45,14 @@ export class ReadBatcher<Read> {
     this.#callbacks = callbacks
   }
 
-  /** Departs when the turn ends. */
+  /** The fetch starts at the end of the event loop turn. */
   add(read: Read, keys: readonly ByteString[]): void {
-    if (this.#waiting.length === 0) this.#clock.endOfTurn(this.#depart)
+    if (this.#waiting.length === 0) this.#clock.endOfTurn(this.#flush)
     this.#waiting.push({ read, keys })
     this.#waitingKeys += keys.length
   }
 
-  #departAll(): void {
+  #dispatchAll(): void {
     const waiting = this.#waiting
     const share = Math.max(BATCH_KEYS_MIN, Math.ceil(this.#waitingKeys / BATCHES_PER_TURN))
     const keysMax = Math.min(this.#keysMax, share)
@@ -58,28 +62,28 @@ export class ReadBatcher<Read> {
     let keys = 0
     for (const [at, next] of waiting.entries()) {
       if (at > from && keys + next.keys.length > keysMax) {
-        void this.#travel(waiting.slice(from, at))
+        void this.#fetchBatch(waiting.slice(from, at))
         from = at
         keys = 0
       }
       keys += next.keys.length
     }
-    void this.#travel(from === 0 ? waiting : waiting.slice(from))
+    void this.#fetchBatch(from === 0 ? waiting : waiting.slice(from))
   }
 
   /** Never rejects. */
-  async #travel(travelling: readonly Waiting<Read>[]): Promise<void> {
+  async #fetchBatch(batch: readonly Waiting<Read>[]): Promise<void> {
     const view = new ExecutionView(this.#store)
     const keys = new Set<ByteString>()
-    for (const { keys: needed } of travelling) for (const key of needed) keys.add(key)
+    for (const { keys: needed } of batch) for (const key of needed) keys.add(key)
     try {
       await view.fulfil([...keys], [])
     } catch (error) {
-      for (const { read } of travelling) this.#callbacks.onFailed(read, error)
+      for (const { read } of batch) this.#callbacks.onFailed(read, error)
       return
     }
     this.#keysMax = nextKeysMax(this.#keysMax, view.fetchedBytes)
-    for (const { read } of travelling) {
+    for (const { read } of batch) {
       view.refresh()
       this.#callbacks.onFetched(read, view)
     }

@@ -1,7 +1,7 @@
-/** Of 2³²: multiples of it are spread evenly. */
+/** 2³² divided by the golden ratio. Its multiples are spread evenly. */
 const GOLDEN_RATIO = 0x9e37_79b9
 
-/** For the next read, which is to draw other numbers: far from the last one, also where only its upper bits count. */
+/** The random seed for the next read. It differs widely from the last one, even in its upper bits alone. */
 export function nextSeed(last: number): number {
   return (last + GOLDEN_RATIO) >>> 0
 }

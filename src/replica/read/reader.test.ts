@@ -73,7 +73,7 @@ async function apply(store: StateStore, value: string | null, timeMs: number): P
   store.finishEntry({ term: makeTerm(1), index: makeLogIndex(index + 1) }, timeMs, 1, Uint8Array.of(1))
 }
 
-test('the reads of a turn share a round, and one round is asked for at a time', async () => {
+test('reads in one event loop turn share a read index round, and one round is in flight at a time', async () => {
   const world = makeWorld(await openEngine())
   await apply(world.store, 'v', 1)
   for (const name of ['1', '2', '3']) world.read(name)
@@ -83,13 +83,13 @@ test('the reads of a turn share a round, and one round is asked for at a time', 
   assert.deepEqual(world.asked, [1])
   world.reader.settleRound(1, makeLogIndex(1))
   assert.deepEqual(world.outcomes, ['1: v', '2: v', '3: v'])
-  assert.deepEqual(world.asked, [1, 2], 'what waited goes next')
+  assert.deepEqual(world.asked, [1, 2], 'the waiting read starts the next round')
   world.reader.settleRound(2, makeLogIndex(1))
   assert.equal(world.outcomes.at(-1), '4: v')
   assert.equal(world.reader.openReads, 0)
 })
 
-test('a granted read waits until its index is applied, and sees what is applied then', async () => {
+test('a granted read waits until its index is applied, and sees the state at that time', async () => {
   const world = makeWorld(await openEngine())
   await apply(world.store, 'old', 1)
   world.read('r')
@@ -103,17 +103,17 @@ test('a granted read waits until its index is applied, and sees what is applied 
   assert.deepEqual(world.outcomes, ['r: newest'])
 })
 
-test('many reads of ranges take turns at the engine, and all are answered in the end', async () => {
+test('concurrent range reads are limited at the engine, and all are answered', async () => {
   const { engine } = createGatedEngine(await openEngine())
-  let underWay = 0
+  let inFlight = 0
   let most = 0
   const counting: Engine = {
     ...engine,
     range: async (range) => {
-      underWay += 1
-      most = Math.max(most, underWay)
+      inFlight += 1
+      most = Math.max(most, inFlight)
       await settled()
-      underWay -= 1
+      inFlight -= 1
       return engine.range(range)
     },
   }
@@ -128,7 +128,7 @@ test('many reads of ranges take turns at the engine, and all are answered in the
   assert.ok(most > 1 && most <= 16, `${most} at once`)
 })
 
-test('each read draws its own, and the same again when it runs again', async () => {
+test('each read gets its own random seed, and keeps it when it is rerun', async () => {
   const world = makeWorld(await openEngine())
   for (let read = 0; read < 64; read++) world.read(String(read))
   world.reader.askRound()
@@ -136,12 +136,12 @@ test('each read draws its own, and the same again when it runs again', async () 
   world.clock.endTurn()
   await settled()
   assert.equal(world.outcomes.length, 64)
-  assert.equal(world.seeds.length, 2 * 64, 'memory knew nothing')
+  assert.equal(world.seeds.length, 2 * 64, 'every read ran again after a cache miss')
   assert.equal(new Set(world.seeds).size, 64)
-  assert.equal(new Set(world.seeds.map((seed) => seed >>> 29)).size, 8, 'they are spread')
+  assert.equal(new Set(world.seeds.map((seed) => seed >>> 29)).size, 8, 'the seeds are spread evenly')
 })
 
-test('rounds that wait run in the order they were granted', async () => {
+test('waiting rounds run in the order they were granted', async () => {
   const world = makeWorld(await openEngine())
   world.read('first')
   world.reader.askRound()
@@ -154,10 +154,10 @@ test('rounds that wait run in the order they were granted', async () => {
   assert.deepEqual(world.outcomes, ['first: v', 'second: v'])
 })
 
-test('no leader, a dropped round, an answer to a round given up: all are told at once, none twice', async () => {
+test('reads fail immediately and exactly once with no leader, a dropped round, or failAll', async () => {
   const world = makeWorld(await openEngine())
   world.canAsk = false
-  world.read('nobody to ask')
+  world.read('no leader')
   world.reader.askRound()
   world.canAsk = true
   world.read('dropped')
@@ -171,13 +171,13 @@ test('no leader, a dropped round, an answer to a round given up: all are told at
   assert.deepEqual(world.outcomes.sort(), [
     'dropped: notLeader',
     'failed: unhealthy',
-    'nobody to ask: notLeader',
+    'no leader: notLeader',
     'waiting: unhealthy',
   ])
   assert.equal(world.reader.openReads, 0)
 })
 
-test('cold data is fetched; more reads than allowed are refused, and there is room again afterwards', async () => {
+test('cold data is fetched, and reads over the limit are rejected until earlier ones finish', async () => {
   const gated = createGatedEngine(await openEngine(), false)
   const world = makeWorld(gated.engine, 2)
   assert.equal(world.read('1'), true)
@@ -191,7 +191,7 @@ test('cold data is fetched; more reads than allowed are refused, and there is ro
   assert.equal(world.read('4'), true)
 })
 
-test('the reads of a turn that memory can not answer share a few calls of the engine', async () => {
+test('cache misses in one event loop turn share a few engine calls', async () => {
   const engine = await openEngine()
   const counted = { calls: 0, keys: 0 }
   const world = makeWorld({
@@ -203,7 +203,7 @@ test('the reads of a turn that memory can not answer share a few calls of the en
     },
   })
   const names = Array.from({ length: 600 }, (_, at) => `${at}`)
-  // The first turns find out that the values are small.
+  // The first turns establish that the values are small.
   for (let turn = 1; turn <= 8; turn++) {
     counted.calls = 0
     counted.keys = 0
@@ -218,18 +218,18 @@ test('the reads of a turn that memory can not answer share a few calls of the en
     const expected = [...names, 'again'].map((name) => `${name}: nothing`)
     assert.deepEqual(world.outcomes.sort(), expected.sort())
   }
-  // Three trips, each of which reads twice as many keys with each call.
+  // Three batches, each of which doubles its key count with every call.
   assert.equal(counted.calls, 12)
   assert(counted.keys >= 600 && counted.keys <= 601)
   assert.equal(world.reader.openReads, 0)
 })
 
 for (const isLate of [false, true]) {
-  test(`a read on a trip that a write and its flush overtook sees the write (read ${isLate ? 'late' : 'early'})`, async () => {
+  test(`a read sees a write that was applied and flushed during its fetch (read ${isLate ? 'late' : 'early'})`, async () => {
     const gated = createGatedEngine(await openEngine())
     const world = makeWorld(gated.engine)
     await apply(world.store, 'old', 1)
-    // That there was nothing is known to the writer, and not to the cache.
+    // The writer knows that the key was absent, but the cache does not.
     const fetched = { ...(await world.store.fetch(['b'], [])), values: new Map([['c', null]]) }
     gated.isOpen = false
     gated.isLate = isLate
@@ -246,7 +246,7 @@ for (const isLate of [false, true]) {
   })
 }
 
-test('a query that makes the machine throw fails alone: the replica and other reads go on', async () => {
+test('a query that throws in the state machine fails without affecting the replica or other reads', async () => {
   const world = makeWorld(await openEngine())
   await apply(world.store, 'v', 1)
   world.read('good')
@@ -260,7 +260,7 @@ test('a query that makes the machine throw fails alone: the replica and other re
   assert.equal(world.reader.openReads, 0)
 })
 
-test('an engine that fails is told to the replica, and the read is answered', async () => {
+test('an engine failure is reported to the replica and fails the read', async () => {
   const fault = new EngineFault('corruption', 'e', 'bad block')
   const engines = createMemoryEngineStore({ faultFor: (call) => (call === 'getMany' ? fault : null) })
   const world = makeWorld(await engines.open('e'))
@@ -273,7 +273,7 @@ test('an engine that fails is told to the replica, and the read is answered', as
   assert.deepEqual(world.failures, [fault])
 })
 
-test('reads that wait for logical time ask for it once, and run when it has come', async () => {
+test('reads that wait for logical time request it once, and run when it is reached', async () => {
   const world = makeWorld(await openEngine())
   await apply(world.store, 'v', 100)
   for (const timeMs of [500, 700, 2_000]) world.read(`after ${timeMs}`, { kind: 'after', timeMs })
@@ -290,7 +290,7 @@ test('reads that wait for logical time ask for it once, and run when it has come
   assert.equal(world.reader.openReads, 0)
 })
 
-test('a clock that was set back leaves no read waiting: it is asked again', async () => {
+test('a waiting read is rerun when the clock is set back', async () => {
   const world = makeWorld(await openEngine())
   await apply(world.store, 'v', 100)
   world.read('r', { kind: 'after', timeMs: 900 })
@@ -302,7 +302,7 @@ test('a clock that was set back leaves no read waiting: it is asked again', asyn
   assert.deepEqual(world.outcomes, ['r: not yet'])
 })
 
-test("time that can't be advanced here: the reads go elsewhere", async () => {
+test('waiting reads fail with notLeader if this replica cannot advance logical time', async () => {
   const world = makeWorld(await openEngine())
   world.read('r', { kind: 'after', timeMs: 900 })
   world.reader.askRound()
@@ -315,7 +315,7 @@ test("time that can't be advanced here: the reads go elsewhere", async () => {
   assert.equal(world.needTimes, 2)
 })
 
-test('a round of many reads gives way to other events between slices', async () => {
+test('a large round of reads yields to the event loop between time slices', async () => {
   const world = makeWorld(await openEngine(), 10_000)
   await apply(world.store, 'v', 1)
   for (let count = 0; count < 1_000; count++) world.read(`${count}`)
