@@ -66,7 +66,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   },
   'place-of-a-stream-taken-twice': {
     file: 'src/replica/forwarding/streams.test.ts',
-    title: 'every command is executed at most once',
+    title: 'every command executes at most once',
   },
   'refusal-taken-for-proof': {
     file: 'src/server/routing/proposal-sender.test.ts',
@@ -82,7 +82,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   },
   'sent-proposal-under-a-snapshot-called-lost': {
     file: 'src/replica/forwarding/streams.test.ts',
-    title: 'a snapshot leaves open only what it may have',
+    title: 'after a snapshot, only commands that it may include',
   },
   'sequences-acknowledged-too-early': {
     file: 'src/server/routing/gateway-session.test.ts',

@@ -23,7 +23,7 @@ function make() {
   return { raft, stall, pace, isClose: () => pace.isCloseTo(LEADER, 3) }
 }
 
-test('close is who follows this leader in this term, whole, and has applied nearly all', () => {
+test('a replica is close if it follows this leader in this term, is intact, and has applied nearly everything', () => {
   const cases: [Record<string, unknown>, boolean][] = [
     [{}, true],
     [{ commit: 21 }, false],
@@ -40,7 +40,7 @@ test('close is who follows this leader in this term, whole, and has applied near
   }
 })
 
-test('one that fell behind, or stands still, is not relied on for a second', () => {
+test('a replica that fell behind or stalled is not relied on for one second', () => {
   const { stall, pace, isClose } = make()
   const ticksUntilClose = (): number => {
     for (let ticks = 0; ; ticks++) {

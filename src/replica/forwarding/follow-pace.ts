@@ -1,15 +1,15 @@
 /**
- * Whether this replica follows its leader so closely that its own log soon tells what became of what its gateway
- * sent there (docs/internals/design/0008-writes-through-followers.md).
+ * Decides whether this replica follows its leader closely enough for the local gateway to learn the outcome
+ * of forwarded commands from the local log (docs/internals/design/0008-writes-through-followers.md).
  */
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Raft } from '../../raft/raft.ts'
 import type { GroupOptions } from '../group-options.ts'
 import type { Stalls } from '../stall.ts'
 
-/** A replica whose log or state stands still for so long tells nothing in good time. */
+/** If the WAL or the state machine stalls for this long, outcomes would arrive too late. */
 const STALL_MS = 300
-/** How long one that was found to be behind is not relied on. */
+/** How long the replica is not relied on after it falls behind. */
 const PAUSE_MS = 1_000
 
 export class FollowPace {
@@ -32,12 +32,14 @@ export class FollowPace {
     const raft = this.#raft
     if (raft.role !== 'follower' || raft.leader !== leader || raft.term !== term) return false
     if (raft.isRepairing || this.#pauseTicks > 0) return false
-    // Until it has applied something of this term it may not know what this leader has committed.
+    // Until it applies an entry of this term, the replica may not know the leader's commit index.
     if (raft.termAt(raft.appliedIndex) !== term) return false
     return raft.commit - raft.appliedIndex <= this.#options.maxFollowLagEntries
   }
 
-  /** Found by the leader, whatever this replica knows itself, or by a log or a state that stands still here. */
+  /**
+   * Call when the leader reports that this replica is behind, or when the local WAL or state machine stalls.
+   */
   fellBehind(): void {
     this.#pauseTicks = Math.ceil(PAUSE_MS / this.#options.tickMs)
   }

@@ -1,15 +1,19 @@
 /**
- * Marks tell in a log entry which of its commands another node's gateway sent, so that this gateway, applying
- * the entry, knows its own again (docs/internals/design/0008-writes-through-followers.md, docs/internals/formats/entry-payload.md).
+ * Proposal marks record which commands of a log entry were forwarded by another node's gateway, so that the
+ * gateway recognises its own commands when it applies the entry
+ * (docs/internals/design/0008-writes-through-followers.md, docs/internals/formats/entry-payload.md).
  */
 import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import { makeReplicaId, type ReplicaId } from '../../base/ids.ts'
 
-/** Commands `ordinal` to `ordinal` + `count` − 1 of an entry have the places `first`, `first` + 1, … of a stream. */
+/**
+ * Commands `ordinal` to `ordinal + count - 1` of an entry have the stream positions `first`, `first + 1`, and
+ * so on.
+ */
 export type ProposalMark = {
   readonly gateway: ReplicaId
-  /** Of the gateway's process. */
+  /** The incarnation of the gateway's process. */
   readonly incarnation: number
   readonly stream: number
   readonly first: number
@@ -19,7 +23,7 @@ export type ProposalMark = {
 
 export const NO_MARKS: readonly ProposalMark[] = []
 
-/** Ascending by ordinal, and disjoint. */
+/** `marks` must be disjoint and sorted by ordinal. */
 export function writeMarks(writer: ByteWriter, marks: readonly ProposalMark[]): void {
   writer.varint(marks.length)
   let end = 0
@@ -34,7 +38,7 @@ export function writeMarks(writer: ByteWriter, marks: readonly ProposalMark[]): 
   }
 }
 
-/** `commands`: how many the entry has. */
+/** `commands` is the number of commands in the entry. */
 export function readMarks(reader: ByteReader, commands: number): readonly ProposalMark[] {
   const runs = reader.varint()
   if (runs === 0 || runs > commands) throw new MalformedBytes(`${runs} marks for ${commands} commands`)

@@ -1,12 +1,12 @@
 /**
- * A leader's memory of what gateways on other nodes have sent it: each place of a stream is taken once
- * (docs/internals/design/0008-writes-through-followers.md). A stream is of one term, so what a process forgot when it ended
- * is never asked for again.
+ * The leader's record of the commands that other nodes' gateways have forwarded, so that each stream position
+ * is accepted only once (docs/internals/design/0008-writes-through-followers.md). A stream belongs to one
+ * term, so this state is not needed after a restart.
  */
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Term } from '../../base/log-entry.ts'
 
-/** What a gateway numbers its commands by, in one term of one leader. */
+/** Identifies the sequence in which a gateway numbers its commands for one leader and term. */
 export type StreamId = {
   readonly gateway: ReplicaId
   readonly incarnation: number
@@ -14,13 +14,22 @@ export type StreamId = {
   readonly stream: number
 }
 
-/** `bytes`: roughly what the command takes in the log. Null: whoever sent it has given it up, its place is empty. */
+/**
+ * `bytes` estimates the command's size in the log. A null command was abandoned by its sender and leaves its
+ * position empty.
+ */
 export type SizedCommand<Command> = { readonly command: Command | null; readonly bytes: number }
 
-/** Why nothing more is taken from a stream, ever. `behind`: the gateway's replica is, and should not be relied on. */
+/**
+ * Why a stream was permanently closed. `behind` means that the gateway's replica lags and should not be
+ * relied on.
+ */
 export type ClosedBy = 'overloaded' | 'unhealthy' | 'behind'
 
-/** `next`: the first place that was not taken. `refused`: this leader will never hear that stream. */
+/**
+ * `next` is the first position not yet accepted. `refused` means that this leader will never accept the
+ * stream.
+ */
 export type Taken =
   | { readonly kind: 'taken'; readonly next: number; readonly closedBy: ClosedBy | null }
   | { readonly kind: 'refused' }
@@ -38,8 +47,8 @@ export class ProposalStreams {
   readonly #newest = new Map<ReplicaId, Newest>()
 
   /**
-   * Takes `count` commands from place `first` on, except those it took before; `take(at)` takes one of them, `at`
-   * being its number among them, or says why it can't.
+   * Accepts `count` commands starting at position `first`, skipping those accepted before. `take(at)` accepts
+   * the command at offset `at`, or returns why it cannot.
    */
   accept(
     term: Term,
@@ -51,7 +60,7 @@ export class ProposalStreams {
     if (id.term !== term) return REFUSED
     const newest = this.#find(id)
     if (newest === null) return REFUSED
-    // A gap: something was lost on the way, and is repeated before this.
+    // After a gap, accept nothing: an earlier message was lost and will be resent first.
     if (first <= newest.next) {
       for (let at = newest.next - first; at < count && newest.closedBy === null; at++) {
         newest.closedBy = take(at)
@@ -61,7 +70,7 @@ export class ProposalStreams {
     return { kind: 'taken', next: newest.next, closedBy: newest.closedBy }
   }
 
-  /** Null: it is not the newest that this leader knows of. */
+  /** Returns null if the leader knows a newer stream from the same gateway. */
   #find({ gateway, incarnation, stream }: StreamId): Newest | null {
     const known = this.#newest.get(gateway)
     if (known !== undefined) {

@@ -1,20 +1,25 @@
-/** Places 1, 2, 3 … of commands that were sent to one leader in one term, until the log tells what became of them. */
+/**
+ * The commands sent to one leader in one term, at positions 1, 2, 3 and so on, kept until the log reveals
+ * their outcome.
+ */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Term } from '../../base/log-entry.ts'
 import { batchEnd } from '../batch-end.ts'
 import type { Responder } from '../outcome.ts'
 
-/** Who waits for what was sent. */
+/** The caller that is waiting for a sent command. */
 export interface Sender<Reply> extends Responder<Reply> {
-  /** He was told something else meanwhile: what the leader has not taken yet need not happen any more. */
+  /**
+   * The caller has already been answered, so a command that the leader has not yet accepted can be dropped.
+   */
   readonly isGone: boolean
 }
 
 export type Sent<Command, Reply> = {
   readonly place: number
   readonly command: Command
-  /** Roughly what it takes in the log. */
+  /** The command's estimated size in the log. */
   readonly bytes: number
   readonly sender: Sender<Reply>
 }
@@ -25,7 +30,7 @@ export class SentStream<Command, Reply> {
   readonly number: number
   readonly leader: ReplicaId
   readonly term: Term
-  /** Without gaps by place; before `#head` their fate is known. */
+  /** Consecutive by position. Commands before `#head` are resolved. */
   #sent: Sent<Command, Reply>[] = []
   #head = 0
   #lastPlace = 0
@@ -38,12 +43,12 @@ export class SentStream<Command, Reply> {
     this.term = term
   }
 
-  /** The first place that the leader has not taken, as far as is known. */
+  /** The first position that the leader is not known to have accepted. */
   get taken(): number {
     return this.#taken
   }
 
-  /** The leader takes nothing more of it. */
+  /** The leader accepts no more commands from this stream. */
   get isClosed(): boolean {
     return this.#isClosed
   }
@@ -62,32 +67,35 @@ export class SentStream<Command, Reply> {
     this.#sent.push({ place: this.#lastPlace, command, bytes, sender })
   }
 
-  /** Those from `place` on that the leader has not taken, at most `countMax`, with at most `bytesMax` if more than one. */
+  /**
+   * The unaccepted commands from `place` onwards: at most `countMax`, and at most `bytesMax` unless there is
+   * only one.
+   */
   notTaken(place: number, countMax: number, bytesMax: number): readonly Sent<Command, Reply>[] {
     const from = this.#at(Math.max(place, this.#taken))
     return this.#sent.slice(from, batchEnd(this.#sent, from, countMax, bytesMax))
   }
 
-  /** The leader has taken all before `next`: they are not sent again. */
+  /** Records that the leader accepted all positions before `next`, which are not resent. */
   tookBefore(next: number): void {
     assert(next <= this.#lastPlace + 1, `places up to ${this.#lastPlace} were sent, not ${next - 1}`)
     this.#taken = Math.max(this.#taken, next)
   }
 
-  /** Ends it, and returns those from `place` on, which will never be taken. */
+  /** Closes the stream and returns the commands from `place` onwards, which will never be accepted. */
   close(place: number): readonly Sent<Command, Reply>[] {
     this.#isClosed = true
     return this.#sent.splice(this.#at(place))
   }
 
-  /** Those before `place` whose fate was open, in order; now it is known. */
+  /** Marks the commands before `place` as resolved, and returns the newly resolved ones in order. */
   resolveBefore(place: number): readonly Sent<Command, Reply>[] {
     const end = this.#at(place)
     if (end === this.#head) return NOTHING
     const resolved = this.#sent.slice(this.#head, end)
     this.#head = end
     this.#taken = Math.max(this.#taken, Math.min(place, this.#lastPlace + 1))
-    // Soon, because the array holds on to all who wait; seldom enough for O(1).
+    // Compact early, because the array retains the callers, but rarely enough for amortised O(1).
     if (this.#head * 2 >= this.#sent.length) {
       this.#sent = this.#sent.slice(this.#head)
       this.#head = 0
@@ -95,7 +103,7 @@ export class SentStream<Command, Reply> {
     return resolved
   }
 
-  /** Where the place is, or would be. */
+  /** The array index at which the position is, or would be. */
   #at(place: number): number {
     const first = this.#sent[this.#head]?.place ?? place
     return Math.min(this.#sent.length, this.#head + Math.max(0, place - first))

@@ -1,4 +1,7 @@
-/** Gateway and leader of docs/internals/design/0008-writes-through-followers.md, with everything in between in the test's hands. */
+/**
+ * The gateway and leader of docs/internals/design/0008-writes-through-followers.md, with the network and the
+ * log controlled by the test.
+ */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
@@ -26,11 +29,11 @@ type Entry = {
   readonly marks: readonly ProposalMark[]
 }
 
-/** One gateway, the leader of the moment, and the log that both see. */
+/** One gateway, the current leader, and the log that both see. */
 class World {
   #streams = 0
   readonly sent = new SentProposals<string, string>(GATEWAY, INCARNATION, () => ++this.#streams)
-  readonly told = new Map<string, string[]>()
+  readonly responses = new Map<string, string[]>()
   readonly executed: string[] = []
   readonly messages: Message[] = []
   readonly answers: Answer[] = []
@@ -43,13 +46,13 @@ class World {
   #applied = 0
   #names = 0
 
-  /** The gateway's replica has noticed the leader's term. */
+  /** Sends a command in the leader's current term. */
   send(): void {
     const name = `c${++this.#names}`
     const stream = this.sent.streamTo(LEADER, this.term)
     if (this.streams.at(-1) !== stream) this.streams.push(stream)
     const log: string[] = []
-    this.told.set(name, log)
+    this.responses.set(name, log)
     const { gone } = this
     const sender: Sender<string> = {
       get isGone() {
@@ -61,7 +64,7 @@ class World {
     stream.add(name, 1, sender)
   }
 
-  /** Everything that was not taken, from some place on. */
+  /** Transmits unaccepted commands, starting at some position. */
   transmit(at: number, skip: number, count: number): void {
     const stream = this.streams[at % this.streams.length]
     if (stream === undefined) return
@@ -75,7 +78,7 @@ class World {
     })
   }
 
-  /** A message arrives, perhaps again, perhaps after later ones. */
+  /** Delivers a message, possibly duplicated or out of order. */
   arrive(at: number, isFull: boolean): void {
     const message = this.messages[at % this.messages.length]
     if (message === undefined) return
@@ -126,10 +129,10 @@ class World {
     }
   }
 
-  /** Another leader: what was pending is dropped, what was not applied is perhaps lost, as a suffix. */
+  /** Elects a leader. Pending commands are dropped, and a suffix of the unapplied log may be lost. */
   elect(keep: number): void {
     this.#pending = []
-    // Perhaps the same process leads again.
+    // The same process may be elected again.
     if (keep % 2 === 0) this.#leaderMemory = new ProposalStreams()
     const open = this.#log.length - this.#applied
     this.#log = this.#log.slice(0, this.#applied + (keep % (open + 1)))
@@ -137,18 +140,18 @@ class World {
     this.#log.push({ term: this.term, commands: [], marks: [] })
   }
 
-  /** The leader's log fails before it has appended what it took, and goes on. */
+  /** The leader's WAL fails before appending the accepted commands, and then recovers. */
   drop(): void {
     this.#pending = []
   }
 
   giveUp(at: number): void {
-    const names = [...this.told.keys()]
+    const names = [...this.responses.keys()]
     const name = names[at % names.length]
     if (name !== undefined) this.gone.add(name)
   }
 
-  /** All there is to do, until nothing is open any more. */
+  /** Runs until every command is resolved. */
   settle(): void {
     this.elect(1_000)
     while (this.#applied < this.#log.length) this.apply()
@@ -176,8 +179,8 @@ const action: fc.Arbitrary<(world: World) => void> = fc.oneof(
   { weight: 1, arbitrary: nat.map((at) => (world: World) => world.giveUp(at)) },
 )
 
-/** Whatever is lost, repeated, late, or forgotten: exactly what was told is what happened. */
-test('every command is executed at most once, in order, and its sender hears what became of it', () => {
+/** Under loss, duplication, delay and restarts, the reported outcome is always the real one. */
+test('every command executes at most once and in order, and its sender learns the outcome', () => {
   const kinds = new Set<string>()
   fc.assert(
     fc.property(fc.array(action, { minLength: 20, maxLength: 150, size: 'max' }), (actions) => {
@@ -185,15 +188,15 @@ test('every command is executed at most once, in order, and its sender hears wha
       for (const act of actions) act(world)
       world.settle()
       assert.equal(new Set(world.executed).size, world.executed.length, 'none is executed twice')
-      for (const [name, told] of world.told) {
-        assert.equal(told.length, 1, `${name} is answered once: ${told.join()}`)
-        const [outcome] = told as [string]
+      for (const [name, responses] of world.responses) {
+        assert.equal(responses.length, 1, `${name} is answered once: ${responses.join()}`)
+        const [outcome] = responses as [string]
         kinds.add(outcome.split(' ')[0] as string)
         const isExecuted = world.executed.includes(name)
         if (outcome.startsWith('did')) assert.equal(outcome, `did ${name}`)
-        // Unknown is told only of what a leader dropped, or of what was given up.
+        // The outcome is unknown only for commands that a leader dropped or the sender abandoned.
         if (outcome.startsWith('did')) assert.ok(isExecuted)
-        else assert.ok(!isExecuted, `${name} was told ${outcome}`)
+        else assert.ok(!isExecuted, `${name} was answered ${outcome}`)
       }
       const numbers = world.executed.map((name) => Number(name.slice(1)))
       assert.deepEqual(
@@ -204,19 +207,23 @@ test('every command is executed at most once, in order, and its sender hears wha
     }),
     { seed: SEED, numRuns: 3_000 },
   )
-  assert.deepEqual([...kinds].sort(), ['did', 'notCommitted', 'overloaded', 'unknown'], 'all of it was met')
+  assert.deepEqual(
+    [...kinds].sort(),
+    ['did', 'notCommitted', 'overloaded', 'unknown'],
+    'every outcome occurred',
+  )
 })
 
-test('a snapshot leaves open only what it may have', () => {
+test('after a snapshot, only commands that it may include have an unknown outcome', () => {
   const world = new World()
   world.send()
   world.term = makeTerm(2)
   world.send()
   world.sent.skipTo(makeTerm(1))
-  assert.deepEqual([...world.told.values()], [['unknown'], []])
+  assert.deepEqual([...world.responses.values()], [['unknown'], []])
 })
 
-test('the memory of a stream is of one term: a leader that was one before refuses what it knew', () => {
+test('a stream belongs to one term, so a re-elected leader rejects its earlier streams', () => {
   const streams = new ProposalStreams()
   const id = { gateway: GATEWAY, incarnation: 1, term: 1, stream: 1 }
   const take = (): null => null
@@ -227,13 +234,17 @@ test('the memory of a stream is of one term: a leader that was one before refuse
   assert.equal(next(1, id), 2)
   assert.equal(next(2, id), 'refused')
   assert.equal(next(2, { ...id, term: 2, stream: 2 }), 2)
-  assert.equal(next(2, { ...id, term: 2, stream: 1 }), 'refused', 'an earlier stream is over')
-  assert.equal(next(2, { ...id, term: 2, stream: 2 }, 3), 2, 'a gap is not jumped over')
-  assert.equal(next(2, { ...id, term: 2, incarnation: 2 }), 2, 'another process begins anew')
-  assert.equal(next(2, { ...id, term: 2, stream: 9 }), 'refused', 'and ends what the one before sent')
+  assert.equal(next(2, { ...id, term: 2, stream: 1 }), 'refused', 'an earlier stream is rejected')
+  assert.equal(next(2, { ...id, term: 2, stream: 2 }, 3), 2, 'a gap is not skipped')
+  assert.equal(next(2, { ...id, term: 2, incarnation: 2 }), 2, 'a new incarnation starts a new stream')
+  assert.equal(
+    next(2, { ...id, term: 2, stream: 9 }),
+    'refused',
+    'streams of the earlier incarnation are rejected',
+  )
 })
 
-test('marks of an earlier process, and of another gateway, are nobody here', () => {
+test('marks from an earlier incarnation or another gateway match no local command', () => {
   const world = new World()
   world.send()
   const mark = { gateway: GATEWAY, incarnation: INCARNATION, stream: 1, first: 1, ordinal: 0, count: 1 }
@@ -241,7 +252,7 @@ test('marks of an earlier process, and of another gateway, are nobody here', () 
   assert.equal(take({ incarnation: INCARNATION - 1 }), null)
   assert.equal(take({ gateway: LEADER }), null)
   assert.equal(take({ stream: 0 }), null)
-  assert.deepEqual([...world.told.values()], [[]])
+  assert.deepEqual([...world.responses.values()], [[]])
   take({})?.onReply(0, 'c1')
-  assert.deepEqual([...world.told.values()], [['did c1']])
+  assert.deepEqual([...world.responses.values()], [['did c1']])
 })

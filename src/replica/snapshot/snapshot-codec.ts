@@ -14,9 +14,9 @@ export type SnapshotId = { readonly group: GroupId; readonly number: number }
 
 export type SnapshotBegin = {
   readonly id: SnapshotId
-  /** The sender's term: tells a snapshot of a deposed leader from a current one. */
+  /** The sender's term, which distinguishes a deposed leader's snapshot from a current one. */
   readonly term: Term
-  /** The sender's applied record, encoded; its epochs mean nothing to the receiver. */
+  /** The sender's encoded applied record. The receiver ignores its epochs. */
   readonly applied: ByteString
 }
 export type SnapshotChunk = {

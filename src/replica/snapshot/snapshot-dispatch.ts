@@ -1,9 +1,9 @@
 /**
- * The snapshots that a replica is sending: one at a time to each peer, ended early when it stops leading
- * in the term that asked for it.
+ * Tracks the snapshots that a replica is sending: one at a time per peer, each cancelled if the replica stops
+ * being leader of the term that requested it.
  *
- * Failure model: a snapshot that fails is reported as such, and consensus asks again. An engine that can't be read to the end
- * is the replica's trouble: somebody else has to send it, and to lead.
+ * Failure model: a failed transfer is reported to Raft, which requests another. An unreadable engine is a
+ * failure of this replica, so another replica must lead and send the snapshot.
  */
 
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
@@ -28,12 +28,12 @@ export type SnapshotDispatchWorld = {
   readonly latencies?: OperationLatencies
 }
 
-/** `isReported`: consensus asked for it, and waits to hear how it ended. */
+/** `isReported` means that Raft requested the snapshot and is waiting for the outcome. */
 type Sending = { isReported: boolean; sentBytes: number; readonly from: LogIndex }
-/** Has the state of `from`, and is about to ask for what comes after it. */
+/** A peer that has received the state at `from` and will soon need the entries after it. */
 type Served = { readonly from: LogIndex; readonly untilMs: number }
 
-/** So long whoever was sent a state is waited for. */
+/** How long entries are retained for a peer that has received a snapshot. */
 const SERVED_MS = 5_000
 
 export class SnapshotDispatch {
@@ -47,14 +47,14 @@ export class SnapshotDispatch {
   readonly #sendings = new Map<ReplicaId, Sending>()
   readonly #served = new Map<ReplicaId, Served>()
 
-  /** `onEnd`: the peer has the state of this index, or (null) did not get it. */
+  /** `onEnd` receives the index of the state that the peer accepted, or null on failure. */
   constructor(
     group: GroupId,
     raft: Raft,
     store: StateStore,
     world: SnapshotDispatchWorld,
     callbacks: {
-      /** It leads, and nothing is known against its state. */
+      /** This replica is the leader, and its state is not known to be corrupt. */
       readonly maySend: () => boolean
       readonly onEnd: (to: ReplicaId, index: LogIndex | null) => void
       readonly onEngineFault: (error: EngineFault) => void
@@ -70,8 +70,8 @@ export class SnapshotDispatch {
   }
 
   /**
-   * Those who get a state at the moment need all entries behind this one, or they would have to be sent another. Null: there is
-   * nobody.
+   * The log must keep the entries after this index, or a peer that is receiving a snapshot would need
+   * another. Null if there is no such peer.
    */
   get neededAfter(): LogIndex | null {
     if (this.#sendings.size + this.#served.size === 0) return null
@@ -88,13 +88,13 @@ export class SnapshotDispatch {
     return this.#sendings.get(peer)?.sentBytes ?? null
   }
 
-  /** To a peer that is too far behind for the log. */
+  /** Sends a snapshot to a peer that needs compacted entries. */
   send(to: ReplicaId): void {
     if (this.#maySend() && !this.#isFull(to)) this.#send(to, true)
     else this.#onEnd(to, null)
   }
 
-  /** To a member whose log is whole and whose state is not: consensus need not hear of it. */
+  /** Sends a snapshot to a member whose log is intact but whose state is not. Raft is not notified. */
   sendState(to: ReplicaId): void {
     this.#send(to, false)
   }
@@ -109,7 +109,7 @@ export class SnapshotDispatch {
       known.isReported ||= isReported
       return
     }
-    // What is sent is at least as new.
+    // The snapshot will be at least as recent as the flushed state.
     const sending = { isReported, sentBytes: 0, from: this.#store.flushed.position.index }
     this.#sendings.set(to, sending)
     const end = (index: LogIndex | null): void => {
@@ -134,7 +134,7 @@ export class SnapshotDispatch {
     const dependencies = { store: this.#store, transport, clock, isCancelled, isReceiverFull, onChunkSent }
     sendSnapshot(dependencies, target).then(
       (index) => {
-        // Without an index it was given up, or not wanted any more.
+        // A null index means that the transfer was abandoned or the snapshot was no longer wanted.
         if (index !== null) time('success')
         end(index)
       },

@@ -1,10 +1,10 @@
 /**
- * Takes in a snapshot chunk by chunk, under an epoch that nothing reads yet, and offers it to
- * consensus when it is whole (docs/internals/formats/snapshot-stream.md).
+ * Receives a snapshot chunk by chunk into an epoch that is not yet visible to reads, and offers it to Raft
+ * when it is complete (docs/internals/formats/snapshot-stream.md).
  *
- * One at a time per group; a newer one replaces an older one, and one of an earlier term is given up: its
- * sender has been deposed and will not finish it. What is given up is removed from the engine at once; a crash
- * leaves the removal to the next start.
+ * Each group receives one snapshot at a time, and a newer one replaces an older one. A snapshot from an
+ * earlier term is abandoned, because its sender has been deposed and will not finish it. Abandoned data is
+ * removed from the engine immediately, or at the next startup after a crash.
  */
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteString } from '../../base/bytes.ts'
@@ -33,12 +33,12 @@ type Receiving = {
 export type SnapshotReceiverDependencies = {
   readonly store: StateStore
   readonly partitionOf: (key: ByteString) => number
-  /** Throws where a state of that version must not be taken in. */
+  /** Throws if this node must not accept a state of that version. */
   readonly requireVersion: (machineVersion: number) => void
   readonly logger: Logger
-  /** Of the replica. */
+  /** The replica's current term. */
   readonly term: () => Term
-  /** True when consensus wants it: it will come back as something to install. */
+  /** Returns true if Raft accepts the snapshot, in which case a later Ready installs it. */
   readonly offer: (position: LogPosition, membership: Uint8Array, from: ReplicaId, term: Term) => boolean
 }
 
@@ -46,7 +46,7 @@ export class SnapshotReceiver {
   readonly #dependencies: SnapshotReceiverDependencies
   #receiving: Receiving | null = null
   #complete: ReceivedSnapshot | null = null
-  /** Chunks are staged in the order they came, whatever the engine's timing. */
+  /** Serializes the work, so that chunks are staged in arrival order regardless of the engine's timing. */
   #tail: Promise<void> = Promise.resolve()
   #isStopped = false
   #chunksTaken = 0
@@ -55,7 +55,7 @@ export class SnapshotReceiver {
     this.#dependencies = dependencies
   }
 
-  /** Changes with every chunk that is taken in. */
+  /** Increases with every staged chunk. */
   get chunksTaken(): number {
     return this.#chunksTaken
   }
@@ -119,8 +119,8 @@ export class SnapshotReceiver {
         return
       }
       this.#receiving = null
-      const isWhole = receiving.nextOrdinal === end.chunks && receiving.hash.digest() === end.digest
-      if (!isWhole) {
+      const isComplete = receiving.nextOrdinal === end.chunks && receiving.hash.digest() === end.digest
+      if (!isComplete) {
         this.#dependencies.logger.error('discarded a snapshot that does not match its digest', {
           from,
           chunks: receiving.nextOrdinal,
@@ -128,13 +128,13 @@ export class SnapshotReceiver {
           error: storageError('checksumMismatch'),
         })
       }
-      const isAccepted = isWhole && this.#offer(receiving)
+      const isAccepted = isComplete && this.#offer(receiving)
       if (!isAccepted) await this.#discard(receiving)
       respond((writer) => writer.u8(isAccepted ? 1 : 0))
     })
   }
 
-  /** The replica has moved to another term. */
+  /** Call when the replica's term changes. */
   termChanged(): void {
     if (this.#receiving === null) return
     this.#enqueue(ignore, async () => {
@@ -143,7 +143,7 @@ export class SnapshotReceiver {
     })
   }
 
-  /** The replica stops, and takes in nothing more: what is half received, or not installed yet, goes. */
+  /** Rejects further requests, and discards any snapshot that is partly received or not yet installed. */
   async stop(): Promise<void> {
     this.#isStopped = true
     await this.#tail
@@ -153,7 +153,7 @@ export class SnapshotReceiver {
     if (complete !== null) await this.#dependencies.store.discardStaged(complete.applied.epochs.data)
   }
 
-  /** The snapshot that consensus accepted at this position. */
+  /** Removes and returns the snapshot that Raft accepted at this position. */
   take(position: LogPosition): ReceivedSnapshot {
     const complete = this.#complete
     this.#complete = null
@@ -165,9 +165,9 @@ export class SnapshotReceiver {
 
   #offer(receiving: Receiving): boolean {
     const { applied, hash, from, term } = receiving
-    // One accepted before may not have been taken yet.
+    // An earlier accepted snapshot may not have been taken yet.
     const before = this.#complete
-    // Before the offer: acceptance asks for it at once.
+    // Set this before the offer, because acceptance may call `take` synchronously.
     this.#complete = { applied, hash }
     const isAccepted = this.#dependencies.offer(applied.position, applied.membership, from, term)
     if (!isAccepted) this.#complete = before

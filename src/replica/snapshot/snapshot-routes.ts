@@ -1,4 +1,4 @@
-/** Brings the requests of a snapshot's sender to the receiver of the group they name. */
+/** Routes snapshot requests to the receiver of the group they name. */
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { readGroupId } from '../../base/read-group-id.ts'
@@ -10,7 +10,7 @@ import type { SnapshotReceiver } from './snapshot-receiver.ts'
 type ReceivingGroup = { readonly health: GroupHealth; readonly receiver: SnapshotReceiver }
 type SendingGroup = { readonly sendState: (to: ReplicaId) => boolean }
 
-/** Null when this node has no such replica, or is stopping; who asks then hears "not here". */
+/** The lookups return null if this node has no such replica or is stopping. The request is then rejected. */
 export type SnapshotParties = {
   readonly receiving: (id: GroupId) => ReceivingGroup | null
   readonly hasSpace?: (id: GroupId) => boolean
@@ -23,7 +23,7 @@ export function routeSnapshots(transport: Pick<Transport, 'handle'>, parties: Sn
     take: (receiver: SnapshotReceiver, from: ReplicaId, body: ByteReader, respond: Respond) => void,
   ): void =>
     transport.handle(kind, (from, body, respond) => {
-      // The group is the first field of all three; the receiver reads the whole body again.
+      // The group ID is the first field of all three requests. The receiver decodes the whole body again.
       const group = parties.receiving(body.peekVarint() as GroupId)
       if (from === null || group?.health.kind !== 'healthy') respond(null)
       else take(group.receiver, from, body, respond)

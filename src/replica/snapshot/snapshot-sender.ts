@@ -1,10 +1,10 @@
 /**
- * Streams one group's state to a replica that is too far behind for the log
+ * Streams one group's state to a replica that needs compacted log entries
  * (docs/internals/formats/snapshot-stream.md).
  *
- * The state is a frozen view of the engine, so the group goes on meanwhile. A broken connection, or
- * one on which no answer comes, is resumed; after `ATTEMPTS_MAX` attempts in a row without a chunk
- * getting through it gives up, and consensus will ask again.
+ * The state comes from an engine snapshot, so the group keeps running. The transfer resumes after a broken
+ * connection or a timeout. After `ATTEMPTS_MAX` consecutive attempts without progress it is abandoned, and
+ * Raft requests another.
  */
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
@@ -29,28 +29,34 @@ import { StoredHash } from '../state/stored-hash.ts'
 import type { Transport } from '../transport/transport.ts'
 import { type SnapshotId, writeBegin, writeChunk, writeEnd } from './snapshot-codec.ts'
 
-/** A chunk ends at either. */
+/** A chunk ends at whichever limit it reaches first. */
 const CHUNK_BYTES = 256 * 1024
 const CHUNK_RECORDS = 1_024
-/** Read in one call of the engine: about a chunk's bytes, as far as the records before tell. */
+/**
+ * Each engine call reads about one chunk's bytes, estimated from the previous records, up to this many
+ * records.
+ */
 const PAGE_RECORDS_MAX = 256
 const FIRST_PAGE_RECORDS = 8
 const ATTEMPTS_MAX = 30
 const ATTEMPT_PAUSE_MS = 200
-const ROOM_PAUSE_MS = 5
+const SEND_BUFFER_POLL_MS = 5
 /**
- * For a message to be sent, and what it brings to be written to the other side's engine and answered. To ask again does
- * no harm: whatever got through meanwhile is not sent again.
+ * Covers sending a message, writing it to the receiver's engine, and the reply. Retrying is harmless: chunks
+ * that arrived meanwhile are not resent.
  */
 const ANSWER_TIMEOUT_MS = 3_000
-/** What a link carries at least: a chunk may be one value of hundreds of megabytes. */
+/**
+ * The minimum assumed bandwidth. It extends the timeout, since a chunk may be one value of hundreds of
+ * megabytes.
+ */
 const BYTES_PER_MS_MIN = 1_000
 
 export type SnapshotSenderDependencies = {
   readonly store: StateStore
   readonly transport: Transport
   readonly clock: Clock
-  /** Sending ends early when this turns true: leadership is lost, the node stops. */
+  /** Ends the transfer early, for example when leadership is lost or the node stops. */
   readonly isCancelled: () => boolean
   /** The receiver has reported that a snapshot does not fit on its disk. */
   readonly isReceiverFull?: () => boolean
@@ -61,7 +67,7 @@ export type SnapshotSenderDependencies = {
 type Cursor = { readonly range: number; readonly from: ByteString }
 type Chunk = { readonly records: readonly KeyValue[]; readonly bytes: number; readonly next: Cursor }
 
-/** The index of the state that the receiver accepted, or null. */
+/** Returns the index of the state that the receiver accepted, or null. */
 export async function sendSnapshot(
   dependencies: SnapshotSenderDependencies,
   target: { readonly to: ReplicaId; readonly group: GroupId; readonly number: number; readonly term: Term },
@@ -82,7 +88,7 @@ class Sending {
   readonly #id: SnapshotId
   #keys: EngineKeys | null = null
   #ranges: readonly EngineKeyRange[] = []
-  /** Where each chunk begins: what resuming needs. */
+  /** The start of each chunk, for resuming. */
   readonly #cursors: Cursor[] = []
   #answeredChunks = 0
   #pageRecords = FIRST_PAGE_RECORDS
@@ -113,7 +119,7 @@ class Sending {
       const answeredBefore = this.#answeredChunks
       const accepted = await this.#attempt(encoded, digest)
       if (accepted !== null) return accepted ? applied.position.index : null
-      // Something got through: a connection that breaks now and then is no reason to give up.
+      // Progress resets the count, so that an intermittently failing connection does not end the transfer.
       failures = this.#answeredChunks > answeredBefore ? 0 : failures + 1
       // The receiver judges by the leader's current size. After deletes it would accept this older, larger view.
       if (failures > 0 && this.#dependencies.isReceiverFull?.() === true) break
@@ -122,14 +128,17 @@ class Sending {
     return null
   }
 
-  /** Whether the receiver accepted; null when the connection broke or it refused for now. */
+  /**
+   * Returns whether the receiver accepted the snapshot, or null after a broken connection or a temporary
+   * rejection.
+   */
   async #attempt(encoded: ByteString, digest: ByteString): Promise<boolean | null> {
     const begun = await this.#request(RequestKind.snapshotBegin, (writer) =>
       writeBegin(writer, { id: this.#id, term: this.#term, applied: encoded }),
     )
     if (begun === null) return null
     const next = begun.varint()
-    // Those that got through so late that their answers did not count.
+    // Count chunks that arrived although their replies timed out.
     this.#answeredChunks = Math.max(this.#answeredChunks, next)
     const chunks = await this.#sendFrom(next)
     if (chunks === null) return null
@@ -139,7 +148,7 @@ class Sending {
     return ended === null ? null : ended.u8() === 1
   }
 
-  /** How many chunks the whole snapshot has; null when the connection broke. */
+  /** Returns the snapshot's total chunk count, or null if the attempt failed. */
   async #sendFrom(first: number): Promise<number | null> {
     for (let ordinal = first; ; ordinal++) {
       if (this.#dependencies.isCancelled()) return null
@@ -149,7 +158,7 @@ class Sending {
       const { records, bytes, next } = await this.#readChunk(cursor)
       if (records.length === 0) return ordinal
       this.#cursors[ordinal + 1] = next
-      await this.#awaitRoom()
+      await this.#waitForSendBuffer()
       const write = (writer: ByteWriter): void => writeChunk(writer, { id: this.#id, ordinal, records })
       const answer = await this.#request(RequestKind.snapshotChunk, write, bytes)
       if (answer === null) return null
@@ -186,14 +195,14 @@ class Sending {
     return { records, bytes, next: cursor }
   }
 
-  async #awaitRoom(): Promise<void> {
+  async #waitForSendBuffer(): Promise<void> {
     const { transport, clock, isCancelled } = this.#dependencies
     while (transport.isConnected(this.#to) && !transport.hasRoom(this.#to) && !isCancelled()) {
-      await sleep(clock, ROOM_PAUSE_MS)
+      await sleep(clock, SEND_BUFFER_POLL_MS)
     }
   }
 
-  /** Null: refused, the connection broke, or no answer came in time. */
+  /** Resolves to null on a rejection, a broken connection or a timeout. */
   #request(kind: number, write: (writer: ByteWriter) => void, bytes = 0): Promise<ByteReader | null> {
     const { transport, clock } = this.#dependencies
     return new Promise((resolve) => {

@@ -1,4 +1,7 @@
-/** Sender and receiver over the simulated network: whatever happens on the way, all or nothing arrives. */
+/**
+ * Sender and receiver over the simulated network. Under any fault, a snapshot is installed completely or not
+ * at all.
+ */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { slowEngineStore } from '../../../sim/cluster/slow-engine.ts'
@@ -29,7 +32,7 @@ type Receiving = {
   readonly offered: number[]
   readonly lines: string[]
   chunks: number
-  /** Of the receiving replica. */
+  /** The receiving replica's term. */
   term: number
 }
 
@@ -100,7 +103,7 @@ async function receiving(wire: Wire, accepts = true): Promise<Receiving> {
 }
 
 function fail(): never {
-  throw new Error('a node without a number')
+  throw new Error('a peer without a replica ID')
 }
 
 function send(
@@ -129,7 +132,7 @@ async function assertHolds({ engine, store }: Receiving, records: readonly KeyVa
   assert.deepEqual(sorted, records)
 }
 
-/** Neither as the state nor under an epoch of its own. */
+/** Asserts that the engine holds no records, either installed or staged. */
 async function assertNothingReceived({ engine }: Receiving): Promise<void> {
   assert.deepEqual(await engine.range({ from: 'D', to: 'N', limit: 10 }), [])
 }
@@ -139,7 +142,7 @@ async function connected(wire: Wire, nodes: readonly WireNode[]): Promise<void> 
   await wire.wait(100)
 }
 
-test('a whole state arrives, record by record, and becomes the state at once', () => {
+test('a complete state is transferred and installed atomically', () => {
   const wire = createWire(1)
   return wire.run(async () => {
     const records = recordsOf(RECORDS, 'one')
@@ -149,7 +152,7 @@ test('a whole state arrives, record by record, and becomes the state at once', (
     assert.equal(await send(wire, from), INDEX)
     assert.deepEqual(to.offered, [INDEX])
     assert(to.chunks >= 4, 'at most 1,279 records a chunk')
-    assert.equal(to.store.applied.position.index, 0, 'not before consensus took it')
+    assert.equal(to.store.applied.position.index, 0, 'not installed before Raft accepts it')
     await install(to)
     assert.equal(to.store.applied.position.index, INDEX)
     assert.equal(to.store.digest(), from.store.digest())
@@ -157,7 +160,7 @@ test('a whole state arrives, record by record, and becomes the state at once', (
   })
 })
 
-test('an empty state travels too', () => {
+test('an empty state is transferred', () => {
   const wire = createWire(2)
   return wire.run(async () => {
     const from = await sending(wire, [])
@@ -169,7 +172,7 @@ test('an empty state travels too', () => {
   })
 })
 
-test('connections that break at any moment: the stream is resumed, not begun again', async () => {
+test('a transfer resumes instead of restarting when the connection breaks at any point', async () => {
   let resumed = 0
   for (let seed = 1; seed <= 12; seed++) {
     const wire = createWire(100 + seed)
@@ -203,7 +206,7 @@ test('connections that break at any moment: the stream is resumed, not begun aga
   assert(resumed > 0)
 })
 
-test('what is half received when the replica stops is removed', () => {
+test('a partly received snapshot is removed when the replica stops', () => {
   const wire = createWire(4)
   return wire.run(async () => {
     const from = await sending(wire, recordsOf(RECORDS, 'one'))
@@ -218,7 +221,7 @@ test('what is half received when the replica stops is removed', () => {
   })
 })
 
-test('what is received and not yet installed when the replica stops is removed', () => {
+test('a received but uninstalled snapshot is removed when the replica stops', () => {
   const wire = createWire(4)
   return wire.run(async () => {
     const from = await sending(wire, recordsOf(10, 'one'))
@@ -230,7 +233,7 @@ test('what is received and not yet installed when the replica stops is removed',
   })
 })
 
-test('what a deposed leader has not finished is removed, and it can begin nothing more', () => {
+test('the unfinished snapshot of a deposed leader is removed, and its new transfers are rejected', () => {
   const wire = createWire(3)
   return wire.run(async () => {
     const from = await sending(wire, recordsOf(RECORDS, 'one'))
@@ -249,7 +252,7 @@ test('what a deposed leader has not finished is removed, and it can begin nothin
   })
 })
 
-/** Calls of one kind go wrong in some way. */
+/** Modifies the body of every request of one kind. */
 function tamper(node: WireNode, kind: number, change: (bytes: Buffer) => void): void {
   const request = node.transport.request.bind(node.transport)
   node.transport.request = (asked, to, write, onResponse) => {
@@ -267,7 +270,7 @@ function tamper(node: WireNode, kind: number, change: (bytes: Buffer) => void): 
   }
 }
 
-test('a byte changed before the frame was sealed is found by the digest: nothing is installed, nothing is left', () => {
+test('the digest detects a byte changed before framing, and nothing is installed or left behind', () => {
   const wire = createWire(4)
   return wire.run(async () => {
     const from = await sending(wire, recordsOf(500, 'one'))
@@ -284,7 +287,7 @@ test('a byte changed before the frame was sealed is found by the digest: nothing
   })
 })
 
-test('consensus does not want it: it is thrown away, and the sender is told', () => {
+test('a snapshot that Raft rejects is discarded, and the sender is notified', () => {
   const wire = createWire(5)
   return wire.run(async () => {
     const from = await sending(wire, recordsOf(500, 'one'))
@@ -296,7 +299,7 @@ test('consensus does not want it: it is thrown away, and the sender is told', ()
   })
 })
 
-test('a newer snapshot replaces one that was half received, whose records go', () => {
+test('a newer snapshot replaces a partly received one and removes its records', () => {
   const wire = createWire(6)
   return wire.run(async () => {
     const records = recordsOf(RECORDS, 'one')
@@ -314,7 +317,7 @@ test('a newer snapshot replaces one that was half received, whose records go', (
   })
 })
 
-test('a receiver that refuses every chunk is given up after a number of attempts', () => {
+test('the sender gives up after a fixed number of attempts if every chunk is rejected', () => {
   const wire = createWire(7)
   return wire.run(async () => {
     const from = await sending(wire, recordsOf(10, 'one'))
@@ -333,7 +336,7 @@ test('a receiver that refuses every chunk is given up after a number of attempts
   })
 })
 
-test('a receiver that never answers does not hold the sender for ever', () => {
+test('the sender times out if the receiver never replies', () => {
   const wire = createWire(8)
   return wire.run(async () => {
     const from = await sending(wire, recordsOf(10, 'one'))
@@ -345,7 +348,7 @@ test('a receiver that never answers does not hold the sender for ever', () => {
   })
 })
 
-test("an older leader's stream does not take the place of a newer leader's", () => {
+test('a transfer from an older leader does not replace one from a newer leader', () => {
   const wire = createWire(9)
   return wire.run(async () => {
     const from = await sending(wire, recordsOf(10, 'one'))
@@ -355,7 +358,7 @@ test("an older leader's stream does not take the place of a newer leader's", () 
     const begin = (number: number, term: number): Promise<boolean> => {
       let isCancelled = false
       const target = { to: to.node.id, group: GROUP, number, term: makeTerm(term) }
-      // Enough for the first request, and no more.
+      // Cancel the transfer after its first request.
       const sent = sendSnapshot(
         {
           store: from.store,
