@@ -1,6 +1,6 @@
 /**
- * CRC-32C (Castagnoli), only to check the logs that RocksDB writes: our own frames use `zlib.crc32`.
- * Eight tables, eight bytes a step: some 1 GB/s, so a whole log is checked in the time of a hiccup.
+ * CRC-32C (Castagnoli), used only to verify the logs that RocksDB writes; Holdfast's own frames use CRC32.
+ * Slicing by eight reaches about 1 GB/s, so checking a whole log blocks the event loop only briefly.
  */
 import type { Buffer } from 'node:buffer'
 

@@ -1,14 +1,14 @@
 /**
- * Knows the files of an engine's folder, and whether they are still what was written.
+ * Tracks the files in an engine's directory, and checks that they still hold what was written.
  *
- * RocksDB checks every block of a table that it reads (XXH3 per block, tied to the block's place). What
- * it does not notice is a MANIFEST that lost its end: then a whole table vanishes silently. So after each
- * flush the engine writes a `WITNESS`: the MANIFEST's name, length and checksum as of that flush, and the
- * checksum of every table file (they never change). When the folder is opened the MANIFEST must still
- * begin with what was witnessed; when it is verified every table must have the bytes it had.
+ * RocksDB verifies every table block that it reads (XXH3 per block, tied to the block's offset). It does not
+ * detect a truncated MANIFEST, which silently drops a whole table. So after each flush the engine writes a
+ * `WITNESS` file with the MANIFEST's name, length and checksum as of that flush, and the checksum of every
+ * (immutable) table file. On open, the MANIFEST must still begin with the witnessed bytes. On verify, every
+ * table must match its checksum.
  *
- * A witness that fails its own checksum testifies to nothing: it is ignored with a warning and written
- * again (one fault is survived without it). What a witness can't know is said in `docs/internals/design/0001`.
+ * A witness that fails its own checksum is ignored with a warning and rewritten; a single fault is survivable
+ * without it. `docs/internals/design/0001` describes what a witness cannot detect.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -35,7 +35,7 @@ export type Witness = {
 export type WitnessRead = { readonly witness: Witness | null; readonly isUnreadable: boolean }
 
 export async function readWitness(folder: string): Promise<WitnessRead> {
-  const bytes = await readIfThere(join(folder, WITNESS))
+  const bytes = await readIfExists(join(folder, WITNESS))
   if (bytes === null) return { witness: null, isUnreadable: false }
   const text = bytes.latin1Slice(0, bytes.length)
   const end = text.lastIndexOf('\n', text.length - 2)
@@ -51,9 +51,9 @@ export function writeWitness(folder: string, witness: Witness): Promise<void> {
   return replaceFile(folder, WITNESS, encodeWitness(witness))
 }
 
-/** False: the file is gone, or not what was written. */
+/** Returns false if the file is missing or differs from `witness`. */
 export async function hasWitness(folder: string, witness: Witness): Promise<boolean> {
-  return (await readIfThere(join(folder, WITNESS)))?.equals(encodeWitness(witness)) ?? false
+  return (await readIfExists(join(folder, WITNESS)))?.equals(encodeWitness(witness)) ?? false
 }
 
 function encodeWitness(witness: Witness): Buffer {
@@ -61,7 +61,7 @@ function encodeWitness(witness: Witness): Buffer {
   return Buffer.from(`${line}${crc32(line)}\n`, 'latin1')
 }
 
-/** Whole or not at all, and durable when it returns. */
+/** Replaces the file atomically. Durable on return. */
 export async function replaceFile(folder: string, name: string, content: Buffer): Promise<void> {
   const temporary = join(folder, `${name}${REPLACEMENT_SUFFIX}`)
   const handle = await open(temporary, 'w')
@@ -76,8 +76,8 @@ export async function replaceFile(folder: string, name: string, content: Buffer)
 }
 
 /**
- * Before RocksDB opens the folder: throws a corruption fault when the files that say which data exists
- * are not those that were written. Null for a folder in which no engine was ever complete.
+ * Call before RocksDB opens the directory. Throws a corruption fault if CURRENT or the MANIFEST differs from
+ * what was written. Returns the MANIFEST's name, or null if no engine was ever fully created here.
  */
 export async function checkIdentity(
   folder: string,
@@ -85,9 +85,9 @@ export async function checkIdentity(
   witness: Witness | null,
 ): Promise<string | null> {
   const files = await readdir(folder)
-  const current = await readIfThere(join(folder, 'CURRENT'))
+  const current = await readIfExists(join(folder, 'CURRENT'))
   if (current === null) {
-    // Nothing was ever stored before CURRENT was there; with it gone RocksDB would start afresh.
+    // Data is only stored once CURRENT exists. Without it, RocksDB would silently create an empty database.
     const rest = files.find((file) => file.endsWith('.sst') || file === WITNESS)
     if (rest !== undefined) throw damage(`${name}/CURRENT`, `is missing, but ${rest} is there`)
     return null
@@ -96,7 +96,7 @@ export async function checkIdentity(
   if (!/^MANIFEST-\d{6,}$/.test(manifest) || current.length !== manifest.length + 1) {
     throw damage(`${name}/CURRENT`, 'does not name a MANIFEST')
   }
-  const bytes = await readIfThere(join(folder, manifest))
+  const bytes = await readIfExists(join(folder, manifest))
   if (bytes === null) throw damage(`${name}/${manifest}`, 'is missing')
   if (witness !== null) checkAgainstWitness(name, manifest, bytes, witness)
   const found = checkLogBytes(bytes)
@@ -109,10 +109,10 @@ function checkAgainstWitness(name: string, manifest: string, bytes: Buffer, witn
   if (number(manifest) < number(witness.manifest)) {
     throw damage(`${name}/CURRENT`, `names ${manifest}, which is older than ${witness.manifest}`)
   }
-  // A newer MANIFEST begins with everything the old one said; its own witness was not written yet.
+  // A newer MANIFEST begins with the old one's entire state, and has not been witnessed yet.
   if (manifest !== witness.manifest) return
-  const isAllThere = bytes.length >= witness.manifestBytes
-  if (!isAllThere || crc32(bytes.subarray(0, witness.manifestBytes)) !== witness.manifestCrc) {
+  const isLongEnough = bytes.length >= witness.manifestBytes
+  if (!isLongEnough || crc32(bytes.subarray(0, witness.manifestBytes)) !== witness.manifestCrc) {
     throw damage(
       `${name}/${manifest}`,
       `its first ${witness.manifestBytes} bytes differ from the synced content`,
@@ -120,7 +120,10 @@ function checkAgainstWitness(name: string, manifest: string, bytes: Buffer, witn
   }
 }
 
-/** The MANIFEST as it is now, synced: a compaction may be appending to it, and a witness must never claim too much. */
+/**
+ * Syncs and checksums the current MANIFEST. A compaction may be appending to it, and a witness must cover
+ * only durable bytes.
+ */
 export async function sumManifest(folder: string): Promise<Omit<Witness, 'tables'>> {
   const current = await readFile(join(folder, 'CURRENT'), 'latin1')
   const manifest = current.replace(/\n$/, '')
@@ -139,7 +142,7 @@ export async function listFiles(folder: string, suffix: '.sst' | '.log'): Promis
   return (await readdir(folder)).filter((file) => file.endsWith(suffix)).sort()
 }
 
-/** What RocksDB leaves behind at every start and never removes by itself. */
+/** Removes temporary files, and the old info logs that RocksDB leaves at every start. */
 export async function removeLeftovers(folder: string): Promise<void> {
   for (const file of await readdir(folder)) {
     if (file.startsWith('LOG.old.') || file.endsWith(REPLACEMENT_SUFFIX))
@@ -156,7 +159,7 @@ export async function sizeOf(path: string): Promise<number> {
   }
 }
 
-export async function readIfThere(path: string): Promise<Buffer | null> {
+export async function readIfExists(path: string): Promise<Buffer | null> {
   try {
     return await readFile(path)
   } catch (error) {

@@ -1,9 +1,8 @@
 /**
- * Reads the files of an engine again, while it is in use or not, and compares them with what is known of them
- * (`engine-files.ts`).
+ * Rereads the files of an open or closed engine and compares them with its witness (`engine-files.ts`).
  *
- * Failure model: bytes that are not those that were written, and bytes that the disk can't read, are a corruption fault.
- * A file that vanishes meanwhile was replaced by a compaction or a flush.
+ * Failure model: changed or unreadable bytes are a corruption fault. A file that disappears during the check
+ * was replaced by a compaction or a flush.
  */
 import { Buffer } from 'node:buffer'
 import { type FileHandle, open, readdir } from 'node:fs/promises'
@@ -13,7 +12,7 @@ import type { VerifyPace } from '../../env/engine.ts'
 import {
   damage,
   listFiles,
-  readIfThere,
+  readIfExists,
   replaceFile,
   sizeOf,
   type TableSum,
@@ -21,19 +20,19 @@ import {
 } from './engine-files.ts'
 import { checkLogBlock, LOG_BLOCK_BYTES } from './log-check.ts'
 
-/** Some 0.3 ms of the main thread for a checksum. */
+/** Checksumming this much blocks the event loop for about 0.3 ms. */
 const CHUNK_BYTES = 1024 * 1024
-/** A write-ahead log is checked record by record, by code of ours. */
+/** Smaller, because RocksDB's WAL is checked record by record in JavaScript. */
 const LOG_CHUNK_BYTES = 4 * LOG_BLOCK_BYTES
 /** The last eight bytes of every RocksDB table. */
 const TABLE_MAGIC = Buffer.from('f7cff485b741e288', 'hex')
 
 type OnBytes = (bytes: number) => Promise<void> | undefined
 type OnChunk = (chunk: Buffer) => Promise<void> | undefined
-/** `name` is how the engine is called in messages. */
+/** `name` identifies the engine in messages. */
 export type EngineFolder = { readonly folder: string; readonly name: string }
 
-/** The sums of all tables: those known already as they were, the new ones read. */
+/** The checksums of all tables. Known ones are reused, and only new tables are read. */
 export async function sumTables(
   place: EngineFolder,
   known: ReadonlyMap<string, TableSum>,
@@ -46,7 +45,7 @@ export async function sumTables(
   return sums
 }
 
-/** Counts what was read of how much, and hands it on. */
+/** Tracks the bytes checked and the total, and reports them to `pace`. */
 export class VerifyCount {
   readonly #pace: VerifyPace
   #checked = 0
@@ -73,8 +72,9 @@ export class VerifyCount {
 }
 
 /**
- * The files that say which tables exist. An open engine reads them no more, but the next one would: `CURRENT` is written
- * anew where it is wrong, and answered is what was. Of the MANIFEST only its witness tells.
+ * Verifies CURRENT and the MANIFEST, which an open engine no longer reads but the next open would. A wrong
+ * CURRENT is rewritten, and the result describes the problem. The MANIFEST is checked only against the
+ * witness.
  */
 export async function verifyIdentity(place: EngineFolder, witness: Witness): Promise<string | null> {
   const { folder, name } = place
@@ -95,12 +95,12 @@ export async function verifyIdentity(place: EngineFolder, witness: Witness): Pro
     }
   }
   const expected = Buffer.from(`${live}\n`, 'latin1')
-  if ((await readIfThere(join(folder, 'CURRENT')))?.equals(expected) === true) return null
+  if ((await readIfExists(join(folder, 'CURRENT')))?.equals(expected) === true) return null
   await replaceFile(folder, 'CURRENT', expected)
   return `${name}/CURRENT did not name ${live}`
 }
 
-/** Reads every table and compares it with its sum, if it has one. */
+/** Reads every table and compares it with its known checksum, if any. */
 export async function verifyTables(
   place: EngineFolder,
   known: ReadonlyMap<string, TableSum>,
@@ -119,7 +119,7 @@ export async function verifyTables(
   }
 }
 
-/** Up to `bytes`, where a record ends. */
+/** Verifies the first `bytes` of a WAL file, which must end on a record boundary. */
 export async function verifyLog(
   place: EngineFolder,
   file: string,
@@ -142,7 +142,10 @@ export async function verifyLog(
   })
 }
 
-/** Null when the file is gone, or still being written: a table is complete when it ends in its magic number. */
+/**
+ * Returns null if the file is missing or still being written. A table is complete when it ends in its magic
+ * number.
+ */
 async function sumTable(place: EngineFolder, file: string, advance: OnBytes): Promise<TableSum | null> {
   let crc = 0
   let end = Buffer.alloc(0)
@@ -154,7 +157,7 @@ async function sumTable(place: EngineFolder, file: string, advance: OnBytes): Pr
   return bytes === null || !end.equals(TABLE_MAGIC) ? null : { bytes, crc }
 }
 
-/** Null when the file is not there (any more); else the bytes read, at most `limit`. */
+/** Returns the number of bytes read (at most `limit`), or null if the file does not exist. */
 async function readChunks(
   { folder, name }: EngineFolder,
   file: string,
@@ -175,7 +178,7 @@ async function readChunks(
     while (offset < limit) {
       const wanted = Math.min(chunkBytes, limit - offset)
       let filled = 0
-      // Whole chunks, so that a log is cut at its blocks.
+      // Fill each chunk completely, so that a WAL is split on block boundaries.
       while (filled < wanted) {
         const { bytesRead } = await handle.read(buffer, filled, wanted - filled, offset + filled)
         if (bytesRead === 0) break

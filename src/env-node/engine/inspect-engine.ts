@@ -1,9 +1,9 @@
-/** Says what is wrong with the files of an engine that is not open. Changes nothing. */
+/** Read-only diagnosis of a closed engine's files. */
 import { EngineFault } from '../../env/engine.ts'
 import { checkIdentity, readWitness } from './engine-files.ts'
 import { VerifyCount, verifyTables } from './engine-verify.ts'
 
-/** The first damage, or that there is none. `name` is for the words. */
+/** Describes the first corruption found, or its absence. `name` is used only in the message. */
 export async function inspectEngine(folder: string, name: string): Promise<string> {
   try {
     const { witness } = await readWitness(folder)

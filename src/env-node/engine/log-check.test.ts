@@ -16,12 +16,12 @@ function makeLog(payloads: readonly Buffer[]): Buffer {
     let at = 0
     let isFirst = true
     do {
-      let room = LOG_BLOCK_BYTES - (length % LOG_BLOCK_BYTES)
-      if (room < 7) {
-        append(Buffer.alloc(room))
-        room = LOG_BLOCK_BYTES
+      let free = LOG_BLOCK_BYTES - (length % LOG_BLOCK_BYTES)
+      if (free < 7) {
+        append(Buffer.alloc(free))
+        free = LOG_BLOCK_BYTES
       }
-      const part = payload.subarray(at, at + room - 7)
+      const part = payload.subarray(at, at + free - 7)
       at += part.length
       const isLast = at === payload.length
       const type = isFirst ? (isLast ? 1 : 2) : isLast ? 4 : 3
@@ -42,7 +42,7 @@ const payload = (bytes: number, seed: number): Buffer =>
 const LOG = makeLog([10, 0, 300, 32_700, 40, 90_000, 5, 32_747, 12].map(payload))
 
 describe('crc32c', () => {
-  it('gives the published check values, whatever the alignment', () => {
+  it('matches the published check values at any alignment', () => {
     const digits = Buffer.from('123456789')
     assert.equal(crc32c(digits, 0, 9), 0xe3069283)
     assert.equal(crc32c(Buffer.alloc(32), 0, 32), 0x8a9136aa)
@@ -56,12 +56,12 @@ describe('crc32c', () => {
 })
 
 describe('checkLogBytes', () => {
-  it('finds a whole log whole, and an empty one', () => {
+  it('accepts an intact log and an empty one', () => {
     assert.deepEqual(checkLogBytes(LOG), { kind: 'whole' })
     assert.deepEqual(checkLogBytes(Buffer.alloc(0)), { kind: 'whole' })
   })
 
-  it('calls a log cut at any byte whole or torn, never damaged', () => {
+  it('classifies a log truncated at any byte as whole or torn, never damaged', () => {
     for (let length = 0; length < LOG.length; length += length < 400 ? 1 : 997) {
       const { kind } = checkLogBytes(LOG.subarray(0, length))
       assert(kind === 'torn' || kind === 'whole', `cut at ${length}: ${kind}`)
@@ -69,7 +69,7 @@ describe('checkLogBytes', () => {
     assert.equal(checkLogBytes(Buffer.concat([LOG, Buffer.alloc(500)])).kind, 'torn')
   })
 
-  it('calls a log with any changed byte damaged, its last record included', () => {
+  it('classifies a log with any changed byte as damaged, even in its last record', () => {
     for (let at = 0; at < LOG.length; at += at < 500 || at > LOG.length - 40 ? 1 : 997) {
       for (const xor of [0x01, 0x80, 0xff]) {
         const changed = Buffer.from(LOG)
@@ -80,7 +80,7 @@ describe('checkLogBytes', () => {
     }
   })
 
-  it('calls lost sectors and lost fragments damage', () => {
+  it('classifies lost sectors and lost fragments as damaged', () => {
     const zeroed = Buffer.from(LOG)
     zeroed.fill(0, 0, 512)
     assert.equal(checkLogBytes(zeroed).kind, 'damaged')

@@ -1,12 +1,12 @@
 /**
  * Checks a file in RocksDB's log format: the write-ahead logs and the MANIFEST.
  *
- * RocksDB itself takes a record whose length points beyond the end of the file for one that a crash
- * cut short, and goes on without it: one flipped bit in the length of the MANIFEST's last record makes
- * a table file, and all that is in it, vanish without an error. So the engine looks for itself.
+ * If a record's length points beyond the end of the file, RocksDB treats it as torn and skips it. One flipped
+ * bit in the length of the MANIFEST's last record therefore drops a table file and all its data without an
+ * error, so the engine runs this check itself.
  *
  *   file   = blocks of 32 KiB, the last one may be shorter
- *   block  = record* zero-padding (a record never crosses a block; less than a header's room is padding)
+ *   block  = record* zero-padding (a record never crosses a block; a remainder smaller than a header is padding)
  *   record = crc(4) length(2) type(1) [logNumber(4) if type 5..8] payload
  *   crc    = CRC-32C of type.. to the end of the payload, rotated right by 15, plus 0xa282ead8
  *   type   = 1 full, 2 first, 3 middle, 4 last; 5..8 the same, recyclable; others are whole records
@@ -22,14 +22,16 @@ const MASK_DELTA = 0xa282ead8
 
 export type LogCheck =
   | { readonly kind: 'whole' }
-  /** The file ends within a record: what an append that a crash interrupted leaves behind. */
+  /** The file ends within a record, as it does after a crash during an append. */
   | { readonly kind: 'torn'; readonly offset: number }
   | { readonly kind: 'damaged'; readonly offset: number; readonly reason: string }
 
-/** Fed block by block, from the start of the file; `fragments` is what carries over. */
+/**
+ * The state carried from one block to the next. Blocks must be checked in order, from the start of the file.
+ */
 export type LogCheckState = { isInRecord: boolean }
 
-/** Null when the block is sound and ends a record or goes on in the next block. */
+/** Returns null if the block is valid and is not the last. */
 export function checkLogBlock(
   state: LogCheckState,
   block: Buffer,
@@ -59,7 +61,8 @@ export function checkLogBlock(
     if (end > LOG_BLOCK_BYTES) return { kind: 'damaged', offset, reason: 'a record crosses its block' }
     const stored = block.readUInt32LE(at)
     if (end > block.length) {
-      // A cut record has not all of its payload; one that has it all had its length changed.
+      // A torn record lacks part of its payload. If the checksum matches what is present, the length was
+      // corrupted.
       const isComplete = stored === maskedCrc(block, at + 6, block.length)
       return isComplete
         ? { kind: 'damaged', offset, reason: 'the length of a record changed' }
@@ -86,7 +89,7 @@ export function checkLogBytes(bytes: Buffer): LogCheck {
   return { kind: 'whole' }
 }
 
-/** False when `type` cannot come here. */
+/** Returns false if a fragment of this type is out of sequence. */
 function followFragment(state: LogCheckState, type: number): boolean {
   const continues = type === 3 || type === 4
   if (continues !== state.isInRecord) return false

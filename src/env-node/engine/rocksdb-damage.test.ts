@@ -1,6 +1,6 @@
 /**
- * What the engine promises about damage, on real files: bytes flipped in every kind of file, files that
- * vanished, and a process killed while it writes (this file is also that process).
+ * The engine's corruption guarantees, on real files: flipped bytes in every kind of file, missing files, and
+ * a process killed while writing. This file also serves as that child process.
  */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
@@ -18,7 +18,7 @@ const SEED = 42
 
 const put = (key: string, value: string): EngineOperation => ({ kind: 'put', key, value })
 
-/** Batch `number` of an endless sequence: all of it follows from the number. */
+/** Batch `number` of an endless deterministic sequence. */
 function batchOf(number: number): readonly EngineOperation[] {
   const operations = [put('applied', String(number))]
   for (let row = 0; row < ROWS_PER_BATCH; row++) {
@@ -55,10 +55,10 @@ async function assertIsPrefix(engine: Engine): Promise<number> {
   return applied
 }
 
-if (process.argv[2] === 'writer') await writeForEver(process.argv[3] as string)
+if (process.argv[2] === 'writer') await writeForever(process.argv[3] as string)
 else tests()
 
-async function writeForEver(directory: string): Promise<void> {
+async function writeForever(directory: string): Promise<void> {
   const engine = await createRocksEngineStore({ directory, flushBytes: 256 * 1024 }).open('g')
   const [applied] = await engine.getMany(['applied'])
   for (let number = Number(applied ?? 0) + 1; ; number++) {
@@ -67,7 +67,9 @@ async function writeForEver(directory: string): Promise<void> {
   }
 }
 
-/** Resolves with the last acknowledged batch, after the writer was killed once it acknowledged `batches`. */
+/**
+ * Kills the writer once it has acknowledged `batches` batches, and resolves with the last one acknowledged.
+ */
 function killWriterAfter(directory: string, batches: number): Promise<number> {
   const environment = { ...process.env }
   delete environment['NODE_TEST_CONTEXT']
@@ -84,7 +86,7 @@ function killWriterAfter(directory: string, batches: number): Promise<number> {
     child.on('close', (_code, signal) => {
       const lines = output.split('\n').slice(0, -1)
       if (signal === 'SIGKILL') resolve(Number(lines.at(-1)))
-      else reject(new Error(`the writer ended by itself after ${lines.length} batches`))
+      else reject(new Error(`the writer exited unexpectedly after ${lines.length} batches`))
     })
   })
 }
@@ -98,7 +100,7 @@ async function withFolder(run: (directory: string, store: EngineStore) => Promis
   }
 }
 
-/** Two tables, then batches that are only in the write-ahead log, as after a kill. */
+/** Creates two tables, plus batches that are only in RocksDB's WAL, as after a kill. */
 async function makeTemplate(directory: string, store: EngineStore): Promise<number> {
   const engine = await store.open('live')
   let number = 0
@@ -129,8 +131,8 @@ const isCorruption = (pattern: RegExp) => (error: unknown) =>
 
 function tests(): void {
   describe('an engine whose process is killed', killTests)
-  describe('an engine whose machine lost power', powerTests)
-  describe('an engine with damaged files', () => {
+  describe('an engine whose host lost power', powerTests)
+  describe('an engine with corrupt files', () => {
     flipTests()
     manifestTests()
     verifyTests()
@@ -142,7 +144,7 @@ function tests(): void {
 }
 
 function killTests(): void {
-  it('holds a prefix of the batches, none of the acknowledged ones missing', () =>
+  it('recovers a prefix of the batches that includes every acknowledged one', () =>
     withFolder(async (directory, store) => {
       for (const batches of [1, 40, 250]) {
         const acknowledged = await killWriterAfter(directory, batches)
@@ -159,7 +161,7 @@ function killTests(): void {
 }
 
 function powerTests(): void {
-  it('holds all that a returned persist covered, when nothing else of its log is left', () =>
+  it('recovers everything that a completed persist covered, even if its WAL is lost', () =>
     withFolder(async (directory, store) => {
       const engine = await store.open('live')
       let number = 0
@@ -182,7 +184,7 @@ function powerTests(): void {
 }
 
 function flipTests(): void {
-  it(`answers right, or with a fault, or with a prefix when its log is hit (${FLIPS} flips, seed ${SEED})`, () =>
+  it(`returns correct data, a fault, or a prefix if its WAL is corrupt (${FLIPS} flips, seed ${SEED})`, () =>
     withFolder(async (directory, store) => {
       const batches = await makeTemplate(directory, store)
       await rename(join(directory, 'g'), join(directory, 'template'))
@@ -206,7 +208,7 @@ function flipTests(): void {
 }
 
 function manifestTests(): void {
-  it('refuses a MANIFEST whose last record changed its length, which RocksDB takes for cut short', () =>
+  it('rejects a MANIFEST whose last record has a corrupt length, which RocksDB treats as torn', () =>
     withFolder(async (directory, store) => {
       await makeTemplate(directory, store)
       const manifest = await fileIn(join(directory, 'g'), /^MANIFEST/)
@@ -216,12 +218,12 @@ function manifestTests(): void {
       for (let next = 0; next < bytes.length; next += 7 + bytes.readUInt16LE(next + 4)) at = next
       await flip(path, at + 5, 0x10)
       await assert.rejects(store.open('g'), isCorruption(/MANIFEST/))
-      // Without the witness the record's own checksum still tells.
+      // Without the witness, the record's own checksum still reveals it.
       await rm(join(directory, 'g', 'WITNESS'))
       await assert.rejects(store.open('g'), isCorruption(/MANIFEST/))
     }))
 
-  it('refuses a MANIFEST that lost its end at a record boundary', () =>
+  it('rejects a MANIFEST that was truncated at a record boundary', () =>
     withFolder(async (directory, store) => {
       await makeTemplate(directory, store)
       const path = join(directory, 'g', await fileIn(join(directory, 'g'), /^MANIFEST/))
@@ -232,7 +234,7 @@ function manifestTests(): void {
       await assert.rejects(store.open('g'), isCorruption(/MANIFEST/))
     }))
 
-  it('refuses a folder whose CURRENT is gone, and does without its witness', () =>
+  it('tolerates a corrupt WITNESS, and rejects a directory without CURRENT', () =>
     withFolder(async (directory, store) => {
       const batches = await makeTemplate(directory, store)
       await flip(join(directory, 'g', 'WITNESS'), 20, 1)
@@ -245,7 +247,7 @@ function manifestTests(): void {
 }
 
 function verifyTests(): void {
-  it('finds any changed byte of a table and of the MANIFEST when it verifies', () =>
+  it('detects any changed byte of a table or the MANIFEST in verify', () =>
     withFolder(async (directory, store) => {
       const engine = await store.open('g')
       for (let number = 1; number <= 60; number++) await engine.write(batchOf(number))
@@ -264,7 +266,7 @@ function verifyTests(): void {
         await assert.rejects(engine.verify(), isCorruption(/sst|MANIFEST/), `${file} without its end`)
         await writeFile(join(directory, 'g', file), whole)
       }
-      // A table that a compaction is still writing has no end yet: that is no damage.
+      // A table that a compaction is still writing has no footer yet, which is not corruption.
       const table = join(directory, 'g', await fileIn(join(directory, 'g'), /\.sst$/))
       const half = (await readFile(table)).subarray(0, 5000)
       await writeFile(join(directory, 'g', '999999.sst'), half)
@@ -276,7 +278,7 @@ function verifyTests(): void {
 }
 
 function repairTests(): void {
-  it('makes good at once what only repeats what it knows, and tells it', () =>
+  it('repairs and reports corruption in redundant files during verify', () =>
     withFolder(async (directory, store) => {
       let engine = await store.open('g')
       let number = 0
@@ -286,10 +288,10 @@ function repairTests(): void {
           const file = await fileIn(join(directory, 'g'), pattern)
           const { length } = await readFile(join(directory, 'g', file))
           await flip(join(directory, 'g', file), Math.floor(length * part), 0x04)
-          const [told, ...more] = await engine.verify()
-          assert.match(told ?? '', new RegExp(file.replace(/.*\./, '')))
+          const [problem, ...more] = await engine.verify()
+          assert.match(problem ?? '', new RegExp(file.replace(/.*\./, '')))
           assert.deepEqual(more, [])
-          assert.deepEqual(await engine.verify(), [], `${file} was made good`)
+          assert.deepEqual(await engine.verify(), [], `${file} was repaired`)
         }
         await engine.close()
         engine = await store.open('g')
@@ -298,16 +300,16 @@ function repairTests(): void {
       await engine.close()
     }))
 
-  it('reads no faster than it is let', () =>
+  it('waits for the pace callback during verify', () =>
     withFolder(async (_directory, store) => {
       const engine = await store.open('g')
       for (let number = 1; number <= 60; number++) await engine.write(batchOf(number))
       await engine.persist()
       let proceed: (() => void) | null = null
-      let pieces = 0
+      let paceCalls = 0
       const verified = engine.verify(() => {
-        assert.equal(proceed, null, 'called again before it was let')
-        pieces += 1
+        assert.equal(proceed, null, 'pace was called before the previous call resolved')
+        paceCalls += 1
         return new Promise((resolve) => (proceed = resolve))
       })
       let isDone = false
@@ -318,13 +320,13 @@ function repairTests(): void {
         proceed = null
         go?.()
       }
-      assert(pieces > 1)
+      assert(paceCalls > 1)
       await engine.close()
     }))
 }
 
 function failureTests(): void {
-  it('takes no more writes, reads on, and has every acknowledged batch when it is opened again', () =>
+  it('rejects writes, keeps serving reads, and has every acknowledged batch after a reopen', () =>
     withFolder(async (directory, store) => {
       const engine = await store.open('g')
       for (let number = 1; number <= 30; number++) await engine.write(batchOf(number))
@@ -345,7 +347,7 @@ function failureTests(): void {
 }
 
 function destroyTests(): void {
-  it('removes what is left of it, and nothing else', () =>
+  it('removes the leftovers of that engine and nothing else', () =>
     withFolder(async (directory, store) => {
       for (const name of ['g', 'h']) await (await store.open(name)).close()
       await rename(join(directory, 'g'), join(directory, '.destroyed-g'))
@@ -355,7 +357,7 @@ function destroyTests(): void {
 }
 
 function loadTests(): void {
-  it('persists on its own account, and keeps its folder tidy over many starts', () =>
+  it('flushes automatically, and accumulates no files over many restarts', () =>
     withFolder(async (directory) => {
       const store = createRocksEngineStore({ directory, flushBytes: 64 * 1024 })
       let number = 0
@@ -379,7 +381,7 @@ function loadTests(): void {
     }))
 }
 
-/** What became of an engine with one byte of `file` changed. Wrong answers fail the test. */
+/** Opens and classifies an engine with one byte of `file` changed. Incorrect data fails the test. */
 async function tryDamaged(
   store: EngineStore,
   file: string,

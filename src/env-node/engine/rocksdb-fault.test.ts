@@ -6,7 +6,7 @@ import { faultOf } from './rocksdb-fault.ts'
 const rocksError = (message: string, code = 'EIO'): Error => Object.assign(new Error(message), { code })
 
 describe('faultOf', () => {
-  // Texts as RocksDB 10.5 gave them.
+  // Messages from RocksDB 10.5.
   const corruptions: readonly (readonly [string, string])[] = [
     [
       'block checksum mismatch: stored(context removed) = 4042, computed = 3262, type = 4  in /d/g/000009.sst offset 0 size 8105',
@@ -27,7 +27,7 @@ describe('faultOf', () => {
     ['checksum mismatch  The file /d/g/MANIFEST-000005 may be corrupted.', 'g/MANIFEST-000005'],
   ]
   for (const [message, path] of corruptions) {
-    it(`sees corruption in "${message.slice(0, 40)}…"`, () => {
+    it(`classifies "${message.slice(0, 40)}…" as corruption`, () => {
       const fault = faultOf('g', rocksError(message))
       assert.equal(fault.kind, 'corruption')
       assert.equal(fault.path, path)
@@ -35,7 +35,7 @@ describe('faultOf', () => {
     })
   }
 
-  it('sees what the operating system refused, through the errors around it', () => {
+  it('finds the errno of an operating system error inside wrapper errors', () => {
     const inner = rocksError('While appending to file: /d/g/000036.sst: No space left on device', 'ENOSPC')
     const fault = faultOf('g', new Error('Batch was not applied', { cause: inner }))
     assert.deepEqual([fault.kind, fault.errno, fault.path], ['io', 'ENOSPC', 'g/000036.sst'])
@@ -48,12 +48,12 @@ describe('faultOf', () => {
     assert.deepEqual([faultOf('g', node).kind, faultOf('g', node).errno], ['io', 'EACCES'])
   })
 
-  it('does not guess corruption from words it does not know', () => {
+  it('does not classify an unknown message as corruption', () => {
     const fault = faultOf('g', rocksError('Shutdown in progress'))
     assert.deepEqual([fault.kind, fault.errno], ['io', null])
   })
 
-  it('lets faults pass, and mistakes of the program too', () => {
+  it('returns an EngineFault unchanged, and rethrows programming errors', () => {
     const fault = new EngineFault('closed', 'g', 'x')
     assert.equal(faultOf('g', fault), fault)
     assert.throws(() => faultOf('g', new TypeError('undefined is not a function')), TypeError)

@@ -1,10 +1,10 @@
 /**
- * Turns what RocksDB says into an `EngineFault`.
+ * Converts RocksDB errors to `EngineFault`s.
  *
- * The binding gives a text and an errno name that is `EIO` for nearly everything, corruption included.
- * RocksDB's file layer ends its texts with the C library's words for the errno, which is what we go by;
- * a text that ends otherwise and speaks of damage is corruption; anything else is reported as an I/O
- * failure without errno, never as corruption: a replica must not throw its data away on a guess.
+ * The binding provides a message and an errno name that is `EIO` for nearly everything, including corruption.
+ * RocksDB's file layer ends its messages with the C library's text for the errno, so that text decides. Any
+ * other message that mentions corruption is a corruption fault. The rest are I/O failures without an errno,
+ * never corruption: a replica must not discard its data on a guess.
  */
 import { EngineFault } from '../../env/engine.ts'
 
@@ -28,11 +28,11 @@ const ERRNO_OF_TEXT: readonly (readonly [string, string])[] = [
   ['Not a directory', 'ENOTDIR'],
   ['No such file or directory', 'ENOENT'],
 ]
-const DAMAGE =
+const CORRUPTION_PATTERN =
   /corrupt|checksum|mismatch|bad (table|block|magic|entry|record)|truncated|malformed|too short|existing log file|not an sstable|unknown (record|tag)|missing/i
 const FILE = /([\w.-]+\.(?:sst|log|blob)|MANIFEST-\d+|CURRENT)/
 
-/** Throws what is no failure of the engine but a mistake in this program: a failed assertion, a `TypeError`. */
+/** Rethrows programming errors, such as a failed assertion or a `TypeError`. */
 export function faultOf(name: string, error: unknown): EngineFault {
   if (error instanceof EngineFault) return error
   const isReported =
@@ -49,14 +49,14 @@ export function faultOf(name: string, error: unknown): EngineFault {
   }
   if (code !== null && code !== 'EIO')
     return new EngineFault('io', path, message, { errno: code, cause: error })
-  const kind = DAMAGE.test(message) ? 'corruption' : 'io'
+  const kind = CORRUPTION_PATTERN.test(message) ? 'corruption' : 'io'
   return new EngineFault(kind, path, message, { cause: error })
 }
 
-type Told = { readonly message: string; readonly code: string | null }
+type RootCause = { readonly message: string; readonly code: string | null }
 
-/** A failed batch is an error around the one that says why; a failed read batch is one around many. */
-function innermost(error: unknown): Told {
+/** A failed write batch wraps its cause, and a failed read batch aggregates many. */
+function innermost(error: unknown): RootCause {
   let current = error
   for (let depth = 0; depth < 4; depth++) {
     const inner: unknown =

@@ -1,8 +1,8 @@
 /**
- * Reads of an engine and of its snapshots: byte strings in and out, buffers only in between.
+ * Reads from an engine or its snapshots, converting between byte strings and the binding's buffers.
  *
- * RocksDB checks each block's checksum when it reads it from disk, so a value that comes back is the
- * one that was written. All keys of a call are read at one point in time.
+ * RocksDB verifies each block's checksum when it reads it from disk, so a returned value is the one that was
+ * written. All keys of a call are read at one point in time.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -10,9 +10,9 @@ import type RocksDB from 'rocksdb-native'
 import { type ByteString, bufferToBytes } from '../../base/bytes.ts'
 import type { KeyRange, KeyValue } from '../../base/machine.ts'
 
-/** Keys per native call: the main thread pays some 4 µs each, at once, for arguments and results. */
+/** Keys per native call. Each blocks the event loop for about 4 µs to convert its argument and result. */
 const READ_KEYS_MAX = 512
-/** Records per trip to the thread pool: all of one are in memory before anybody knows how large they are. */
+/** Records per thread pool call. They are all loaded into memory before their sizes are known. */
 const ITERATOR_RECORDS_MAX = 64
 
 /** `isFrozen`: the database is a snapshot, so several calls see the same state. */
@@ -54,9 +54,9 @@ async function readOnce(
 export function readRange(database: RocksDB, range: KeyRange): Promise<KeyValue[]> {
   const { from, to, limit, bytesMax = Number.POSITIVE_INFINITY } = range
   assert(limit >= 0)
-  // RocksDB's binding takes an empty bound for none at all.
+  // Return early, because the binding treats an empty bound as unbounded.
   if (limit === 0 || from >= to) return Promise.resolve([])
-  // One more than asked, so that one trip is enough to see that the range ends there.
+  // Fetch one extra, so that a single call also detects the end of the range.
   const capacity = Math.min(limit + 1, ITERATOR_RECORDS_MAX)
   const bounds = { gte: Buffer.from(from, 'latin1'), lt: Buffer.from(to, 'latin1') }
   return new Promise((resolve, reject) => {

@@ -1,9 +1,9 @@
 /**
- * The engines of a node, each a RocksDB in a folder of its own.
+ * A node's engines, each a RocksDB database in its own directory.
  *
- * Opening is where damage of the files that say which data exists is found (`engine-files.ts`): it
- * throws a corruption fault, touches nothing, and the folder stays as it is, as evidence. A folder is
- * destroyed by renaming it first, so that a crash leaves either the engine or nothing.
+ * Opening an engine checks its metadata files (`engine-files.ts`). On corruption it throws a fault and leaves
+ * the directory untouched as evidence. Destroying an engine renames its directory first, so a crash leaves
+ * either the complete engine or none.
  */
 
 import assert from 'node:assert/strict'
@@ -23,17 +23,17 @@ import { lacksHeadroom, waitForBackgroundCompaction, writeBufferBytesFor } from 
 
 const TABLE_BLOCK_BYTES = 4096
 const FLUSH_BYTES_DEFAULT = 16 * 1024 * 1024
-/** RocksDB flushes by itself, unwitnessed, only beyond this multiple of `flushBytes`. */
+/** RocksDB flushes on its own, without updating the witness, only beyond this multiple of `flushBytes`. */
 const WRITE_BUFFER_FACTOR = 4
 const BACKGROUND_JOBS_MAX = 2
 const DESTROYED_PREFIX = '.destroyed-'
-/** Engines in quarantine, one of each name. */
+/** Holds quarantined engines, at most one per name. */
 const EVIDENCE_FOLDER = 'evidence'
-/** Why it is there, for people. */
-const REASON = 'WHY'
+/** A human-readable file that says why the engine was quarantined. */
+const REASON_FILE = 'WHY'
 
 export type RocksEngineStoreOptions = {
-  /** Made when missing. */
+  /** Created if missing. */
   readonly directory: string
   readonly flushBytes?: number
   readonly log?: Logger
@@ -60,28 +60,28 @@ class RocksStore implements EngineStore, EngineSpace {
   }
 
   open(name: string): Promise<Engine> {
-    return this.#alone(name, true, () => this.#open(name))
+    return this.#withExclusiveName(name, true, () => this.#open(name))
   }
 
   destroy(name: string): Promise<void> {
-    return this.#alone(name, false, async () => {
+    return this.#withExclusiveName(name, false, async () => {
       if (!(await this.#names()).includes(name)) return
-      const grave = join(this.#directory, DESTROYED_PREFIX + name)
-      await rm(grave, { recursive: true, force: true })
-      await rename(join(this.#directory, name), grave)
+      const trashPath = join(this.#directory, DESTROYED_PREFIX + name)
+      await rm(trashPath, { recursive: true, force: true })
+      await rename(join(this.#directory, name), trashPath)
       await syncFolder(this.#directory)
-      await rm(grave, { recursive: true, force: true })
+      await rm(trashPath, { recursive: true, force: true })
     })
   }
 
   quarantine(name: string, why: string): Promise<string> {
-    return this.#alone(name, false, async () => {
+    return this.#withExclusiveName(name, false, async () => {
       const folder = join(this.#directory, EVIDENCE_FOLDER)
       const place = join(folder, name)
       if (!(await this.#names()).includes(name)) return place
       await mkdir(folder, { recursive: true, mode: 0o700 })
       await rm(place, { recursive: true, force: true })
-      await writeFile(join(this.#directory, name, REASON), `${why}\n`)
+      await writeFile(join(this.#directory, name, REASON_FILE), `${why}\n`)
       await rename(join(this.#directory, name), place)
       await syncFolder(folder)
       await syncFolder(this.#directory)
@@ -90,8 +90,8 @@ class RocksStore implements EngineStore, EngineSpace {
   }
 
   rename(from: string, to: string): Promise<void> {
-    return this.#alone(from, false, () =>
-      this.#alone(to, false, async () => {
+    return this.#withExclusiveName(from, false, () =>
+      this.#withExclusiveName(to, false, async () => {
         assert(!(await this.#names()).includes(to), `there is an engine ${to}`)
         await rename(join(this.#directory, from), join(this.#directory, to))
         await syncFolder(this.#directory)
@@ -101,7 +101,7 @@ class RocksStore implements EngineStore, EngineSpace {
 
   async list(): Promise<readonly string[]> {
     try {
-      await this.#removeGraves()
+      await this.#removeTrash()
       return await this.#names()
     } catch (error) {
       throw faultOf(this.#directory, error)
@@ -123,8 +123,12 @@ class RocksStore implements EngineStore, EngineSpace {
     return engine.compact(freeBytes)
   }
 
-  async #alone<Result>(name: string, staysInUse: boolean, run: () => Promise<Result>): Promise<Result> {
-    assert(/^\w[\w.-]*$/.test(name), `"${name}" is no name for an engine`)
+  async #withExclusiveName<Result>(
+    name: string,
+    staysInUse: boolean,
+    run: () => Promise<Result>,
+  ): Promise<Result> {
+    assert(/^\w[\w.-]*$/.test(name), `invalid engine name "${name}"`)
     assert(!this.#inUse.has(name), `engine ${name} is open`)
     this.#inUse.add(name)
     try {
@@ -139,10 +143,11 @@ class RocksStore implements EngineStore, EngineSpace {
 
   async #open(name: string): Promise<Engine> {
     const folder = join(this.#directory, name)
-    // RocksDB's own attempt to make the folder never returns when the parent can't be made.
+    // Create the directory here: RocksDB's own attempt hangs if the parent cannot be created.
     const made = await mkdir(folder, { recursive: true, mode: 0o700 })
     if (made !== undefined) await syncFolder(this.#directory)
-    // Its own name too, before anything in it lets the log be cut.
+    // Also make the new parent directory durable, before the WAL is compacted on the strength of its
+    // contents.
     if (made === this.#directory) await syncFolder(dirname(this.#directory))
     await rm(join(this.#directory, DESTROYED_PREFIX + name), { recursive: true, force: true })
     const { witness, isUnreadable } = await readWitness(folder)
@@ -150,7 +155,7 @@ class RocksStore implements EngineStore, EngineSpace {
       this.#log?.warning('the WITNESS file of an engine is unreadable; rewriting it', { engine: name })
     await checkIdentity(folder, name, witness)
     await removeLeftovers(folder)
-    // Loaded here and not before: only a node that stores needs the native library.
+    // Loaded lazily, because only a node that stores data needs the native library.
     const { default: RocksDB } = await import('rocksdb-native')
     const space = await readFreeSpace(folder)
     const writeBufferBytes = Math.min(this.#flushBytes * WRITE_BUFFER_FACTOR, writeBufferBytesFor(space))
@@ -185,11 +190,11 @@ class RocksStore implements EngineStore, EngineSpace {
     }
   }
 
-  /** What a crash in the middle of `destroy` left. */
-  async #removeGraves(): Promise<void> {
+  /** Removes the leftovers of a crash during `destroy`. */
+  async #removeTrash(): Promise<void> {
     for (const entry of await this.#entries()) {
-      const isGrave = entry.name.startsWith(DESTROYED_PREFIX)
-      if (!isGrave || this.#inUse.has(entry.name.slice(DESTROYED_PREFIX.length))) continue
+      const isTrash = entry.name.startsWith(DESTROYED_PREFIX)
+      if (!isTrash || this.#inUse.has(entry.name.slice(DESTROYED_PREFIX.length))) continue
       await rm(join(this.#directory, entry.name), { recursive: true, force: true })
     }
   }
