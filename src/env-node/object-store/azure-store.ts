@@ -1,7 +1,7 @@
 /**
- * Azure Blob Storage, through Microsoft's client. It repeats nothing: `endpoint-guard.ts` does.
+ * The Azure Blob Storage driver, using Microsoft's SDK. It does not retry; `endpoint-guard.ts` does.
  *
- * Credentials come from the variables that Azure's own command line reads: AZURE_STORAGE_CONNECTION_STRING, or
+ * Credentials come from the variables that the Azure CLI reads: AZURE_STORAGE_CONNECTION_STRING, or
  * AZURE_STORAGE_ACCOUNT (or `account` in the URL) with AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN.
  */
 import { Buffer } from 'node:buffer'
@@ -33,7 +33,7 @@ import { readBody } from './read-body.ts'
 
 type Environment = Readonly<Record<string, string | undefined>>
 
-/** Places in lists that a next page may go on from; the service knows no «behind this name». */
+/** The number of cached continuation tokens. The service cannot start a listing after a given name. */
 const BOOKMARKS_MAX = 16
 const PAGE_MAX = 5_000
 
@@ -42,7 +42,7 @@ export function createAzureDriver(place: RemotePlace, environment: Environment =
 }
 
 class AzureDriver implements ObjectDriver {
-  /** The service deletes batches too, but answers them as one text to be taken apart. */
+  /** The service has batch deletes, but their multipart response would have to be parsed. */
   readonly deleteMax = 1
   readonly #location: string
   readonly #container: ContainerClient
@@ -173,10 +173,13 @@ class AzureUpload implements PartUpload {
     return describeTagged(this.#key, sizeBytes, answer.etag, answer.lastModified)
   }
 
-  /** The service forgets blocks that nobody committed after a week; it has no call for it. */
+  /** The service has no abort call. It discards uncommitted blocks after a week. */
   async abandon(): Promise<void> {}
 
-  /** All ids of a blob must have one length; the write's own keeps two writers' blocks apart. */
+  /**
+   * All block IDs of a blob must have the same length. The write's mark keeps concurrent writers' blocks
+   * apart.
+   */
   #id(number: number): string {
     return Buffer.from(`${this.#mark}-${String(number).padStart(6, '0')}`).toString('base64')
   }

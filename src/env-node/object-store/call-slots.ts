@@ -1,4 +1,4 @@
-/** How many calls are under way at once, and how many may wait for their turn; those that wait can leave. */
+/** A semaphore that limits concurrent calls, with a bounded queue of cancellable waiters. */
 import assert from 'node:assert/strict'
 import { storageError } from '../../base/errors.ts'
 
@@ -16,13 +16,16 @@ export class CallSlots {
     this.#waitingMax = waitingMax
   }
 
-  /** Runs `call` in its turn. `overloaded` when too many wait; the signal's reason when it is aborted first. */
+  /**
+   * Runs `call` once a slot is free. Rejects with `overloaded` if the queue is full, or with the signal's
+   * reason if it is aborted while waiting.
+   */
   async run<Result>(call: () => Promise<Result>, signal: AbortSignal): Promise<Result> {
     await this.#take(signal)
     try {
       return await call()
     } finally {
-      this.#pass()
+      this.#release()
     }
   }
 
@@ -40,7 +43,7 @@ export class CallSlots {
     const { promise, resolve, reject } = Promise.withResolvers<void>()
     const waiter: Waiter = { admit: resolve }
     const leave = (): void => {
-      // Not there: it was admitted in this very turn, and has the slot.
+      // A waiter that is no longer queued was just admitted, and holds the slot.
       if (this.#waiting.delete(waiter)) reject(signal.reason as Error)
     }
     signal.addEventListener('abort', leave, { once: true })
@@ -52,8 +55,8 @@ export class CallSlots {
     }
   }
 
-  /** The slot goes to who waits longest, without being free in between. */
-  #pass(): void {
+  /** Hands the slot directly to the oldest waiter, so that no new call can take it first. */
+  #release(): void {
     const [first] = this.#waiting
     if (first === undefined) {
       this.#calls--

@@ -19,7 +19,7 @@ function call(breaker: CircuitBreaker, outcome: CallOutcome, atMs: number): void
 const waits = (admission: Admission): number => (admission.kind === 'wait' ? admission.waitMs : 0)
 
 describe('a circuit breaker', () => {
-  test('opens after failures in a row, not after as many in between', () => {
+  test('opens only after consecutive failures', () => {
     const { breaker, states } = make()
     for (const outcome of ['failure', 'failure', 'success', 'failure', 'unknown', 'failure'] as const)
       call(breaker, outcome, 0)
@@ -29,7 +29,7 @@ describe('a circuit breaker', () => {
     assert.equal(waits(breaker.admit(30)), 80)
   })
 
-  test('closes when all probes succeed, and lets no more than those through', () => {
+  test('admits only the configured probes, and closes when they all succeed', () => {
     const { breaker, states } = make()
     for (let count = 0; count < 3; count++) call(breaker, 'failure', 0)
     const probes = [breaker.admit(100), breaker.admit(100)]
@@ -40,7 +40,7 @@ describe('a circuit breaker', () => {
     assert.equal(breaker.state, 'closed')
   })
 
-  test('one failed probe opens it again, for twice as long, up to a limit', () => {
+  test('reopens after one failed probe for twice as long, up to a limit', () => {
     const { breaker } = make()
     for (let count = 0; count < 3; count++) call(breaker, 'failure', 0)
     let nowMs = 0
@@ -53,7 +53,7 @@ describe('a circuit breaker', () => {
     assert.deepEqual(open, [100, 200, 400, 500, 500])
   })
 
-  test('a probe that was given up makes room for another', () => {
+  test('admits another probe when one is abandoned', () => {
     const { breaker } = make()
     for (let count = 0; count < 3; count++) call(breaker, 'failure', 0)
     for (let count = 0; count < 5; count++) call(breaker, 'unknown', 100)
@@ -62,7 +62,7 @@ describe('a circuit breaker', () => {
     assert.equal(breaker.state, 'closed')
   })
 
-  test('what began before a change is not counted after it', () => {
+  test('ignores the outcome of a call admitted before a state change', () => {
     const { breaker } = make()
     const slow = [breaker.admit(0), breaker.admit(0)]
     for (let count = 0; count < 3; count++) call(breaker, 'failure', 0)
@@ -71,7 +71,7 @@ describe('a circuit breaker', () => {
     assert.equal(breaker.state, 'halfOpen')
   })
 
-  test('is saved and restored, on a clock that began anew', () => {
+  test('is saved and restored across a restart of the monotonic clock', () => {
     const { breaker } = make()
     for (let count = 0; count < 3; count++) call(breaker, 'failure', 1_000)
     const saved = JSON.parse(JSON.stringify(breaker.save(1_030))) as SavedBreaker
@@ -83,7 +83,7 @@ describe('a circuit breaker', () => {
     assert.equal(waits(absurd.breaker.admit(0)), SETTINGS.openMsMax)
   })
 
-  test('whatever happens: limits hold while it is not closed, and a service that is back is used again', () => {
+  test('admits no call while open and eventually closes, for any sequence of outcomes', () => {
     const step = fc.record({
       afterMs: fc.nat(150),
       outcome: fc.constantFrom<CallOutcome>('success', 'failure', 'unknown'),

@@ -1,13 +1,13 @@
 /**
- * Leaves a service alone that fails, and finds out carefully when it is back.
+ * Stops calling a failing service, and probes it to find out when it has recovered.
  *
  *     closed ── `failuresMax` in a row ──▶ open ── its time is over ──▶ half open
  *       ▲                                   ▲                              │
  *       │                                   └────── a probe fails ─────────┤
  *       └───────────────────── `probes` succeed ───────────────────────────┘
  *
- * Each opening in a row lasts twice as long as the one before. A call belongs to the state that admitted
- * it: what a slow one reports after a change is not counted. Time is passed in and must never run backwards.
+ * Each consecutive opening lasts twice as long as the last. A call's outcome counts only in the state that
+ * admitted it, so a slow call that ends after a transition is ignored. The caller's time must be monotonic.
  */
 import assert from 'node:assert/strict'
 
@@ -18,17 +18,17 @@ export type BreakerSettings = {
   readonly probes: number
 }
 
-/** `unknown`: the caller gave up before the service could show anything. */
+/** `unknown` means that the caller gave up before the service responded. */
 export type CallOutcome = 'success' | 'failure' | 'unknown'
 
-/** `wait`: ask again after that time, not before. */
+/** On `wait`, call `admit` again after `waitMs`. */
 export type Admission =
   | { readonly kind: 'admitted'; readonly report: (outcome: CallOutcome, nowMs: number) => void }
   | { readonly kind: 'wait'; readonly waitMs: number }
 
 export type BreakerStateKind = 'closed' | 'open' | 'halfOpen'
 
-/** Plain data, for a process that ends and whose next run shall not begin with hammering. */
+/** The breaker's state as plain data, so that a restarted process does not flood a failing service. */
 export type SavedBreaker = {
   readonly kind: 'closed' | 'open'
   readonly failures: number
@@ -39,9 +39,9 @@ export type SavedBreaker = {
 type State =
   | { readonly kind: 'closed'; failures: number }
   | { readonly kind: 'open'; readonly untilMs: number; readonly openings: number }
-  | { readonly kind: 'halfOpen'; underWay: number; succeeded: number; readonly openings: number }
+  | { readonly kind: 'halfOpen'; inFlight: number; succeeded: number; readonly openings: number }
 
-/** While all probes are under way. */
+/** The wait while all probes are in flight. */
 const PROBE_WAIT_MS = 100
 
 export class CircuitBreaker {
@@ -62,7 +62,8 @@ export class CircuitBreaker {
       saved?.kind === 'open'
         ? {
             kind: 'open',
-            // What was saved may be nonsense or of other settings; it must not close the way for ever.
+            // The saved state may be invalid or from other settings, and must not keep the breaker open
+            // forever.
             untilMs: nowMs + Math.min(Math.max(0, saved.openForMs), settings.openMsMax),
             openings: saved.openings,
           }
@@ -76,13 +77,13 @@ export class CircuitBreaker {
   admit(nowMs: number): Admission {
     if (this.#state.kind === 'open') {
       if (nowMs < this.#state.untilMs) return { kind: 'wait', waitMs: this.#state.untilMs - nowMs }
-      this.#enter({ kind: 'halfOpen', underWay: 0, succeeded: 0, openings: this.#state.openings })
+      this.#enter({ kind: 'halfOpen', inFlight: 0, succeeded: 0, openings: this.#state.openings })
     }
     const state = this.#state
     if (state.kind === 'halfOpen') {
-      if (state.underWay + state.succeeded >= this.#settings.probes)
+      if (state.inFlight + state.succeeded >= this.#settings.probes)
         return { kind: 'wait', waitMs: PROBE_WAIT_MS }
-      state.underWay++
+      state.inFlight++
     }
     return { kind: 'admitted', report: (outcome, atMs) => this.#report(state, outcome, atMs) }
   }
@@ -103,7 +104,7 @@ export class CircuitBreaker {
       if (outcome === 'failure' && ++state.failures >= this.#settings.failuresMax) this.#open(1, nowMs)
       return
     }
-    state.underWay--
+    state.inFlight--
     if (outcome === 'failure') this.#open(state.openings + 1, nowMs)
     if (outcome === 'success' && ++state.succeeded >= this.#settings.probes)
       this.#enter({ kind: 'closed', failures: 0 })

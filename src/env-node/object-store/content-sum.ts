@@ -1,8 +1,8 @@
 /**
- * The MD5 sum that all services check what they receive against; not for secrets.
+ * The MD5 checksum with which all services verify uploads. It has no security purpose.
  *
- * Computed in slices: the clients of a node wait for nobody's backup, and 8 MiB in one go take as long as
- * several of their requests.
+ * It is computed in slices, because hashing 8 MiB at once would block the event loop for the duration of
+ * several client requests.
  */
 import type { Buffer } from 'node:buffer'
 import { createHash } from 'node:crypto'

@@ -37,7 +37,7 @@ async function withFolder(run: (directory: string) => Promise<void>): Promise<vo
   }
 }
 
-/** What one process does of the count: it reads, adds one, and writes on the condition that nobody else has. */
+/** A child process that increments a shared counter with conditional writes. */
 const COUNT = `
   const [, module, directory, times] = process.argv
   const { createDirectoryStore } = await import(module)
@@ -47,7 +47,7 @@ const COUNT = `
     const { version } = await store.head('count')
     const count = Number(await store.get('count'))
     try {
-      // The version is older than the count that was read, or of the same moment: both are safe.
+      // The version is no newer than the count that was read, which is safe.
       await store.put('count', Buffer.from(String(count + 1)), { kind: 'ifVersion', version })
       done++
     } catch (error) {
@@ -59,8 +59,8 @@ const COUNT = `
   console.log(lost)
 `
 
-describe('a folder as an object store', () => {
-  test('processes that replace one object on its version lose no update', () =>
+describe('a directory as an object store', () => {
+  test('concurrent processes that write conditionally on the version lose no update', () =>
     withFolder(async (directory) => {
       const store = createDirectoryStore(directory)
       await store.put('count', Buffer.from('0'))
@@ -80,7 +80,7 @@ describe('a folder as an object store', () => {
       await store.close()
     }))
 
-  test('a folder that is not there is not made: it may be a disk that is not mounted', () =>
+  test('a missing directory is not created, since it may be an unmounted disk', () =>
     withFolder(async (directory) => {
       const store = createDirectoryStore(join(directory, 'unmounted'))
       await assert.rejects(store.put('a', Buffer.from('a')), named('bucketMissing'))
@@ -94,7 +94,7 @@ describe('a folder as an object store', () => {
       await store.close()
     }))
 
-  test('what a crashed writer left is removed a day later, not sooner', () =>
+  test('the temporary file of a crashed writer is removed after a day, and not sooner', () =>
     withFolder(async (directory) => {
       const incoming = join(directory, INCOMING_FOLDER)
       await mkdir(incoming)
@@ -108,7 +108,7 @@ describe('a folder as an object store', () => {
       await store.close()
     }))
 
-  test('an object can not stand where a folder is, nor the other way round', () =>
+  test('an object and a directory cannot have the same name', () =>
     withFolder(async (directory) => {
       const store = createDirectoryStore(directory)
       await store.put('a/b', Buffer.from('x'))
@@ -120,7 +120,7 @@ describe('a folder as an object store', () => {
       await store.close()
     }))
 
-  test('files of others are not listed', () =>
+  test('files with invalid object names are not listed', () =>
     withFolder(async (directory) => {
       await writeFile(join(directory, 'a file of somebody'), '')
       const store = createDirectoryStore(directory)

@@ -1,14 +1,14 @@
 /**
- * Objects as plain files below a folder: a disk of this machine, or one that several machines mount.
+ * An object store of plain files under a directory, on a local disk or a shared mount.
  *
- * - A file is written beside the objects, in `~incoming` (no object can have that name), synced, and only
- *   then gets its name; the folders on the way are synced after that. A crash leaves an old file there,
- *   which the next writer removes a day later.
- * - `ifAbsent` is link(2): the file system gives the name to exactly one. Replacing and deleting look and
- *   act while holding a lock (`folder-lock.ts`).
- * - The folder must exist. Making it would write into the empty mount point of a disk that is not mounted.
+ * - A file is written and synced in `~incoming` (not a valid object name), then given its final name, and
+ *   then the directories on its path are synced. A crash leaves a file in `~incoming`, which a later writer
+ *   removes after a day.
+ * - `ifAbsent` uses link(2), so the file system picks exactly one winner. Replacing and deleting check and
+ *   act under a lock (`folder-lock.ts`).
+ * - The directory must exist. Creating it could write into the empty mount point of an unmounted disk.
  *
- * Nothing is retried: what a local file system refuses, it refuses again a second later.
+ * Nothing is retried, because local file system errors are rarely transient.
  */
 import { Buffer } from 'node:buffer'
 import { randomUUID } from 'node:crypto'
@@ -37,9 +37,12 @@ import { untilAborted } from './until-aborted.ts'
 
 export const INCOMING_FOLDER = '~incoming'
 const LOCK_FILE = 'lock'
-/** A stream that is still written touches its file more often than that. */
+/** An active stream modifies its file more often than this. */
 const LEFTOVER_MS = 24 * 60 * 60 * 1_000
-/** Folders vanish when their last object does: making them again may take more than one try. */
+/**
+ * A directory is removed with its last object, so recreating it can race with deletes and need several
+ * attempts.
+ */
 const FOLDER_TRIES_MAX = 100
 
 export function createDirectoryStore(directory: string): ObjectStore {
@@ -67,10 +70,10 @@ class DirectoryStore implements ObjectStore {
     return this.#run('put', name, () => this.#write(name, [bytes], condition ?? null))
   }
 
-  putStream(name: string, pieces: AsyncIterable<Uint8Array>): Promise<ObjectInfo> {
+  putStream(name: string, parts: AsyncIterable<Uint8Array>): Promise<ObjectInfo> {
     assertObjectName(name)
     return this.#run('putStream', name, () =>
-      this.#write(name, untilAborted(pieces, this.#closing.signal), null),
+      this.#write(name, untilAborted(parts, this.#closing.signal), null),
     )
   }
 
@@ -128,7 +131,7 @@ class DirectoryStore implements ObjectStore {
     return probeObjectStore(this, randomUUID(), () => performance.now())
   }
 
-  /** Waits for the system calls that are under way: nothing can take them back. */
+  /** Waits for system calls in progress, which cannot be cancelled. */
   async close(): Promise<void> {
     this.#closing.abort(storageError('cancelled', { message: `${this.location} was closed` }))
     await Promise.allSettled(this.#running)
@@ -142,7 +145,7 @@ class DirectoryStore implements ObjectStore {
     try {
       return await running
     } catch (error) {
-      if (errnoOf(error) === 'ENOENT') await this.#assertThere()
+      if (errnoOf(error) === 'ENOENT') await this.#assertStoreExists()
       throw toStorageError(error, { context: { store: this.location, operation, object: name } })
     } finally {
       this.#running.delete(running)
@@ -151,13 +154,13 @@ class DirectoryStore implements ObjectStore {
 
   async #write(
     name: string,
-    pieces: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+    parts: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
     condition: PutCondition | null,
   ): Promise<ObjectInfo> {
     await this.#prepareIncoming()
     const temporary = join(this.#incoming, randomUUID())
     try {
-      const info = await this.#fill(temporary, name, pieces)
+      const info = await this.#fill(temporary, name, parts)
       await this.#publish(temporary, name, condition)
       return info
     } finally {
@@ -168,13 +171,13 @@ class DirectoryStore implements ObjectStore {
   async #fill(
     temporary: string,
     name: string,
-    pieces: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+    parts: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   ): Promise<ObjectInfo> {
     const handle = await fs.open(temporary, 'wx', 0o600)
     try {
-      for await (const piece of pieces) await handle.appendFile(piece)
-      // The version is made of inode and time. Clocks of file systems tick every few milliseconds, in which
-      // an inode may come back; the random fraction tells those files apart.
+      for await (const part of parts) await handle.appendFile(part)
+      // The version combines inode and mtime. File system clocks tick only every few milliseconds, and an
+      // inode can be reused within one tick, so a random fraction distinguishes such files.
       const now = (Date.now() + Math.random()) / 1_000
       await handle.utimes(now, now)
       await handle.sync()
@@ -187,10 +190,10 @@ class DirectoryStore implements ObjectStore {
   async #publish(temporary: string, name: string, condition: PutCondition | null): Promise<void> {
     const target = this.#path(name)
     if (condition?.kind === 'ifAbsent') {
-      const isMine = await this.#inFolder(target, () => linkOnce(temporary, target))
-      // Also for who comes second: what he is told must still be so after a crash.
+      const isCreated = await this.#inFolder(target, () => linkOnce(temporary, target))
+      // Sync for the losing writer too: the `objectExists` that it gets must still be true after a crash.
       await this.#syncFolders(dirname(target))
-      if (!isMine) throw storageError('objectExists', this.#about(name))
+      if (!isCreated) throw storageError('objectExists', this.#about(name))
       return
     }
     await this.#lock.hold(async () => {
@@ -201,23 +204,23 @@ class DirectoryStore implements ObjectStore {
     await this.#syncFolders(dirname(target))
   }
 
-  /** Does `act`, which needs the folder of `target`; makes the folder when it is missing. */
+  /** Runs `act`, creating the parent directory of `target` if it is missing. */
   async #inFolder<Result>(target: string, act: () => Promise<Result>): Promise<Result> {
     for (let tries = 1; ; tries++) {
       try {
         return await act()
       } catch (error) {
         if (errnoOf(error) !== 'ENOENT' || tries === FOLDER_TRIES_MAX) throw error
-        await this.#assertThere()
+        await this.#assertStoreExists()
         await fs.mkdir(dirname(target), { recursive: true, mode: 0o700 })
       }
     }
   }
 
-  /** Up to the top, since another writer may have made a folder and not synced it yet. */
+  /** Syncs up to the root, since another writer may have created a directory without syncing it yet. */
   async #syncFolders(lowest: string): Promise<void> {
     for (let folder = lowest; folder.length >= this.#directory.length; folder = dirname(folder)) {
-      // Missing: the object was deleted meanwhile, and its folder with it.
+      // The directory is missing if the object was deleted meanwhile.
       await this.#orMissing(syncFolder(folder))
       if (folder === this.#directory) return
     }
@@ -238,18 +241,18 @@ class DirectoryStore implements ObjectStore {
     return stats?.isFile() === true ? describe(name, stats) : null
   }
 
-  /** null for a missing object; the error for a missing store. */
+  /** Returns null if the object is missing, and throws if the store's directory is. */
   async #orMissing<Result>(promise: Promise<Result>): Promise<Result | null> {
     try {
       return await promise
     } catch (error) {
       if (!['ENOENT', 'ENOTDIR'].includes(errnoOf(error))) throw error
-      await this.#assertThere()
+      await this.#assertStoreExists()
       return null
     }
   }
 
-  async #assertThere(): Promise<void> {
+  async #assertStoreExists(): Promise<void> {
     try {
       await fs.stat(this.#directory)
     } catch (cause) {
@@ -305,7 +308,7 @@ function describe(name: string, stats: BigIntStats): ObjectInfo {
   }
 }
 
-/** False: there is something of that name. */
+/** Returns false if the name already exists. */
 async function linkOnce(from: string, to: string): Promise<boolean> {
   try {
     await fs.link(from, to)

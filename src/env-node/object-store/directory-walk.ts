@@ -1,15 +1,17 @@
 /**
- * The files below a folder in the order of the bytes of their whole names. That is not the order of a
- * plain walk: `a-b` comes before `a/b`, so a folder is sorted as if its name ended with `/`.
+ * Lists the files under a directory in the byte order of their full names. A plain walk would differ: `a-b`
+ * sorts before `a/b`, so a directory is sorted as if its name ended with `/`.
  */
 import type { Dirent } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 
-/** What object stores call names; everything else in the folder is somebody else's. */
+/** Valid parts of object names. Other files in the directory are ignored. */
 const OBJECT_NAME_PART = /^[A-Za-z0-9._=-]+$/
 
-/** Names that begin with `prefix` and come behind `after`. What vanishes during the walk may be left out. */
+/**
+ * Yields the names that start with `prefix` and follow `after`. Files deleted during the walk may be omitted.
+ */
 export async function* walkFiles(directory: string, prefix: string, after: string): AsyncGenerator<string> {
   yield* walkFolder(directory, '', prefix, after)
 }

@@ -1,4 +1,4 @@
-/** On a simulated clock: hours of outages in milliseconds, and the same each time. */
+/** Runs on a simulated clock, so long outages take milliseconds and are deterministic. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { createSimClock } from '../../../sim/world/clock.ts'
@@ -29,7 +29,7 @@ type World = {
   ) => Promise<Result>
 }
 
-/** `body` runs until it has settled; nothing may be left behind, no timer either. */
+/** Runs `body` until it settles, and asserts that it leaves no timer behind. */
 async function inWorld(
   body: (world: World) => Promise<void>,
   settings: Partial<GuardSettings> = {},
@@ -52,8 +52,8 @@ const fails = (name: ErrorName) => async (): Promise<never> => {
   throw storageError(name)
 }
 
-describe('repeating calls', () => {
-  test('what passes is tried again, after pauses from the whole range', () =>
+describe('retries', () => {
+  test('a transient error is retried with full-jitter backoff', () =>
     inWorld(async ({ call, events }) => {
       let attempts = 0
       const answer = await call(async () => {
@@ -66,7 +66,7 @@ describe('repeating calls', () => {
       for (const [at, pauseMs] of pauses.entries()) assert(pauseMs >= 0 && pauseMs < 1_000 * 2 ** at)
     }))
 
-  test('what does not pass is not', () =>
+  test('a permanent error is not retried', () =>
     inWorld(async ({ call, scheduler }) => {
       for (const name of [
         'authenticationFailed',
@@ -85,7 +85,7 @@ describe('repeating calls', () => {
       assert.equal(scheduler.nowMs, 0)
     }))
 
-  test('exhausted attempts keep the type of their cause, and the next call begins anew', () =>
+  test('exhausted retries keep the type of their cause, and the next call gets new attempts', () =>
     inWorld(async ({ call }) => {
       for (const [name, type] of [
         ['serviceFailed', 'temporary'],
@@ -101,7 +101,7 @@ describe('repeating calls', () => {
       }
     }))
 
-  test('a service that is slow is heard in the end', () =>
+  test('a slow service succeeds once the attempt timeout has grown', () =>
     inWorld(async ({ call, clock, scheduler }) => {
       const slow = async (): Promise<string> => {
         await sleep(clock, 20_000)
@@ -112,7 +112,7 @@ describe('repeating calls', () => {
       await sleep(clock, 20_000)
     }))
 
-  test('one that hangs is given up at the deadline', () =>
+  test('a call that hangs fails at the deadline', () =>
     inWorld(async ({ call, scheduler, events }) => {
       await assert.rejects(
         call(() => new Promise(() => {})),
@@ -124,7 +124,7 @@ describe('repeating calls', () => {
       assert(last?.kind === 'call' && last.attempts === 6 && last.error?.name === 'retriesExhausted')
     }))
 
-  test('bytes that arrive earn time, and so do bytes to send', () =>
+  test('received bytes and the size of an upload extend the timeout', () =>
     inWorld(async ({ call, clock, scheduler }) => {
       const mebibyte = 1024 * 1024
       await call(async (_signal, onBytes) => {
@@ -138,14 +138,14 @@ describe('repeating calls', () => {
       assert.equal(scheduler.nowMs, 240_000)
     }))
 
-  test('an abort ends pauses, attempts and places in the queue at once', () =>
+  test('an abort immediately ends backoff, running attempts and queued calls', () =>
     inWorld(
       async ({ call, clock, scheduler }) => {
         const giveUp = new AbortController()
         const calls = [
           call(fails('connectionRefused'), giveUp.signal),
           call(() => new Promise(() => {}), giveUp.signal),
-          call(async () => assert.fail('never its turn'), giveUp.signal),
+          call(async () => assert.fail('the queued call must not run'), giveUp.signal),
         ]
         clock.setTimer(5, () => giveUp.abort(storageError('cancelled')))
         await Promise.all(calls.map((each) => assert.rejects(each, named('cancelled'))))
@@ -155,18 +155,18 @@ describe('repeating calls', () => {
     ))
 })
 
-describe('protecting the service and ourselves', () => {
-  test('so many calls at once, so many that wait, and no more', () =>
+describe('overload protection', () => {
+  test('concurrent and queued calls are limited, and the excess is rejected', () =>
     inWorld(
       async ({ call, clock }) => {
-        let underWay = 0
+        let inFlight = 0
         let most = 0
         const results = await Promise.allSettled(
           Array.from({ length: 12 }, () =>
             call(async () => {
-              most = Math.max(most, ++underWay)
+              most = Math.max(most, ++inFlight)
               await sleep(clock, 10)
-              underWay--
+              inFlight--
             }),
           ),
         )
@@ -179,7 +179,7 @@ describe('protecting the service and ourselves', () => {
       { callsMax: 3, waitingMax: 5 },
     ))
 
-  test('refusals of single requests never open the breaker', () =>
+  test('errors specific to one request never open the breaker', () =>
     inWorld(async ({ call, events }) => {
       for (let count = 0; count < 50; count++) await call(fails('objectMissing')).catch(() => undefined)
       assert.deepEqual(
@@ -188,13 +188,13 @@ describe('protecting the service and ourselves', () => {
       )
     }))
 
-  test('calls outlast a short outage together, and the service hears few of them meanwhile', () =>
+  test('calls survive a short outage, and few requests reach the service during it', () =>
     inWorld(async ({ call, events, scheduler }) => {
-      let heard = 0
+      let requests = 0
       const answers = await Promise.all(
         Array.from({ length: 40 }, () =>
           call(async () => {
-            heard++
+            requests++
             if (scheduler.nowMs < 5_000) throw storageError('connectionRefused')
             return 'up'
           }),
@@ -203,10 +203,10 @@ describe('protecting the service and ourselves', () => {
       assert.equal(answers.length, 40)
       const states = events.flatMap((event) => (event.kind === 'breaker' ? [event.state] : []))
       assert.deepEqual([states[0], states.at(-1)], ['open', 'closed'])
-      assert(heard < 40 + 30, `${heard} calls`)
+      assert(requests < 40 + 30, `${requests} calls`)
     }))
 
-  test('in a long outage a call fails at once, with what is wrong', () =>
+  test('during a long outage a call fails immediately with the last error', () =>
     inWorld(
       async ({ call, scheduler }) => {
         for (let count = 0; count < 12; count++) await call(fails('connectionRefused')).catch(() => undefined)

@@ -1,11 +1,11 @@
 /**
- * The one place where calls to a service are repeated. Everything that speaks to one endpoint shares its
- * guard: a limited number of calls at once, a circuit breaker, and for each call a deadline, attempts with a
- * share of it each, and pauses between them that are drawn from the whole range (full jitter).
+ * The only place where object store calls are retried. All stores of one endpoint share its guard, which
+ * provides a concurrency limit and a circuit breaker. Each call has a deadline, each attempt gets a share of
+ * it as its timeout, and attempts are separated by full-jitter backoff.
  *
- * Shares grow from attempt to attempt: a packet that got lost costs little, and a service that is merely
- * slow is still waited for in the end. A call that meets an open breaker waits for it when its deadline allows,
- * and fails at once when it doesn't. The reasons for the numbers are in docs/internals/design/0011-object-stores.md.
+ * The shares grow with each attempt, so a lost packet costs little and a merely slow service still gets
+ * enough time. A call waits for an open breaker if its deadline allows, and otherwise fails immediately.
+ * docs/internals/design/0011-object-stores.md explains the numbers.
  */
 import { backoff } from '../../base/backoff.ts'
 import { retriesExhausted, type StorageError, storageError, toStorageError } from '../../base/errors.ts'
@@ -27,7 +27,7 @@ export type GuardSettings = {
   readonly deadlineMs: number
   readonly firstPauseMs: number
   readonly pauseMsMax: number
-  /** What must be transferred gets this much time on top, in every attempt. */
+  /** Each attempt's timeout is extended by the time to transfer its bytes at this rate. */
   readonly slowestBytesPerSecond: number
   readonly callsMax: number
   readonly waitingMax: number
@@ -45,7 +45,7 @@ export const GUARD_DEFAULTS: GuardSettings = {
   breaker: { failuresMax: 10, openMs: 2_000, openMsMax: 60_000, probes: 3 },
 }
 
-/** Each attempt may take this much longer than the one before. */
+/** Each attempt's timeout is this multiple of the previous one. */
 const SHARE_GROWTH = 1.5
 
 export type GuardEvent =
@@ -63,7 +63,7 @@ export type GuardEvent =
       readonly pauseMs: number
       readonly cause: StorageError
     }
-  /** Of each call, once. `error` is null when it succeeded. */
+  /** Emitted once per call. `error` is null on success. */
   | {
       readonly kind: 'call'
       readonly endpoint: string
@@ -75,16 +75,19 @@ export type GuardEvent =
 
 export type GuardedCall = {
   readonly operation: string
-  /** To send. What is received earns its time as it arrives. */
+  /** The bytes to send. Received bytes extend the timeout as they arrive. */
   readonly sizeBytes: number
   /** Aborted when the caller gives up; its reason is a `StorageError`. */
   readonly signal: AbortSignal
 }
 
-/** Turns whatever goes wrong into a `StorageError`. Nobody waits for it any more once the signal is aborted. */
+/**
+ * One attempt, which must report failures as `StorageError`s. The guard stops waiting for it once the signal
+ * is aborted.
+ */
 export type Attempt<Result> = (signal: AbortSignal, onBytes: OnBytes) => Promise<Result>
 
-/** Told of bytes that arrive, so that a long answer is not taken for one that hangs. */
+/** Reports received bytes, so that a long response is not mistaken for a hung one. */
 export type OnBytes = (count: number) => void
 
 type Report = (outcome: CallOutcome, nowMs: number) => void
@@ -95,7 +98,10 @@ export type GuardWorld = {
   readonly onEvent: (event: GuardEvent) => void
 }
 
-/** What the service would say of any request. Refusals of a single one are answers like others. */
+/**
+ * Errors that would affect any request, and so count against the breaker. Rejecting a single request does
+ * not.
+ */
 const TRIPS: ReadonlySet<string> = new Set([
   'connectionFailed',
   'connectionRefused',
@@ -105,7 +111,7 @@ const TRIPS: ReadonlySet<string> = new Set([
   'nameNotResolved',
   'serviceFailed',
 ])
-/** Retryable for the caller, but here it was already decided not to go on. */
+/** Errors that the caller may retry, but with which the guard has already given up. */
 const FINAL: ReadonlySet<string> = new Set([
   'breakerOpen',
   'overloaded',
@@ -146,9 +152,9 @@ export class EndpointGuard {
     let attempts = 0
     let attemptStartedMs = startedMs
     let error: StorageError | null = null
-    // Only for those that wait for their turn: attempts have limits of their own.
+    // This limit applies only to queued calls. Attempts have their own timeouts.
     const waiting = startTimeLimit(clock, endMs - startedMs, call.signal, () =>
-      this.#tooLate(error, attempts),
+      this.#deadlineError(error, attempts),
     )
     try {
       for (;;) {
@@ -205,18 +211,21 @@ export class EndpointGuard {
     }
   }
 
-  /** Waits while the breaker keeps calls back, if there is a point in it. */
+  /** Waits for the breaker to admit the call, unless that would exceed the deadline. */
   async #admit(endMs: number, signal: AbortSignal): Promise<Report> {
     const { clock } = this.#world
     for (;;) {
       const admission = this.#breaker.admit(clock.monotonicMs())
       if (admission.kind === 'admitted') return admission.report
-      if (clock.monotonicMs() + admission.waitMs >= endMs) throw this.#leftAlone(admission.waitMs)
+      if (clock.monotonicMs() + admission.waitMs >= endMs) throw this.#breakerOpenError(admission.waitMs)
       await pause(clock, admission.waitMs, signal)
     }
   }
 
-  /** Counted from the beginning of the attempt: while it was waited for, the service had its rest. */
+  /**
+   * Backoff is measured from the start of the attempt, because time spent waiting for it put no load on the
+   * service.
+   */
   async #pause(
     call: GuardedCall,
     cause: StorageError,
@@ -238,7 +247,10 @@ export class EndpointGuard {
     return (sizeBytes / this.#settings.slowestBytesPerSecond) * 1_000
   }
 
-  /** Of what is left after the transfers: the first of n parts, each of them longer than the one before. */
+  /**
+   * This attempt's timeout: its transfer time, plus the first of the growing shares into which the remaining
+   * time is split.
+   */
   #shareMs(call: GuardedCall, attempt: number, endMs: number): number {
     const attemptsLeft = Math.max(1, this.#settings.attemptsMax - attempt + 1)
     const leftMs = endMs - this.#world.clock.monotonicMs()
@@ -247,7 +259,7 @@ export class EndpointGuard {
     return transferMs + (leftMs - attemptsLeft * transferMs) * share
   }
 
-  #leftAlone(waitMs: number): StorageError {
+  #breakerOpenError(waitMs: number): StorageError {
     const last = this.#lastFailure === null ? '' : `, last with: ${this.#lastFailure.message}`
     return storageError('breakerOpen', {
       message: `${this.#endpoint} failed repeatedly${last}; the circuit breaker stays open for ${Math.ceil(waitMs / 1_000)} s`,
@@ -255,7 +267,7 @@ export class EndpointGuard {
     })
   }
 
-  #tooLate(error: StorageError | null, attempts: number): StorageError {
+  #deadlineError(error: StorageError | null, attempts: number): StorageError {
     if (error !== null) return retriesExhausted(error, attempts)
     return storageError('deadlineExceeded', {
       message: `the request to ${this.#endpoint} timed out in the queue`,

@@ -1,10 +1,10 @@
 /**
- * Lets one writer at a time look at a name and replace it, also when the writers are several processes
- * or, on a network file system with locks, several machines.
+ * A lock that lets one writer at a time check and replace a name, across processes and, on a network file
+ * system with locking, across hosts.
  *
- * The operating system holds the lock (through SQLite, as for data directories: `../directory-lock.ts`),
- * so it ends with the process that has it, and nobody has to guess whether a lock is stale. A holder
- * that is frozen makes the others wait, then fail with `resourceBusy`; he is never overtaken.
+ * The operating system holds the lock (through SQLite, as in `../directory-lock.ts`), so it is released when
+ * its process exits and is never stale. If the holder is frozen, other writers wait and then fail with
+ * `resourceBusy`; they never take the lock over.
  */
 import type { DatabaseSync } from 'node:sqlite'
 import { setTimeout as delay } from 'node:timers/promises'
@@ -12,12 +12,12 @@ import { storageError } from '../../base/errors.ts'
 import { openLockFile } from '../sqlite-lock-file.ts'
 
 const SQLITE_BUSY = 5
-/** Held for two system calls; who waits longer waits for somebody frozen or for a hanging disk. */
+/** The lock is held for two system calls, so a longer wait means a frozen holder or a hung disk. */
 const WAIT_MS_MAX = 10_000
 const POLL_MS_MAX = 10
 
 export interface FolderLock {
-  /** Runs `work` while nobody else runs his. */
+  /** Runs `work` while holding the lock. */
   hold<Result>(work: () => Promise<Result>): Promise<Result>
   close(): void
 }
@@ -29,7 +29,7 @@ export function createFolderLock(path: string): FolderLock {
 class SqliteFolderLock implements FolderLock {
   readonly #path: string
   #database: DatabaseSync | null = null
-  /** Those of this process queue here: only its first asks the operating system. */
+  /** Callers in this process queue here, so that only one at a time requests the operating system's lock. */
   #last: Promise<unknown> = Promise.resolve()
 
   constructor(path: string) {

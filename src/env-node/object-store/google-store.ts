@@ -1,11 +1,11 @@
 /**
- * Google Cloud Storage, through Google's client. It repeats nothing: `endpoint-guard.ts` does.
+ * The Google Cloud Storage driver, using Google's SDK. It does not retry; `endpoint-guard.ts` does.
  *
- * Credentials are the application's default ones: GOOGLE_APPLICATION_CREDENTIALS, `gcloud auth`, or those of the
- * machine. The client can't give up most of its requests: an abandoned one ends by its own time limit.
+ * It uses application default credentials: GOOGLE_APPLICATION_CREDENTIALS, `gcloud auth`, or the host's. The
+ * SDK cannot abort most requests, so an abandoned one ends at its own timeout.
  *
- * Large objects are written in parts that are objects themselves, below `~parts` (no object of ours can have such
- * a name), and put together by the service. That way every part can be repeated by itself.
+ * A large object is uploaded as separate part objects under `~parts` (not a valid object name), which the
+ * service then composes. Each part can therefore be retried on its own.
  */
 import type { Buffer } from 'node:buffer'
 import { randomUUID } from 'node:crypto'
@@ -29,10 +29,10 @@ import type { RemotePlace } from './object-url.ts'
 import { readBody } from './read-body.ts'
 
 const PARTS_FOLDER = '~parts/'
-/** The service puts so many together at once. */
+/** The most objects that the service composes in one request. */
 const COMPOSE_MAX = 32
 const LISTENERS_OF_CLIENT = 20
-/** For requests nobody waits for any more. */
+/** Ends abandoned requests. */
 const REQUEST_MS_MAX = 60_000
 
 export function createGoogleDriver(place: RemotePlace): ObjectDriver {
@@ -52,11 +52,11 @@ class GoogleDriver implements ObjectDriver {
     this.#prefix = place.prefix
     const storage = new Storage({
       timeout: REQUEST_MS_MAX,
-      // Objects need none, but the client would ask another service for it, with rights that nobody gave.
+      // Object operations need no project ID, but the SDK would look one up, which needs extra permissions.
       projectId: 'none',
       retryOptions: { autoRetry: false, maxRetries: 0 },
       ...(place.endpoint === null ? {} : { apiEndpoint: place.endpoint }),
-      // The client takes every endpoint that is not Google's for an emulator, and would not sign in.
+      // The SDK treats any non-Google endpoint as an emulator, and would not authenticate.
       useAuthWithCustomEndpoint: process.env['GOOGLE_APPLICATION_CREDENTIALS'] !== undefined,
     })
     this.#bucket = storage.bucket(place.bucket)
@@ -68,7 +68,7 @@ class GoogleDriver implements ObjectDriver {
     { condition, mark }: PutOptions,
     signal: AbortSignal,
   ): Promise<ObjectInfo> {
-    // Generation 0 is that of an object that isn't there.
+    // Generation 0 means that the object must not exist.
     const present = condition?.kind === 'ifVersion' ? condition.version : 0
     const ifGeneration = condition === null ? null : present
     return upload(this.#bucket.file(key), bytes, { [MARK_KEY]: mark }, signal, ifGeneration)
@@ -99,7 +99,7 @@ class GoogleDriver implements ObjectDriver {
     let query: object | null = {
       prefix,
       autoPaginate: false,
-      // The offset itself is part of the answer.
+      // `startOffset` is inclusive.
       maxResults: limit + 1,
       ...(after === '' ? {} : { startOffset: after }),
     }
@@ -129,8 +129,8 @@ class GoogleUpload implements PartUpload {
   readonly #key: string
   readonly #folder: string
   readonly #parts = new Map<number, string>()
-  /** All that were made, to be removed in the end. */
-  readonly #made = new Set<string>()
+  /** Every temporary object, to be removed at the end. */
+  readonly #created = new Set<string>()
 
   constructor(bucket: Bucket, key: string, folder: string) {
     this.#bucket = bucket
@@ -140,12 +140,12 @@ class GoogleUpload implements PartUpload {
 
   async putPart(number: number, bytes: Buffer, signal: AbortSignal): Promise<void> {
     const name = `${this.#folder}${number}`
-    this.#made.add(name)
+    this.#created.add(name)
     await upload(this.#bucket.file(name), bytes, {}, signal, null)
     this.#parts.set(number, name)
   }
 
-  /** Repeated as a whole after a failure: putting the same together again changes nothing. */
+  /** Idempotent, so it is retried as a whole after a failure. */
   async finish(signal: AbortSignal): Promise<ObjectInfo> {
     let names = inOrder(this.#parts).map(([, name]) => name)
     for (let level = 1; names.length > COMPOSE_MAX; level++) {
@@ -156,7 +156,7 @@ class GoogleUpload implements PartUpload {
       for (const [at, group] of groups.entries()) {
         signal.throwIfAborted()
         const name = `${this.#folder}${level}-${at}`
-        this.#made.add(name)
+        this.#created.add(name)
         await this.#bucket.combine(group, name)
         names.push(name)
       }
@@ -166,25 +166,25 @@ class GoogleUpload implements PartUpload {
   }
 
   async abandon(signal: AbortSignal): Promise<void> {
-    for (const name of this.#made) {
+    for (const name of this.#created) {
       signal.throwIfAborted()
       await this.#bucket.file(name).delete({ ignoreNotFound: true })
-      this.#made.delete(name)
+      this.#created.delete(name)
     }
   }
 }
 
 /**
- * Resolves to the size of the answer's body as soon as its head is there. The client can't have its stream ended before:
- * it would throw where nobody can catch it, once the answer comes after all. So one that is given up ends only then.
+ * Resolves to the body size once the response headers arrive. Destroying the stream earlier would make the
+ * SDK throw an uncatchable error when the response arrives, so an abandoned request is destroyed only then.
  */
 async function beginAnswer(body: Readable, signal: AbortSignal): Promise<number> {
-  // What happens to an answer that nobody waits for is no trouble of anybody.
+  // Ignore errors of an abandoned response.
   body.on('error', () => undefined)
   // The client adds eleven listeners by itself, right after this event, and Node would warn of a leak.
   body.once('response', (answer: Answer) => answer.setMaxListeners(LISTENERS_OF_CLIENT))
   const headed = once(body, 'response', { signal }) as Promise<[Answer]>
-  // Else it asks for nothing.
+  // The SDK sends the request only on the first read.
   body.read(0)
   try {
     const [answer] = await headed
@@ -204,7 +204,8 @@ async function upload(
 ): Promise<ObjectInfo> {
   const stream = file.createWriteStream({
     resumable: false,
-    // The client would look after the fact, and delete what differs. With the sum sent along, the service refuses it.
+    // The SDK would validate after the upload and delete a mismatch. Sending the checksum makes the service
+    // reject it.
     validation: false,
     metadata: {
       contentType: 'application/octet-stream',

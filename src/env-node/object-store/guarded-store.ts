@@ -1,7 +1,7 @@
 /**
- * An `ObjectStore` made of a service's driver and the guard of its endpoint.
+ * An `ObjectStore` built from a service's driver and the guard of its endpoint.
  *
- * The guard repeats calls; `settle-write.ts` finds out what became of writes whose answers were lost.
+ * The guard retries calls, and `settle-write.ts` determines the outcome of writes whose responses were lost.
  */
 import { Buffer } from 'node:buffer'
 import { randomUUID } from 'node:crypto'
@@ -26,19 +26,22 @@ import { fromService } from './service-error.ts'
 import { makeMark, outcomeUnknown, WriteSettlement, type WriteSteps } from './settle-write.ts'
 import { uploadParts } from './upload-parts.ts'
 
-/** Operations on one object that may not be there. */
-const LOOKS: ReadonlySet<string> = new Set(['get', 'head'])
+/** Operations on one object, which may be missing. */
+const OBJECT_READS: ReadonlySet<string> = new Set(['get', 'head'])
 
-/** Operations that can't succeed without a bucket; others may not ask the service, or not mind. */
+/**
+ * Operations whose success proves that the bucket exists. Others may not contact the service, or may ignore
+ * it.
+ */
 const FINDS_BUCKET: ReadonlySet<string> = new Set(['get', 'head', 'list', 'put', 'putPart'])
 
-/** For removing what streams that are given up have left. */
+/** The time allowed for cleaning up cancelled uploads. */
 const CLOSE_MS_MAX = 5_000
 
 export type GuardedStoreOptions = {
-  /** For messages. */
+  /** Used in messages. */
   readonly location: string
-  /** Before every name; empty, or ends with `/`. */
+  /** Prepended to every name. Empty, or ends with `/`. */
   readonly prefix: string
   readonly driver: ObjectDriver
   readonly guard: EndpointGuard
@@ -58,11 +61,14 @@ class GuardedStore implements ObjectStore {
   readonly #guard: EndpointGuard
   readonly #clock: Clock
   readonly #closing = new AbortController()
-  /** Later than `#closing`: what was begun is cleared away in between. */
-  readonly #leaving = new AbortController()
+  /** Aborted later than `#closing`, which leaves time to clean up unfinished uploads. */
+  readonly #cleanupAbort = new AbortController()
   readonly #streams = new Set<Promise<unknown>>()
-  /** A missing object and a missing bucket can look alike; once anything was found, it is the object. */
-  #isBucketThere = false
+  /**
+   * A missing object and a missing bucket can look the same. Once the bucket is confirmed, it must be the
+   * object.
+   */
+  #isBucketConfirmed = false
 
   constructor({ location, prefix, driver, guard, clock }: GuardedStoreOptions) {
     this.location = location
@@ -74,15 +80,15 @@ class GuardedStore implements ObjectStore {
 
   async put(name: string, bytes: Uint8Array, condition?: PutCondition): Promise<ObjectInfo> {
     assertPut(name, bytes)
-    // The caller's again when this returns, and until then nobody's: an abandoned attempt may still send it.
+    // Copy, because an abandoned attempt may still be sending the bytes after the caller has reused them.
     const copy = Buffer.from(bytes)
     return this.#putOnce(name, copy, condition ?? null)
   }
 
-  async putStream(name: string, pieces: AsyncIterable<Uint8Array>): Promise<ObjectInfo> {
+  async putStream(name: string, parts: AsyncIterable<Uint8Array>): Promise<ObjectInfo> {
     assertObjectName(name)
     this.#closing.signal.throwIfAborted()
-    const stream = this.#upload(name, pieces)
+    const stream = this.#upload(name, parts)
     this.#streams.add(stream)
     try {
       return await stream
@@ -94,7 +100,7 @@ class GuardedStore implements ObjectStore {
   async get(name: string, range?: ByteRange): Promise<Buffer> {
     assertObjectName(name)
     if (range !== undefined) assertRange(range)
-    // No service can express a range of nothing; whether there is such an object is still asked.
+    // No service accepts an empty range, so read one byte to check that the object exists.
     const asked = range?.length === 0 ? { offset: range.offset, length: 1 } : (range ?? null)
     try {
       const bytes = await this.#call('get', name, 0, (signal, onBytes) =>
@@ -102,10 +108,10 @@ class GuardedStore implements ObjectStore {
       )
       return range?.length === 0 ? Buffer.alloc(0) : bytes
     } catch (error) {
-      // Behind the end there is nothing, and that is what is returned.
+      // A range past the end of the object is empty.
       if (range !== undefined && isNamed(error, 'valueOutOfRange')) return Buffer.alloc(0)
-      // Some services say the same of a missing bucket; a list tells them apart.
-      if (isNamed(error, 'objectMissing') && !this.#isBucketThere) await this.list('', { limit: 1 })
+      // Some services report a missing bucket the same way; a listing distinguishes them.
+      if (isNamed(error, 'objectMissing') && !this.#isBucketConfirmed) await this.list('', { limit: 1 })
       throw error
     }
   }
@@ -119,8 +125,8 @@ class GuardedStore implements ObjectStore {
   async list(prefix: string, { after, limit }: ListPage = {}): Promise<readonly ObjectInfo[]> {
     const most = Math.min(limit ?? OBJECT_LIST_MAX, OBJECT_LIST_MAX)
     if (most === 0) return []
-    const behind = after === undefined || after === '' ? '' : this.#prefix + after
-    const found = await this.#call('list', prefix, 0, (signal) => this.#list(prefix, behind, most, signal))
+    const afterKey = after === undefined || after === '' ? '' : this.#prefix + after
+    const found = await this.#call('list', prefix, 0, (signal) => this.#list(prefix, afterKey, most, signal))
     return found.map((info) => this.#named(info))
   }
 
@@ -144,16 +150,16 @@ class GuardedStore implements ObjectStore {
     if (this.#closing.signal.aborted) return
     const reason = storageError('cancelled', { message: `${this.location} was closed` })
     this.#closing.abort(reason)
-    const limit = this.#clock.setTimer(CLOSE_MS_MAX, () => this.#leaving.abort(reason))
+    const limit = this.#clock.setTimer(CLOSE_MS_MAX, () => this.#cleanupAbort.abort(reason))
     await Promise.allSettled(this.#streams)
     limit.cancel()
     this.#driver.close()
   }
 
-  #upload(name: string, pieces: AsyncIterable<Uint8Array>): Promise<ObjectInfo> {
+  #upload(name: string, parts: AsyncIterable<Uint8Array>): Promise<ObjectInfo> {
     const mark = makeMark(null)
     const key = this.#prefix + name
-    return uploadParts(pieces, this.#closing.signal, {
+    return uploadParts(parts, this.#closing.signal, {
       putWhole: (bytes) => this.#putOnce(name, bytes, null),
       begin: () =>
         this.#call('beginUpload', name, 0, (signal) => this.#driver.beginUpload(key, mark, signal)),
@@ -166,7 +172,7 @@ class GuardedStore implements ObjectStore {
           look: (signal) => this.#look(name, signal),
         }),
       abandon: (upload) =>
-        this.#call('abandonUpload', name, 0, (signal) => upload.abandon(signal), this.#leaving.signal),
+        this.#call('abandonUpload', name, 0, (signal) => upload.abandon(signal), this.#cleanupAbort.signal),
     })
   }
 
@@ -188,16 +194,16 @@ class GuardedStore implements ObjectStore {
     return this.#settle('put', name, bytes.length, condition, { mark, write, look })
   }
 
-  /** Services say in several ways that a condition does not hold. */
+  /** Normalises the various ways in which services report a failed condition. */
   #refusalOf(thrown: unknown, name: string, condition: PutCondition | null): StorageError {
     const error = fromService(thrown, this.#about('put', name))
     const { context } = error
     const isRefusal = error.name === 'objectExists' || error.name === 'objectChanged'
     if (isRefusal && condition?.kind === 'ifAbsent') return storageError('objectExists', { context })
-    // A version that can't be compared because its object is gone has changed too.
+    // A deleted object also counts as a changed version.
     if (condition?.kind === 'ifVersion' && (isRefusal || error.name === 'objectMissing'))
       return storageError('objectChanged', { context })
-    return this.#understand(error, 'put', name)
+    return this.#classify(error, 'put', name)
   }
 
   async #settle(
@@ -211,7 +217,7 @@ class GuardedStore implements ObjectStore {
       try {
         return await steps.write(signal)
       } catch (thrown) {
-        throw this.#understand(thrown, operation, name)
+        throw this.#classify(thrown, operation, name)
       }
     }
     const settlement = new WriteSettlement({ ...steps, write })
@@ -228,11 +234,11 @@ class GuardedStore implements ObjectStore {
     try {
       return await this.#driver.head(this.#prefix + name, signal)
     } catch (thrown) {
-      const error = this.#understand(thrown, 'head', name)
+      const error = this.#classify(thrown, 'head', name)
       if (error.name !== 'objectMissing') throw error
     }
-    // An answer without a body does not say what is missing. A list does.
-    if (!this.#isBucketThere) await this.#list('', '', 1, signal)
+    // A HEAD response has no body to say whether the object or the bucket is missing; a listing does.
+    if (!this.#isBucketConfirmed) await this.#list('', '', 1, signal)
     return null
   }
 
@@ -245,7 +251,7 @@ class GuardedStore implements ObjectStore {
     try {
       return await this.#driver.list(this.#prefix + prefix, after, limit, signal)
     } catch (thrown) {
-      throw this.#understand(thrown, 'list', prefix)
+      throw this.#classify(thrown, 'list', prefix)
     }
   }
 
@@ -263,18 +269,18 @@ class GuardedStore implements ObjectStore {
         try {
           return await work(signal, onBytes)
         } catch (thrown) {
-          throw this.#understand(thrown, operation, name)
+          throw this.#classify(thrown, operation, name)
         }
       },
     )
-    this.#isBucketThere ||= FINDS_BUCKET.has(operation)
+    this.#isBucketConfirmed ||= FINDS_BUCKET.has(operation)
     return result
   }
 
-  #understand(thrown: unknown, operation: string, name: string): StorageError {
+  #classify(thrown: unknown, operation: string, name: string): StorageError {
     const error = fromService(thrown, this.#about(operation, name))
-    if (error.name !== 'objectMissing' || LOOKS.has(operation)) return error
-    // Who writes or lists can only miss the bucket.
+    if (error.name !== 'objectMissing' || OBJECT_READS.has(operation)) return error
+    // For a write or a listing, only the bucket can be missing.
     return storageError('bucketMissing', { message: error.message, context: error.context })
   }
 

@@ -1,4 +1,4 @@
-/** What every store asks of its callers before it begins, in one place. */
+/** Argument checks shared by all object stores. */
 import assert from 'node:assert/strict'
 import { type StorageError, storageError } from '../../base/errors.ts'
 import { assertObjectName, type ByteRange, OBJECT_BYTES_MAX } from '../../env/object-store.ts'
@@ -9,14 +9,14 @@ export function assertPut(name: string, bytes: Uint8Array): void {
 }
 
 export function assertRange({ offset, length }: ByteRange): void {
-  assert(Number.isSafeInteger(offset) && offset >= 0, `no offset: ${offset}`)
+  assert(Number.isSafeInteger(offset) && offset >= 0, `invalid offset: ${offset}`)
   assert(
     Number.isSafeInteger(length) && length >= 0 && length <= OBJECT_BYTES_MAX,
-    `no length of a range: ${length}`,
+    `invalid range length: ${length}`,
   )
 }
 
-/** The error of a `get` without a range when there is more than fits. */
+/** The error for a `get` without a range when the object is too large. */
 export function refuseWhole(location: string, name: string, sizeBytes: number): StorageError {
   return storageError('valueOutOfRange', {
     message: `${name} in ${location} has ${sizeBytes} bytes, more than one read may take (${OBJECT_BYTES_MAX})`,

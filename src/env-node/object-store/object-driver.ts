@@ -1,7 +1,7 @@
 /**
- * What the client of one service must be able to do, so that `guarded-store.ts` can make an `ObjectStore`
- * of it. Every call is one attempt: no retries inside, whatever the client throws comes out as it is, and the
- * call ends when its signal is aborted, as far as the client can. Keys are whole names in the bucket.
+ * The interface that a service's driver implements, from which `guarded-store.ts` builds an `ObjectStore`.
+ * Every call is a single attempt: it does not retry, rethrows SDK errors unchanged, and ends when its signal
+ * is aborted if the SDK allows. Keys are full names in the bucket.
  */
 import assert from 'node:assert/strict'
 import type { Buffer } from 'node:buffer'
@@ -9,8 +9,8 @@ import type { ByteRange, ObjectInfo, PutCondition } from '../../env/object-store
 import type { OnBytes } from './endpoint-guard.ts'
 
 /**
- * Metadata under which every write leaves a mark of its own, so that a write whose answer was lost can be told
- * from that of somebody else. One lower-case word: the rules of all services allow it.
+ * The metadata key under which every write stores a unique mark, so that a write whose response was lost can
+ * be distinguished from another writer's. It is one lower-case word, which every service accepts.
  */
 export const MARK_KEY = 'holdfastwrite'
 
@@ -19,38 +19,40 @@ export type PutOptions = { readonly condition: PutCondition | null; readonly mar
 export type StoredObject = { readonly info: ObjectInfo; readonly mark: string | null }
 
 export interface ObjectDriver {
-  /** How many one `delete` takes. */
+  /** The most keys per `delete` call. */
   readonly deleteMax: number
   put(key: string, bytes: Buffer, options: PutOptions, signal: AbortSignal): Promise<ObjectInfo>
-  /** Without a range, the whole, which is refused before it is read when it is too large (`refuseWhole`). */
+  /**
+   * Without a range it reads the whole object, and rejects a too large one before reading it (`refuseWhole`).
+   */
   get(key: string, range: ByteRange | null, signal: AbortSignal, onBytes: OnBytes): Promise<Buffer>
   head(key: string, signal: AbortSignal): Promise<StoredObject>
   list(prefix: string, after: string, limit: number, signal: AbortSignal): Promise<readonly ObjectInfo[]>
-  /** Those that are missing are no error. */
+  /** Missing keys are ignored. */
   delete(keys: readonly string[], signal: AbortSignal): Promise<void>
   beginUpload(key: string, mark: string, signal: AbortSignal): Promise<PartUpload>
   close(): void
 }
 
-/** An object that is written in parts and appears when all of them are there. */
+/** A multipart upload. The object appears only when all parts are present. */
 export interface PartUpload {
-  /** Counted from 1; in any order, several at once. The same part again replaces the first. */
+  /** Parts are numbered from 1 and may be sent concurrently, in any order. Resending a part replaces it. */
   putPart(number: number, bytes: Buffer, signal: AbortSignal): Promise<void>
   finish(signal: AbortSignal): Promise<ObjectInfo>
-  /** Parts are still there when the object is, and must be removed with `abandon` too. */
+  /** The parts remain after `finish`, so `abandon` must be called to remove them. */
   readonly leavesParts: boolean
   /** Removes the parts that were sent. */
   abandon(signal: AbortSignal): Promise<void>
 }
 
-/** The parts by number. One that is missing must never become an object with a hole. */
+/** Sorts the parts by number, and asserts that none is missing, which would leave a hole in the object. */
 export function inOrder<Part>(parts: ReadonlyMap<number, Part>): readonly (readonly [number, Part])[] {
   const sorted = [...parts].sort(([left], [right]) => left - right)
   for (const [at, [number]] of sorted.entries()) assert(number === at + 1, `part ${at + 1} is missing`)
   return sorted
 }
 
-/** Of services that call an object's version its ETag; some put it in quotes, others don't. */
+/** For services whose object version is an ETag, which some of them quote. */
 export function describeTagged(
   name: string,
   sizeBytes: number | undefined,

@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import { StorageError } from '../../base/errors.ts'
 import { parseObjectUrl } from './object-url.ts'
 
-test('URLs of each kind of store', () => {
+test('parses the URL of each kind of store', () => {
   assert.deepEqual(parseObjectUrl('file:///mnt/my%20backups/'), {
     kind: 'directory',
     directory: '/mnt/my backups',
@@ -26,7 +26,7 @@ test('URLs of each kind of store', () => {
   assert.equal(parseObjectUrl('gs://bucket').kind, 'google')
 })
 
-test('what is no URL of a store is refused with the reason, and never with its secrets', () => {
+test('an invalid store URL is rejected with the reason and without its secrets', () => {
   const cases: readonly (readonly [string, RegExp])[] = [
     ['/mnt/backups', /specified as a URL/],
     ['', /specified as a URL/],

@@ -1,19 +1,19 @@
 /**
- * Where a store is, as users write it:
+ * Parses object store URLs:
  *
  *     file:///mnt/backups
  *     s3://bucket/prefix?region=eu-central-1&endpoint=https://storage.example.com
  *     azure://container/prefix?account=name
  *     gs://bucket/prefix
  *
- * Never with credentials: URLs end up in process lists, configuration files and logs. Those come from where
- * the tools of each service look for them. What is wrong with a URL is said without repeating its secrets.
+ * Credentials are not allowed, because URLs end up in process lists, configuration files and logs. They come
+ * from each service's standard sources instead. Errors never repeat a secret from the URL.
  */
 import { fileURLToPath } from 'node:url'
 import { storageError } from '../../base/errors.ts'
 import { assertObjectName } from '../../env/object-store.ts'
 
-/** Leaves room for the names below it, whose limit each service has at 1,024 bytes. */
+/** Leaves space for the object names under it: every service limits a key to 1,024 bytes. */
 const PREFIX_MAX = 256
 
 export type RemoteKind = 's3' | 'azure' | 'google'
@@ -25,11 +25,11 @@ export type RemotePlace = {
   readonly bucket: string
   /** Empty, or ends with `/`. */
   readonly prefix: string
-  /** Of a server that is not the service itself. */
+  /** A custom server, instead of the cloud service itself. */
   readonly endpoint: string | null
   readonly region: string | null
   readonly account: string | null
-  /** Without parameters: for messages. */
+  /** The URL without parameters, for messages. */
   readonly location: string
 }
 export type ObjectPlace = DirectoryPlace | RemotePlace
@@ -44,7 +44,7 @@ const FORMS = 'file:///folder, s3://bucket/prefix, azure://container/prefix?acco
 const HOST_LABEL = /^[a-zA-Z0-9-]+$/
 const BUCKET = /^[a-zA-Z0-9][a-zA-Z0-9._-]{1,221}$/
 
-/** `invalidConfiguration` for what is none. */
+/** Throws `invalidConfiguration` for an invalid URL. */
 export function parseObjectUrl(text: string): ObjectPlace {
   const url = URL.canParse(text) ? new URL(text) : null
   if (url === null) throw refuse('an object store must be specified as a URL')
@@ -83,7 +83,10 @@ function parseRemote(url: URL): RemotePlace {
   }
 }
 
-/** Without an endpoint it becomes a part of the service's host name, and must not make that another's. */
+/**
+ * Without an endpoint the value becomes part of the service's host name, and must not be able to select
+ * another host.
+ */
 function parseLabel(url: URL, name: string, endpoint: string | null): string | null {
   const label = url.searchParams.get(name)
   if (label === null || endpoint !== null || HOST_LABEL.test(label)) return label

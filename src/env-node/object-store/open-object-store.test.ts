@@ -6,7 +6,7 @@ import { createNodeClock } from '../node-clock.ts'
 import { createNodeRandom } from '../node-random.ts'
 import { createObjectStores, type NodeObjectStores, type SavedBreakers } from './open-object-store.ts'
 
-/** Nobody listens there. */
+/** Nothing listens on this port. */
 const ENDPOINT = 'http://127.0.0.1:9'
 const SETTINGS = {
   attemptsMax: 2,
@@ -36,7 +36,7 @@ function make(lines: string[], breakers?: SavedBreakers): NodeObjectStores {
   return createObjectStores(breakers === undefined ? world : { ...world, breakers })
 }
 
-test('stores of one endpoint share what is known of it, and so does the next run', async () => {
+test('stores of one endpoint share a circuit breaker, which can be saved and restored', async () => {
   const lines: string[] = []
   const stores = make(lines)
   const first = await stores.open(`s3://one?endpoint=${ENDPOINT}`)
@@ -56,7 +56,7 @@ test('stores of one endpoint share what is known of it, and so does the next run
   for (const store of [first, second, elsewhere, again]) await store.close()
 })
 
-test('a store without credentials, or without an account, says where they are looked for', async () => {
+test('a store without credentials or an account reports where they are expected', async () => {
   const stores = make([])
   await assert.rejects(stores.open('azure://container'), named('clientConfiguration'))
   await assert.rejects(stores.open('azure://container?account=a'), (error: unknown) => {

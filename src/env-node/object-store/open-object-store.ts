@@ -1,6 +1,6 @@
 /**
- * Opens object stores by their URL. The clients of the services are heavy, so each is loaded only when a store
- * of its kind is opened. All stores of one endpoint share its guard: its limits, and what is known of its state.
+ * Opens object stores by URL. The cloud SDKs are large, so each is loaded only when a store of its kind is
+ * opened. All stores of one endpoint share its guard, with its limits and circuit breaker.
  */
 import { storageError } from '../../base/errors.ts'
 import type { Clock } from '../../env/clock.ts'
@@ -18,19 +18,22 @@ export type ObjectStoresOptions = {
   readonly clock: Clock
   readonly random: Random
   readonly log?: Logger
-  /** For metrics; also told what is logged. */
+  /** For metrics. It also receives the events that are logged. */
   readonly onEvent?: (event: GuardEvent) => void
   readonly settings?: Partial<GuardSettings>
-  /** As `saveBreakers` gave them, by endpoint. */
+  /** The result of `saveBreakers`, by endpoint. */
   readonly breakers?: SavedBreakers
-  /** Where URLs come from others: the only servers that they may name, since those get the credentials. Absent: any. */
+  /**
+   * The endpoints that untrusted URLs may name, since an endpoint receives the credentials. If absent, any is
+   * allowed.
+   */
   readonly endpoints?: readonly string[]
 }
 
 export type SavedBreakers = Readonly<Record<string, SavedBreaker>>
 
 export interface NodeObjectStores extends ObjectStores {
-  /** For the next run of this program: a service that failed until now is not asked at once by it. */
+  /** For the next run of the process, so that it does not immediately call a service that was failing. */
   saveBreakers(): SavedBreakers
 }
 
@@ -76,14 +79,14 @@ class Stores implements NodeObjectStores {
     const known = this.#guards.get(endpoint)
     if (known !== undefined) return known
     const { clock, random, log, onEvent, settings, breakers } = this.#options
-    const hear = (event: GuardEvent): void => {
+    const handleEvent = (event: GuardEvent): void => {
       if (log !== undefined) logEvent(log, event)
       onEvent?.(event)
     }
     const saved = breakers !== undefined && Object.hasOwn(breakers, endpoint) ? breakers[endpoint] : undefined
     const guard = new EndpointGuard(
       endpoint,
-      { clock, random, onEvent: hear },
+      { clock, random, onEvent: handleEvent },
       { ...GUARD_DEFAULTS, ...settings },
       saved ?? null,
     )
@@ -94,7 +97,7 @@ class Stores implements NodeObjectStores {
 
 function checkEndpoint({ endpoint, location }: RemotePlace, allowed: readonly string[] | undefined): void {
   if (endpoint === null || allowed === undefined) return
-  // Letter by letter: the clients of the services do not all read a URL alike.
+  // Compare the exact text, because the SDKs do not all parse URLs the same way.
   if (allowed.includes(endpoint)) return
   throw storageError('invalidConfiguration', {
     message: `${location}: this node does not send its credentials to the endpoint ${new URL(endpoint).origin}`,
@@ -102,7 +105,7 @@ function checkEndpoint({ endpoint, location }: RemotePlace, allowed: readonly st
   })
 }
 
-/** What fails together: a server, or a region or an account of a service. */
+/** The failure domain: a server, or a region or account of a service. */
 function endpointOf({ kind, endpoint, region, account }: RemotePlace): string {
   return endpoint ?? [kind, region ?? account].filter((part) => part !== null).join(':')
 }

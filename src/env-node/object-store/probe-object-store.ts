@@ -1,9 +1,9 @@
 /**
- * Finds out what a store really does, with the rights that its users need and no others: it writes, reads
- * and deletes an object of its own. Some stores accept conditions and ignore them; whoever trusted one of
- * those would have two writers that both believe to be the only one.
+ * Tests a store's real behaviour by writing, reading and deleting one object, which needs no extra
+ * permissions. Some stores accept conditions and ignore them; trusting one would let two writers each believe
+ * that it is the only one.
  *
- * The object is deleted whatever happens. What a probe that died has left is removed by a later one.
+ * The object is always deleted. A later probe removes the leftovers of one that crashed.
  */
 import { Buffer } from 'node:buffer'
 import { StorageError } from '../../base/errors.ts'
@@ -17,7 +17,7 @@ import {
 
 const LEFTOVER_MS = 60 * 60 * 1_000
 
-/** `id` has been used by no other probe: two with one name would see each other's bytes. */
+/** `id` must be unique, or two probes would read each other's bytes. */
 export async function probeObjectStore(
   store: ObjectStore,
   id: string,
@@ -26,7 +26,7 @@ export async function probeObjectStore(
   const startedMs = nowMs()
   const name = `${PROBE_PREFIX}${id}`
   const bytes = Buffer.from(`the first of probe ${id}`)
-  // When this fails, there is nothing to delete, or nobody to ask for it.
+  // If this fails, either there is nothing to delete or the store is unreachable.
   const created = await store.put(name, bytes)
   try {
     const readsBack = (await store.get(name)).equals(bytes)
@@ -40,7 +40,7 @@ export async function probeObjectStore(
   }
 }
 
-/** The present version must be taken, and once it is replaced, not again. */
+/** A write conditional on the current version must succeed once, and then fail. */
 async function compares(store: ObjectStore, name: string): Promise<boolean> {
   const version = (await store.head(name))?.version
   if (version === undefined) return false

@@ -1,4 +1,4 @@
-/** The bytes of an answer that comes as a stream; an abort ends the stream, and with it the connection. */
+/** Reads a streamed response body. An abort destroys the stream and its connection. */
 import { Buffer } from 'node:buffer'
 import { addAbortSignal, type Readable } from 'node:stream'
 import type { OnBytes } from './endpoint-guard.ts'

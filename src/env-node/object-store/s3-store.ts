@@ -1,12 +1,14 @@
 /**
- * S3 and servers that speak like it (Ceph, MinIO and others), through the client of AWS.
+ * The driver for S3 and compatible servers (Ceph, MinIO and others), using the AWS SDK.
  *
- * What is different from its defaults, and why:
- * - It repeats nothing: `endpoint-guard.ts` does.
- * - No checksums of its own: older servers refuse them. Content-MD5, which all know, protects what is sent.
- * - With an endpoint of its own, buckets are part of the path: names like `bucket.host` rarely resolve there.
- * - Versions are ETags without quotes: Ceph compares them only so, and AWS takes both.
- * - A `put` is not told the time; the answer's `Date` is of the same clock, in whole seconds.
+ * It differs from the SDK's defaults as follows:
+ * - It does not retry; `endpoint-guard.ts` does.
+ * - The SDK's checksums are off, because older servers reject them. Content-MD5, which all support, protects
+ *   uploads.
+ * - With a custom endpoint it uses path-style URLs, because names like `bucket.host` rarely resolve there.
+ * - Versions are unquoted ETags: Ceph requires that, and AWS accepts both forms.
+ * - A `put` response has no modification time, so its `Date` header is used: the same clock, in whole
+ *   seconds.
  */
 import { Buffer } from 'node:buffer'
 import type { Readable } from 'node:stream'
@@ -39,8 +41,8 @@ import {
 import type { RemotePlace } from './object-url.ts'
 import { readBody } from './read-body.ts'
 
-/** Signatures need one, also where the server has none. */
-const REGION_OF_OTHERS = 'us-east-1'
+/** Request signing needs a region, even if the server has none. */
+const CUSTOM_ENDPOINT_REGION = 'us-east-1'
 const CONNECT_MS_MAX = 5_000
 
 export function createS3Driver(place: RemotePlace): ObjectDriver {
@@ -199,7 +201,7 @@ class S3Upload implements PartUpload {
       MultipartUpload: { Parts: inOrder(this.#parts).map(([PartNumber, ETag]) => ({ PartNumber, ETag })) },
     })
     await this.#client.send(command, { abortSignal })
-    // Ceph leaves the ETag out of that answer.
+    // Ceph omits the ETag from that response.
     const { Bucket, Key } = this.#place
     const found = await this.#client.send(new HeadObjectCommand({ Bucket, Key }), { abortSignal })
     return describeTagged(Key, found.ContentLength, found.ETag, found.LastModified)
@@ -211,7 +213,7 @@ class S3Upload implements PartUpload {
 }
 
 function configure({ endpoint, region }: RemotePlace): S3ClientConfig {
-  const ownRegion = region ?? (endpoint === null ? null : REGION_OF_OTHERS)
+  const ownRegion = region ?? (endpoint === null ? null : CUSTOM_ENDPOINT_REGION)
   return {
     maxAttempts: 1,
     requestChecksumCalculation: 'WHEN_REQUIRED',
@@ -222,7 +224,10 @@ function configure({ endpoint, region }: RemotePlace): S3ClientConfig {
   }
 }
 
-/** The signature covers Content-MD5, and so the body; hashing each part once more would hold up everybody else. */
+/**
+ * The signature already covers the body through Content-MD5. Hashing each part again would block the event
+ * loop.
+ */
 function leaveBodiesUnsigned(client: S3Client): void {
   client.middlewareStack.add(
     (next) => (request) => {
@@ -234,7 +239,7 @@ function leaveBodiesUnsigned(client: S3Client): void {
   )
 }
 
-/** When the server answered, by its own clock. */
+/** The time of each response, by the server's clock. */
 type AnswerDates = WeakMap<object, Date>
 
 function keepDates(client: S3Client): AnswerDates {

@@ -1,15 +1,18 @@
 /**
- * Which error of the catalogue stands for what a service says: one table for code, tests and
- * docs/reference/errors.md, like that of the errnos (`src/base/errno.ts`).
+ * Maps the errors of cloud services to catalogue errors. Code, tests and docs/reference/errors.md all use
+ * this table, like the errno table (`src/base/errno.ts`).
  *
- * A service's own word decides, then the status of gRPC or HTTP. What is in none of them is an
- * `internalError`: not retried, because nobody has thought about what it left behind.
+ * The service's own error code takes precedence over the gRPC or HTTP status. An unlisted error is an
+ * `internalError` and is not retried, because its side effects are unknown.
  */
 import type { ErrorName } from '../../base/error-catalogue.ts'
 
-/** S3 and what speaks like it, Azure, Google, and the clients' words for what happened before an answer. */
+/**
+ * Error codes of S3 and compatible servers, Azure and Google, and the SDKs' codes for failures before a
+ * response.
+ */
 export const SERVICE_ERRORS = {
-  // There is none, or there is one already.
+  // Missing objects and failed conditions.
   NoSuchKey: 'objectMissing',
   NotFound: 'objectMissing',
   BlobNotFound: 'objectMissing',
@@ -23,7 +26,7 @@ export const SERVICE_ERRORS = {
   conditionNotMet: 'objectChanged',
   InvalidRange: 'valueOutOfRange',
   requestedRangeNotSatisfiable: 'valueOutOfRange',
-  // Who are you?
+  // Authentication.
   InvalidAccessKeyId: 'authenticationFailed',
   SignatureDoesNotMatch: 'authenticationFailed',
   ExpiredToken: 'authenticationFailed',
@@ -35,18 +38,18 @@ export const SERVICE_ERRORS = {
   NoAuthenticationInformation: 'authenticationFailed',
   authError: 'authenticationFailed',
   CredentialsProviderError: 'clientConfiguration',
-  // You may not.
+  // Authorization.
   AccessDenied: 'serviceAccessDenied',
   AccountIsDisabled: 'serviceAccessDenied',
   AuthorizationFailure: 'serviceAccessDenied',
   AuthorizationPermissionMismatch: 'serviceAccessDenied',
   InsufficientAccountPermissions: 'serviceAccessDenied',
   forbidden: 'serviceAccessDenied',
-  // Not here.
+  // Wrong region or bucket.
   AuthorizationHeaderMalformed: 'clientConfiguration',
   InvalidBucketName: 'clientConfiguration',
   PermanentRedirect: 'clientConfiguration',
-  // Not so fast: nothing was done.
+  // Throttling: the request was not executed.
   SlowDown: 'serviceBusy',
   ServerBusy: 'serviceBusy',
   Throttling: 'serviceBusy',
@@ -55,17 +58,17 @@ export const SERVICE_ERRORS = {
   TooManyRequests: 'serviceBusy',
   rateLimitExceeded: 'serviceBusy',
   userRateLimitExceeded: 'serviceBusy',
-  // Two writers at the same instant: the next attempt is told who was first.
+  // Concurrent writers. The retry learns which one won.
   ConditionalRequestConflict: 'serviceBusy',
   OperationAborted: 'serviceBusy',
-  // Its own fault.
+  // Server errors.
   InternalError: 'serviceFailed',
   InternalFailure: 'serviceFailed',
   ServiceUnavailable: 'serviceFailed',
   OperationTimedOut: 'serviceFailed',
   backendError: 'serviceFailed',
   internalError: 'serviceFailed',
-  // On the way.
+  // Network errors.
   RequestTimeout: 'networkTimeout',
   TimeoutError: 'networkTimeout',
   REQUEST_SEND_ERROR: 'connectionLost',
@@ -106,7 +109,7 @@ export const HTTP_CLASS_ERRORS: Readonly<Record<number, ErrorName>> = {
   5: 'serviceFailed',
 }
 
-/** By number, as gRPC clients report them; 0 is no error and 2, UNKNOWN, says nothing. */
+/** By gRPC status code. 0 is success, and 2 (UNKNOWN) carries no information. */
 export const GRPC_ERRORS = {
   1: 'cancelled',
   3: 'requestRefused',

@@ -10,8 +10,8 @@ function make(message: string, fields: object): Error {
   return Object.assign(new Error(message), fields)
 }
 
-describe('errors of services', () => {
-  // As their clients throw them, and what an operator must be told.
+describe('service errors', () => {
+  // Each error as its SDK throws it, and the catalogue name and type that it must map to.
   const CASES: readonly (readonly [string, Error, string, string])[] = [
     [
       'S3 throttles',
@@ -20,7 +20,7 @@ describe('errors of services', () => {
       'resourceExhausted',
     ],
     [
-      'S3, without a word',
+      'S3, no error code',
       make('UnknownError', { name: '503', $metadata: { httpStatusCode: 503 } }),
       'serviceFailed',
       'temporary',
@@ -99,7 +99,7 @@ describe('errors of services', () => {
       'connectionLost',
       'network',
     ],
-    ['a mistake of ours', new TypeError('x is undefined'), 'internalError', 'permanent'],
+    ['a programming error', new TypeError('x is undefined'), 'internalError', 'permanent'],
   ]
   for (const [title, thrown, name, type] of CASES) {
     test(`${title}: ${name}`, () => {
@@ -114,12 +114,12 @@ describe('errors of services', () => {
     assert.deepEqual(Object.keys(GRPC_NAMES), Object.keys(GRPC_ERRORS))
   })
 
-  test('an error that is understood already stays as it is', () => {
+  test('a StorageError is returned unchanged', () => {
     const error = storageError('objectExists')
     assert.equal(fromService(error, {}), error)
   })
 
-  test("signed headers of the client's error go nowhere", () => {
+  test('signed request headers in an SDK error are not retained', () => {
     const request = { headers: { authorization: 'AWS4-HMAC-SHA256 hunter2' } }
     const error = fromService(
       make('Access Denied', { name: 'AccessDenied', request, $response: request }),

@@ -1,9 +1,9 @@
 /**
- * Turns whatever the client of a service throws into a `StorageError`, by its shape: S3's errors are named,
- * Azure's have a `code`, Google's a `reason`, gRPC's a number and `details`.
+ * Converts any SDK error to a `StorageError` by its shape: S3 errors have a name, Azure's a `code`, Google's
+ * a `reason`, and gRPC's a number and `details`.
  *
- * The client's error is not kept as the cause: it drags the request along, and with it signed headers.
- * What is worth knowing of it is in the message and the context.
+ * The SDK error is not kept as the cause, because it references the request and its signed headers. Its
+ * useful fields are copied into the message and context.
  */
 import type { ErrorName } from '../../base/error-catalogue.ts'
 import { CAUSE_DEPTH_MAX, StorageError, storageError, toStorageError } from '../../base/errors.ts'
@@ -22,10 +22,10 @@ type Shape = {
 }
 type Recognised = { readonly name: ErrorName; readonly word: string; readonly error: Error }
 
-/** What the client of S3 makes of an answer without a text. */
-const SAYS_NOTHING: ReadonlySet<string> = new Set(['', 'UnknownError'])
+/** The messages that the S3 SDK uses for a response without error text. */
+const EMPTY_MESSAGES: ReadonlySet<string> = new Set(['', 'UnknownError'])
 
-/** Where the catalogue's hint is about something else than a service. */
+/** Overrides catalogue hints that are not written for an external service. */
 const HINTS: Partial<Record<ErrorName, string>> = {
   authenticationFailed:
     'Check the credentials in the environment or the configuration of the service, whether they have expired, and the clock of this machine.',
@@ -33,7 +33,7 @@ const HINTS: Partial<Record<ErrorName, string>> = {
     'Check the region and endpoint in the URL, and that there are credentials where the tools of the service look for them.',
 }
 
-/** `context` says what was done to which object. */
+/** `context` names the operation and the object. */
 export function fromService(thrown: unknown, context: Readonly<Record<string, unknown>>): StorageError {
   if (thrown instanceof StorageError) return thrown
   const recognised = recognise(thrown)
@@ -45,7 +45,7 @@ export function fromService(thrown: unknown, context: Readonly<Record<string, un
   const { requestId, $metadata } = error as Shape
   const hint = HINTS[name]
   return storageError(name, {
-    message: [context['store'], word, SAYS_NOTHING.has(error.message) ? undefined : error.message]
+    message: [context['store'], word, EMPTY_MESSAGES.has(error.message) ? undefined : error.message]
       .filter((part) => typeof part === 'string')
       .join(': '),
     context: { ...context, requestId: requestId ?? $metadata?.requestId },
@@ -79,7 +79,7 @@ function reasonIn(errors: unknown): unknown {
   return typeof first === 'object' && first !== null && 'reason' in first ? first.reason : undefined
 }
 
-/** Its numbers look like nobody else's, but only together with `details`. */
+/** A numeric code identifies a gRPC error only together with `details`. */
 function recogniseGrpc(error: Error): Recognised | null {
   const { code, details } = error as Shape
   if (typeof code !== 'number' || typeof details !== 'string' || !Object.hasOwn(GRPC_ERRORS, code))

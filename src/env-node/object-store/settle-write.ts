@@ -1,22 +1,22 @@
 /**
- * Finds out what became of a write whose answer was lost.
+ * Determines the outcome of a write whose response was lost.
  *
- * Such a write is repeated, and then perhaps refused because of itself: the name exists, since the first attempt
- * had made it. So each write leaves a mark on its object: an id, and what it took the place of. After such a
- * refusal the object is looked at.
- * - It bears our id: the write has succeeded.
- * - It took the place of the same as ours would have: ours was never there, and is refused.
- * - Anything else: ours may have been there for a moment, and nobody can say.
+ * The retry of such a write may be rejected because of the write itself: the name exists, since the first
+ * attempt created it. So each write stores a mark on its object, with a unique ID and the version that it
+ * replaced. After a rejection, the stored mark decides:
+ * - It has this write's ID: the write succeeded.
+ * - It replaced the same version that this write would have: this write never took effect, and is rejected.
+ * - Otherwise this write may have taken effect briefly, and the outcome is unknown.
  *
- * One thing escapes it: a creation that took effect, was deleted by somebody and made again by somebody else, all
- * between two attempts. It counts as refused, which is what is there.
+ * One case is missed: a creation that took effect and was then deleted and recreated by other writers, all
+ * between two attempts. It is reported as rejected, which matches the stored state.
  */
 import { randomUUID } from 'node:crypto'
 import { type StorageError, storageError } from '../../base/errors.ts'
 import type { ObjectInfo, PutCondition } from '../../env/object-store.ts'
 import type { StoredObject } from './object-driver.ts'
 
-/** After these, an attempt may have been carried out all the same. */
+/** After these errors, the attempt may still have taken effect. */
 const DOUBTFUL: ReadonlySet<string> = new Set([
   'connectionLost',
   'connectionFailed',
@@ -37,21 +37,21 @@ function predecessorOf(condition: PutCondition | null): string {
 
 export type WriteSteps = {
   readonly mark: string
-  /** Both throw nothing but `StorageError`s. */
+  /** `write` and `look` throw only `StorageError`s. */
   readonly write: (signal: AbortSignal) => Promise<ObjectInfo>
   readonly look: (signal: AbortSignal) => Promise<StoredObject | null>
 }
 
 export class WriteSettlement {
   readonly #steps: WriteSteps
-  /** Attempts that may have been carried out, the present one included. */
+  /** The number of attempts that may have taken effect, including the current one. */
   #doubts = 0
 
   constructor(steps: WriteSteps) {
     this.#steps = steps
   }
 
-  /** Whether a write that is given up now may have happened. */
+  /** Whether the write may have taken effect if it is abandoned now. */
   get isDoubtful(): boolean {
     return this.#doubts > 0
   }
@@ -64,7 +64,7 @@ export class WriteSettlement {
       const error = thrown as StorageError
       if (signal.aborted || DOUBTFUL.has(error.name)) throw error
       this.#doubts--
-      // Refused at once, or not refused but put off: nothing to find out.
+      // Nothing to determine if no earlier attempt is in doubt, or if the write will be retried.
       if (this.#doubts === 0 || error.retryable) throw error
       const present = await this.#steps.look(signal)
       if (present?.mark === this.#steps.mark) return present.info

@@ -1,12 +1,12 @@
-/** Signals and pauses on env's clock, so that a simulated one can drive them. */
+/** Timeouts and pauses on env's clock, so that a simulated clock can drive them. */
 import type { Clock } from '../../env/clock.ts'
 
 export interface TimeLimit {
-  /** Aborted when the time is over or when the parent is, with its reason. */
+  /** Aborted when the time expires, or with the parent's reason when the parent is aborted. */
   readonly signal: AbortSignal
-  /** For work that is seen to go on. */
+  /** Extends the limit for work that is making progress. */
   extend(byMs: number): void
-  /** Once nobody needs it: ends the timer. */
+  /** Cancels the timer. Call it when the limit is no longer needed. */
   end(): void
 }
 
@@ -18,7 +18,7 @@ export function startTimeLimit(
 ): TimeLimit {
   const controller = new AbortController()
   let endMs = clock.monotonicMs() + Math.max(0, limitMs)
-  // One timer, however often the end moves: it looks again when it fires.
+  // Use one timer however often the limit is extended, and recheck the time when it fires.
   const onTimer = (): void => {
     const leftMs = endMs - clock.monotonicMs()
     if (leftMs > 0) timer = clock.setTimer(leftMs, onTimer)
@@ -40,7 +40,7 @@ export function startTimeLimit(
   }
 }
 
-/** Rejects at once with the signal's reason when it is aborted; no timer stays behind. */
+/** Rejects with the signal's reason, and cancels the timer, as soon as the signal is aborted. */
 export function pause(clock: Clock, pauseMs: number, signal: AbortSignal): Promise<void> {
   if (signal.aborted) return Promise.reject(signal.reason as Error)
   return new Promise((resolve, reject) => {

@@ -1,6 +1,6 @@
 /**
- * Waiting that an abort ends at once, whatever is waited for. What was begun goes on unheard: whoever
- * aborts must have another way to end it, or be able to leave it alone.
+ * Waits that end immediately on an abort. The underlying work keeps running unobserved, so the caller must
+ * either stop it by other means or be able to ignore it.
  */
 
 /** Rejects with the signal's reason as soon as it is aborted. */
@@ -17,12 +17,12 @@ export async function orAborted<Result>(promise: Promise<Result>, signal: AbortS
   }
 }
 
-/** The same pieces; a source that stalls can be left too. */
-export async function* untilAborted<Piece>(
-  pieces: AsyncIterable<Piece>,
+/** Yields the same items, but ends on an abort even if the source is stalled. */
+export async function* untilAborted<Item>(
+  items: AsyncIterable<Item>,
   signal: AbortSignal,
-): AsyncGenerator<Piece> {
-  const iterator = pieces[Symbol.asyncIterator]()
+): AsyncGenerator<Item> {
+  const iterator = items[Symbol.asyncIterator]()
   let isDone = false
   try {
     for (;;) {
@@ -32,7 +32,7 @@ export async function* untilAborted<Piece>(
       yield next.value
     }
   } finally {
-    // Not awaited: a generator that stalls would not answer. Its own failure has nobody left to hear it.
+    // Not awaited, because a stalled generator would never respond. No caller is left to receive its error.
     if (!isDone) iterator.return?.()?.catch(ignore)
   }
 }

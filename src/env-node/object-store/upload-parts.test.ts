@@ -8,15 +8,15 @@ import { uploadParts } from './upload-parts.ts'
 const MEBIBYTE = 1024 * 1024
 const INFO: ObjectInfo = { name: 'a', sizeBytes: 0, version: '1', modifiedMs: 0 }
 
-/** What was asked of the service, in order. */
+/** Runs an upload and returns the service calls in order. */
 async function upload(
-  pieces: number,
+  mebibytes: number,
   putPart: (number: number, bytes: Buffer) => Promise<void>,
   leavesParts = false,
 ): Promise<{ readonly calls: readonly string[]; readonly error: unknown }> {
   const calls: string[] = []
   async function* source(): AsyncGenerator<Uint8Array> {
-    for (let at = 0; at < pieces; at++) {
+    for (let at = 0; at < mebibytes; at++) {
       yield Buffer.alloc(MEBIBYTE, at)
       await sleep(1)
     }
@@ -39,7 +39,7 @@ async function upload(
   }
 }
 
-test('what fits into one part is one write; more is cut without a rest that is empty', async () => {
+test('data that fits in one part is a single write, and larger data is split without an empty last part', async () => {
   const sent = new Map<number, number>()
   const putPart = async (number: number, bytes: Buffer): Promise<void> =>
     void sent.set(number, bytes.length / MEBIBYTE)
@@ -63,7 +63,7 @@ test('what fits into one part is one write; more is cut without a rest that is e
   )
 })
 
-test('a part that failed while others went on, and while the source was slow, is never forgotten', async () => {
+test('a failed part fails the upload, even while other parts succeed and the source is slow', async () => {
   for (const bad of [1, 2, 3]) {
     const { calls, error } = await upload(20, async (number) => {
       if (number === bad) throw new Error(`part ${bad}`)
@@ -72,13 +72,13 @@ test('a part that failed while others went on, and while the source was slow, is
   }
 })
 
-test('never more than a few parts are under way', async () => {
-  let underWay = 0
+test('the number of parts in flight is limited', async () => {
+  let inFlight = 0
   let most = 0
   await upload(100, async () => {
-    most = Math.max(most, ++underWay)
+    most = Math.max(most, ++inFlight)
     await sleep(30)
-    underWay--
+    inFlight--
   })
   assert(most >= 2 && most <= 4, `${most} at once`)
 })

@@ -1,8 +1,9 @@
 /**
- * Cuts a stream into parts and sends several at once. What fits into one part is one ordinary write.
+ * Splits a stream into parts and uploads several at once. Data that fits in one part is one ordinary write.
  *
- * Parts grow after the first thousand, since services count them: S3 takes 10,000. Memory stays below
- * `PARTS_AT_ONCE` + 2 parts. When anything fails, what was sent is removed and the first error comes out.
+ * Parts grow after the first thousand, because services limit their number (10,000 on S3). Memory use stays
+ * below `PARTS_AT_ONCE` + 2 parts. On any failure, the uploaded parts are removed and the first error is
+ * thrown.
  */
 import { Buffer } from 'node:buffer'
 import type { ObjectInfo } from '../../env/object-store.ts'
@@ -22,17 +23,18 @@ export type UploadSteps<Upload> = {
 }
 
 export async function uploadParts<Upload extends { readonly leavesParts: boolean }>(
-  pieces: AsyncIterable<Uint8Array>,
+  chunks: AsyncIterable<Uint8Array>,
   signal: AbortSignal,
   steps: UploadSteps<Upload>,
 ): Promise<ObjectInfo> {
-  const parts = cutParts(untilAborted(pieces, signal))
+  const parts = splitIntoParts(untilAborted(chunks, signal))
   const first = await parts.next()
   if (first.done === true) return steps.putWhole(Buffer.alloc(0))
   if (first.value.isLast) return steps.putWhole(first.value.bytes)
   const upload = await steps.begin()
   const sender = new PartSender((number, bytes) => steps.putPart(upload, number, bytes))
-  // What can't be removed now costs space until a rule of the bucket removes it; whether there is an object matters more.
+  // Ignore a failed cleanup: the parts only cost space until a bucket rule removes them, and the outcome of
+  // the upload matters more.
   const cleanUp = (): Promise<void> => steps.abandon(upload).catch(ignore)
   try {
     await sender.send(first.value.bytes)
@@ -48,10 +50,10 @@ export async function uploadParts<Upload extends { readonly leavesParts: boolean
   }
 }
 
-/** Sends a few parts at once. The first failure is kept, and comes out of whatever is called next. */
+/** Uploads a few parts at once. The first failure is thrown by the next `send` or `allSent`. */
 class PartSender {
   readonly #putPart: (number: number, bytes: Buffer) => Promise<void>
-  readonly #underWay = new Set<Promise<void>>()
+  readonly #inFlight = new Set<Promise<void>>()
   #count = 0
   #failure: { readonly error: unknown } | null = null
 
@@ -59,13 +61,13 @@ class PartSender {
     this.#putPart = putPart
   }
 
-  /** Returns when there is room for another. */
+  /** Resolves when another part can be sent. */
   async send(bytes: Buffer): Promise<void> {
     this.#throwFailure()
     const sending = this.#put(++this.#count, bytes)
-    this.#underWay.add(sending)
-    void sending.then(() => this.#underWay.delete(sending))
-    if (this.#underWay.size >= PARTS_AT_ONCE) await Promise.race(this.#underWay)
+    this.#inFlight.add(sending)
+    void sending.then(() => this.#inFlight.delete(sending))
+    if (this.#inFlight.size >= PARTS_AT_ONCE) await Promise.race(this.#inFlight)
   }
 
   async allSent(): Promise<void> {
@@ -74,7 +76,7 @@ class PartSender {
   }
 
   async settled(): Promise<void> {
-    await Promise.all(this.#underWay)
+    await Promise.all(this.#inFlight)
   }
 
   async #put(number: number, bytes: Buffer): Promise<void> {
@@ -92,21 +94,21 @@ class PartSender {
 
 type Part = { readonly bytes: Buffer; readonly isLast: boolean }
 
-/** Full parts and then a rest, which is not empty unless there was nothing at all. */
-async function* cutParts(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Part, void> {
+/** Yields full parts and then the remainder, which is empty only if the input is. */
+async function* splitIntoParts(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Part, void> {
   let part = Buffer.allocUnsafe(PART_BYTES)
   let filled = 0
   let count = 0
-  for await (const piece of pieces) {
-    for (let at = 0; at < piece.length; ) {
-      // Only now is it known that this one is not the last.
+  for await (const chunk of chunks) {
+    for (let at = 0; at < chunk.length; ) {
+      // Yield a full part only when more data follows, which shows that it is not the last.
       if (filled === part.length) {
         yield { bytes: part, isLast: false }
         part = Buffer.allocUnsafe(++count < EARLY_PARTS ? PART_BYTES : LATE_PART_BYTES)
         filled = 0
       }
-      const length = Math.min(piece.length - at, part.length - filled)
-      part.set(piece.subarray(at, at + length), filled)
+      const length = Math.min(chunk.length - at, part.length - filled)
+      part.set(chunk.subarray(at, at + length), filled)
       filled += length
       at += length
     }
