@@ -133,7 +133,7 @@ function checkEnd(catalog: Catalog, live: readonly ReplicaId[], what: string): v
   }
 }
 
-test('balancing ends even, spread over the zones and fully replicated, also after a node dies', () => {
+test('balancing ends with even load, zone spread and full replication, also after a node dies', () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
     const random = createSimRandom(seed)
     const grown = converge(draw(random, ['a', 'b', 'c', 'd'].slice(0, seed % 5)), {}, `seed ${seed}`)
@@ -153,7 +153,7 @@ test('growth takes the fewest moves', () => {
   assert.equal(nextReplicaMove(converge(grow(4, Array(5).fill({})), {}, 'growth')) - 1, 4)
 })
 
-test('nothing moves while a move could do harm or is not wanted', () => {
+test('no replica moves while a move would be unsafe or is disabled', () => {
   const catalog = grow(4, Array(6).fill({}))
   const plan = (view: ClusterView, policy = FULL): string =>
     JSON.stringify(planReplicaMove(catalog, view, policy))

@@ -37,7 +37,7 @@ export type ClusterView = {
   readonly nodes: ReadonlyMap<ReplicaId, NodeView>
   /** Without the groups whose leader is unknown. */
   readonly groups: ReadonlyMap<GroupId, GroupView>
-  /** No node has come or gone and no move has run for the balance interval. */
+  /** No node has joined or left, and no move has run, for the balance interval. */
   readonly isQuiet: boolean
 }
 

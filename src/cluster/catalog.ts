@@ -1,6 +1,6 @@
 /**
- * The catalog: which nodes form the cluster and which slots each group owns. The state of the
- * control group, small enough to be one record.
+ * The catalog: which nodes form the cluster and which slots each group owns. It is the state of the control
+ * group, and is small enough to be one record.
  */
 import type { ByteString } from '../base/bytes.ts'
 import { bytesToUtf8, utf8ToBytes } from '../base/bytes.ts'
@@ -18,15 +18,15 @@ import { rememberLast } from '../base/remember-last.ts'
 
 export type Endpoint = { readonly host: string; readonly port: number }
 
-/** How a node wants to be known. */
+/** The details that a node advertises about itself. */
 export type NodeFacts = {
   readonly nodeId: NodeId
-  /** Drawn once per data directory: the same node asking again gets the same replica id. */
+  /** Generated once per data directory, so that a repeated join gets the same replica ID. */
   readonly joinToken: string
   readonly peer: Endpoint
   readonly redis: Endpoint
   readonly http: Endpoint | null
-  /** Where eRaft's clients reach it; absent: nowhere. */
+  /** The address for eRaft clients; absent if the node has no such listener. */
   readonly eraft?: Endpoint
   readonly processId: number
   /** The failure domain. Nodes without one count as one zone. */
@@ -43,21 +43,21 @@ export function isZone(text: string): boolean {
 
 export type NodeRecord = NodeFacts & {
   readonly replicaId: ReplicaId
-  /** Not null: it is being removed, and these groups may still count on it. */
+  /** Non-null while the node is being removed: the groups that may still depend on it. */
   readonly leaving: readonly GroupId[] | null
 }
 
 export type GroupRecord = {
   readonly group: GroupId
-  /** Ranges with both ends included, ascending. */
+  /** Inclusive slot ranges, ascending. */
   readonly slots: readonly (readonly [number, number])[]
-  /** The nodes that have a part in it, ascending: replicas.ts. */
+  /** The nodes that hold its replicas, ascending (replicas.ts). */
   readonly replicas: readonly ReplicaId[]
-  /** Not null: it has no slots yet. */
+  /** Non-null while the group is being bootstrapped and has no slots. */
   readonly founding: Founding | null
-  /** It gives its slots away, and then it is no more. */
+  /** The group is being removed: it hands over its slots and is then deleted. */
   readonly isLeaving: boolean
-  /** Names the request that added it, so that a repeat adds no other; 0: it was there from the beginning. */
+  /** The ID of the request that added it, which makes a retry idempotent; 0 for the initial groups. */
   readonly request: number
   /** Nodes whose replica is moving away (replica-moves.ts); absent if there are none. */
   readonly retiring?: readonly Retiring[]
@@ -71,18 +71,21 @@ export type Retiring = {
   readonly isRemoved: boolean
 }
 
-/** Only `by` may make the group; once that is done others may belong to it, and when all do it can take slots. */
+/**
+ * Only the node `by` may create the group. Once it has (`isMade`), other replicas may join, and when all
+ * have, the group can take slots.
+ */
 export type Founding = { readonly by: ReplicaId; readonly isMade: boolean }
 
-/** Slots on their way from one group to another: docs/internals/formats/moving-slots.md. */
+/** A slot range that is moving between groups (docs/internals/formats/moving-slots.md). */
 export type SlotMove = {
-  /** Counts up by one, and is never used again. */
+  /** Sequential, and never reused. */
   readonly number: number
   readonly first: number
   readonly last: number
   readonly from: GroupId
   readonly to: GroupId
-  /** The slots stay where they are, unless they have gone already. */
+  /** The slots stay with their old group, unless they have already been handed over. */
   readonly isCancelled: boolean
 }
 
@@ -92,16 +95,18 @@ export type Catalog = {
   readonly nextReplicaId: number
   /** Ascending by replica id. */
   readonly nodes: readonly NodeRecord[]
-  /** For keys, ascending. */
+  /** The data groups, ascending. */
   readonly groups: readonly GroupRecord[]
-  /** The number of the next one; none is used twice. */
+  /** The next group number. Numbers are never reused. */
   readonly nextGroup: number
-  /** The number of this assignment of slots to groups: the first is 1, the next has the next. */
+  /** The sequence number of the current slot assignment, starting at 1. */
   readonly configuration: number
   /** Ascending by number. */
   readonly moves: readonly SlotMove[]
   readonly nextMove: number
-  /** Join tokens of data directories that were replaced, oldest first: a late request of theirs must not come back. */
+  /**
+   * Join tokens of replaced data directories, oldest first, so that their delayed join requests are rejected.
+   */
   readonly displacedTokens: readonly string[]
   /** The number of the next replica move; absent before the first. */
   readonly nextReplicaMove?: number
@@ -110,26 +115,26 @@ export type Catalog = {
   readonly isBalancingPaused?: true
 }
 
-/** A command's effect on the catalog, or why it has none. */
+/** A command's effect on the catalog, or why it was rejected. */
 export type Decision = { readonly catalog: Catalog } | { readonly refusal: string }
 
 const FORMAT_VERSION = FORMAT_VERSIONS.clusterCatalog
-/** Every command reads one, and whoever watches the catalog reads it again, some changes later. */
+/** Every command decodes a catalog, and watchers decode the same one again a few changes later. */
 const CATALOGS_REMEMBERED = 8
-/** Of catalogs that were written before nodes and groups could be removed. */
+/** Defaults for catalogs written before nodes and groups could be removed. */
 const STAYING_NODE = { leaving: null }
 export const STAYING_GROUP = { founding: null, isLeaving: false, request: 0 }
-/** Of catalogs that were written before slots could move. */
+/** Defaults for catalogs written before slots could move. */
 const FIRST_PLACEMENT = { configuration: 1, moves: [], nextMove: 1 }
 
-/** Older catalogs have no more than this. */
+/** Older catalogs have only the required fields. */
 type StoredGroup = Pick<GroupRecord, 'group' | 'slots'> & Partial<GroupRecord>
 
 export function encodeCatalog(catalog: Catalog): ByteString {
   return utf8ToBytes(JSON.stringify({ version: FORMAT_VERSION, ...catalog }))
 }
 
-/** Throws for bytes that `encodeCatalog` did not write: they passed a checksum, so a program is wrong. */
+/** Throws for bytes that `encodeCatalog` did not write. They passed a checksum, so that indicates a bug. */
 export const decodeCatalog = rememberLast(CATALOGS_REMEMBERED, parseCatalog)
 
 function parseCatalog(bytes: ByteString): Catalog {
@@ -142,7 +147,7 @@ function parseCatalog(bytes: ByteString): Catalog {
   }
   for (const { group } of catalog.groups) makeGroupId(group)
   const nodes = catalog.nodes.map((node) => ({ ...STAYING_NODE, ...node }))
-  // Of catalogs that were written when all groups were on the same nodes.
+  // The default for catalogs written when all groups were on the same nodes.
   const staying = nodes.filter(({ leaving }) => leaving === null).slice(0, catalog.replicationFactor)
   const replicas = staying.map(({ replicaId }) => replicaId)
   const groups = catalog.groups.map((group: StoredGroup) => ({
@@ -154,10 +159,10 @@ function parseCatalog(bytes: ByteString): Catalog {
   return { ...FIRST_PLACEMENT, ...next, ...catalog, nodes, groups }
 }
 
-/** Asked for each command, and a catalog is never modified. */
+/** Cached because every command looks up a slot, and a catalog is immutable. */
 const slotTables = new WeakMap<Catalog, Uint32Array>()
 
-/** The group that owns the slot; null while nobody does. */
+/** The group that owns the slot, or null if none does. */
 export function groupOfSlot(catalog: Catalog, slot: number): GroupId | null {
   return (slotOwners(catalog)[slot] || null) as GroupId | null
 }
@@ -167,7 +172,7 @@ export function moveOfSlot({ moves }: Catalog, slot: number): SlotMove | undefin
   return moves.find(({ first, last }) => first <= slot && slot <= last)
 }
 
-/** The owner of each slot. 0: nobody; the control group has none. */
+/** The owner of each slot. 0 means no owner, since the control group has no slots. */
 function slotOwners(catalog: Catalog): Uint32Array {
   let table = slotTables.get(catalog)
   if (table === undefined) {
@@ -179,7 +184,7 @@ function slotOwners(catalog: Catalog): Uint32Array {
   return table
 }
 
-/** Each gets as many as any other, give or take one, side by side. */
+/** Gives each group one contiguous slot range. Their sizes differ by at most one. */
 export function shareSlots(
   groups: readonly GroupId[],
   replicas: readonly ReplicaId[],
@@ -193,7 +198,7 @@ export function shareSlots(
   }))
 }
 
-/** Another assignment of the slots, or one among other groups: the next configuration. */
+/** Replaces the groups or their slots, and increments the configuration number. */
 export function withGroups(catalog: Catalog, groups: readonly GroupRecord[]): Catalog {
   return { ...catalog, groups, configuration: catalog.configuration + 1 }
 }
@@ -206,7 +211,10 @@ export function soleGroup({ groups }: Catalog): GroupId | null {
   return only !== undefined && isWhole ? only.group : null
 }
 
-/** What a restored cluster begins with: the same groups and slots, and one node, which says where it is when it starts. */
+/**
+ * The initial catalog of a restored cluster: the same groups and slots on a single node, which announces its
+ * addresses when it starts.
+ */
 export function refoundCatalog(catalog: Catalog, clusterId: string, founder: NodeRecord): Catalog {
   const plain = withoutReplicaMoves(catalog)
   return {
@@ -215,7 +223,7 @@ export function refoundCatalog(catalog: Catalog, clusterId: string, founder: Nod
     nextReplicaId: founder.replicaId + 1,
     nodes: [founder],
     displacedTokens: [],
-    // The others had no slots yet, and are not in the backup.
+    // Groups that were still being bootstrapped had no slots, and are not in the backup.
     groups: plain.groups
       .filter(({ founding }) => founding === null)
       .map((group) => ({ ...group, replicas: [founder.replicaId] })),
@@ -227,7 +235,10 @@ export function withoutReplicaMoves({ controlVoters: _voters, ...catalog }: Cata
   return { ...catalog, groups: catalog.groups.map(({ retiring: _retiring, ...group }) => group) }
 }
 
-/** Whether the replica had joined by the time of this catalog. Numbers are never given twice: if it is not named, it was removed. */
+/**
+ * Whether the replica had joined as of this catalog. IDs are never reused, so one that joined and is not
+ * listed was removed.
+ */
 export function hasJoined({ nextReplicaId }: Catalog, replica: ReplicaId): boolean {
   return replica < nextReplicaId
 }

@@ -34,7 +34,7 @@ function facts(name: string, port: number, token: string = `token-of-${name}`): 
   }
 }
 
-function founded(): Host {
+function bootstrapped(): Host {
   const host = new Host()
   assert.equal(
     host.run({ kind: 'bootstrap', clusterId: 'c', node: facts('n1', 1), groups: [makeGroupId(1)] }).kind,
@@ -43,15 +43,15 @@ function founded(): Host {
   return host
 }
 
-test('a cold catalog is asked for before anything is decided', () => {
+test('an uncached catalog is fetched before any decision', () => {
   const { machine } = new Host()
   const cold: MachineView = { get: () => undefined, range: () => undefined }
   assert.equal(machine.execute(cold, { kind: 'read' }, CONTEXT).kind, 'need')
   assert.equal(machine.query(cold, { kind: 'read' }, { ...CONTEXT, clockMs: 1 }).kind, 'need')
 })
 
-test('the founder is replica 1 and group 1 owns every slot; a cluster is founded once', () => {
-  const host = founded()
+test('the bootstrap node is replica 1, group 1 owns every slot, and a second bootstrap is rejected', () => {
+  const host = bootstrapped()
   const reply = host.run({ kind: 'read' })
   assert.equal(reply.kind, 'catalog')
   if (reply.kind !== 'catalog') return
@@ -66,7 +66,7 @@ test('the founder is replica 1 and group 1 owns every slot; a cluster is founded
   assert.equal(host.run(again).kind, 'refused')
 })
 
-test('groups share the slots evenly and in order, and each slot has one', () => {
+test('groups share the slots evenly and in order, and every slot has an owner', () => {
   const groups = [1, 2, 3].map(makeGroupId)
   const host = new Host()
   const reply = host.run({ kind: 'bootstrap', clusterId: 'c', node: facts('n1', 1), groups })
@@ -83,7 +83,7 @@ test('groups share the slots evenly and in order, and each slot has one', () => 
     for (const slot of slots.flat()) assert.equal(groupOfSlot(reply.catalog, slot), group)
 })
 
-test('nothing but founding works before the cluster is founded', () => {
+test('every command but bootstrap is rejected before the cluster is bootstrapped', () => {
   const host = new Host()
   for (const command of [
     { kind: 'join', node: facts('n2', 2), reachable: [] },
@@ -94,8 +94,8 @@ test('nothing but founding works before the cluster is founded', () => {
   }
 })
 
-test('asking to join twice with one directory gives one replica id', () => {
-  const host = founded()
+test('a repeated join from one data directory gets the same replica ID', () => {
+  const host = bootstrapped()
   const first = host.run({ kind: 'join', node: facts('n2', 2), reachable: [] })
   const again = host.run({ kind: 'join', node: facts('n2', 2), reachable: [] })
   assert.ok(first.kind === 'joined' && again.kind === 'joined')
@@ -103,19 +103,19 @@ test('asking to join twice with one directory gives one replica id', () => {
   assert.equal(again.replicaId, 2)
 })
 
-test('nobody takes the place of a node that is alive by having its name, and it may ask again', () => {
-  const host = founded()
+test('a join under the name of a live node is rejected, and may be retried', () => {
+  const host = bootstrapped()
   const before = host.run({ kind: 'read' })
-  const namesake = { kind: 'join', node: facts('n1', 9, 'another directory') } as const
-  const refused = host.run({ ...namesake, reachable: [makeReplicaId(1)] })
+  const sameName = { kind: 'join', node: facts('n1', 9, 'another directory') } as const
+  const refused = host.run({ ...sameName, reachable: [makeReplicaId(1)] })
   assert.ok(refused.kind === 'refused' && refused.mayPass)
   assert.match(refused.reason, /a node n1 is running at 127\.0\.0\.1:1, .*another node-id/)
   assert.deepEqual(host.run({ kind: 'read' }), before)
-  assert.equal(host.run({ ...namesake, reachable: [] }).kind, 'joined')
+  assert.equal(host.run({ ...sameName, reachable: [] }).kind, 'joined')
 })
 
-test('a cluster has room for a number of nodes that Raft can take, whoever keeps coming', () => {
-  const host = founded()
+test('joins are rejected once the cluster has the maximum number of nodes', () => {
+  const host = bootstrapped()
   const join = (number: number): ClusterReply =>
     host.run({ kind: 'join', node: facts(`n${number}`, number), reachable: [] })
   for (let number = 2; number <= 60; number++) assert.equal(join(number).kind, 'joined')
@@ -124,8 +124,8 @@ test('a cluster has room for a number of nodes that Raft can take, whoever keeps
   assert.match(refused.reason, /60 nodes.*remove-node/)
 })
 
-test('a wiped node comes back under its name as another replica, and its old number is never used again', () => {
-  const host = founded()
+test('a wiped node rejoins under its name as a new replica, and its old ID is never reused', () => {
+  const host = bootstrapped()
   host.run({ kind: 'join', node: facts('n2', 2), reachable: [] })
   const wiped = host.run({ kind: 'join', node: facts('n2', 2, 'another directory'), reachable: [] })
   assert.ok(wiped.kind === 'joined')
@@ -138,8 +138,8 @@ test('a wiped node comes back under its name as another replica, and its old num
   assert.equal(old.kind, 'refused')
 })
 
-test('a late request of a data directory that was replaced does not displace the one that replaced it', () => {
-  const host = founded()
+test('a delayed join from a replaced data directory does not displace its replacement', () => {
+  const host = bootstrapped()
   const [first, second] = [facts('n2', 5, 'first disk'), facts('n2', 5, 'second disk')]
   for (const node of [first, second])
     assert.equal(host.run({ kind: 'join', node, reachable: [] }).kind, 'joined')
@@ -149,8 +149,8 @@ test('a late request of a data directory that was replaced does not displace the
   assert.equal(again.kind === 'joined' && again.replicaId, makeReplicaId(3))
 })
 
-test('a member announces new addresses; a stranger under its number is refused', () => {
-  const host = founded()
+test('a member can announce new addresses, but a node with another join token cannot', () => {
+  const host = bootstrapped()
   const moved = host.run({ kind: 'announce', replicaId: makeReplicaId(1), node: { ...facts('n1', 77) } })
   assert.ok(moved.kind === 'catalog')
   assert.equal(moved.catalog.nodes[0]?.peer.port, 77)
@@ -158,7 +158,7 @@ test('a member announces new addresses; a stranger under its number is refused',
   assert.equal(stranger.kind, 'refused')
 })
 
-test('commands read back as they were written; bytes that are not JSON are malformed', () => {
+test('commands round-trip, and bytes that are not JSON are malformed', () => {
   const { machine } = new Host()
   const command: ClusterCommand = { kind: 'join', node: facts('n2', 2), reachable: [] }
   const writer = new ByteWriter()

@@ -1,8 +1,8 @@
 /**
- * The control group's state machine: who belongs to the cluster.
+ * The control group's state machine, which holds the cluster's membership and slot assignment.
  *
- * Pure and deterministic as base/machine.ts demands. The whole catalog is one bookkeeping record:
- * it is read and written as a whole, and a cluster changes rarely.
+ * It is pure and deterministic, as base/machine.ts requires. The catalog is a single metadata record that is
+ * read and written whole, since a cluster changes rarely.
  */
 
 import type { ByteWriter } from '../base/byte-writer.ts'
@@ -35,55 +35,76 @@ import {
 } from './replica-moves.ts'
 
 export const CATALOG_KEY = `${META_PREFIX}catalog`
-const NOT_FOUNDED = 'the cluster is not founded yet'
+const NOT_BOOTSTRAPPED = 'the cluster is not founded yet'
 
-/** `reachable`: nodes that are alive, best first, as whoever asks knows it. */
+/** `reachable` lists the nodes that the proposer knows to be alive, in order of preference. */
 export type ClusterCommand =
-  /** The first entry of the cluster: its founder is replica 1, and `groups`, ascending, share the slots. */
+  /**
+   * The cluster's first entry. The bootstrap node becomes replica 1, and `groups` (ascending) share the
+   * slots.
+   */
   | {
       readonly kind: 'bootstrap'
       readonly clusterId: string
       readonly node: NodeFacts
       readonly groups: readonly GroupId[]
     }
-  /** Makes the node a member. A repeat (same join token) changes nothing; a new token under a known name replaces the old incarnation, whose token is refused from then on. */
+  /**
+   * Adds the node. A repeat with the same join token changes nothing. A new token under a known name replaces
+   * the old member, whose token is rejected from then on.
+   */
   | { readonly kind: 'join'; readonly node: NodeFacts; readonly reachable: readonly ReplicaId[] }
-  /** A member started again, perhaps at other addresses. */
+  /** A member restarted, possibly with new addresses. */
   | { readonly kind: 'announce'; readonly replicaId: ReplicaId; readonly node: NodeFacts }
-  /** The majority is lost for good: `replicaId` goes on alone with the groups that it has, under another id, and forgets all others. */
+  /**
+   * Forces a new cluster after the majority is permanently lost: `replicaId` keeps its groups under a new
+   * cluster ID, and all other nodes are dropped.
+   */
   | {
       readonly kind: 'refound'
       readonly clusterId: string
       readonly replicaId: ReplicaId
       readonly groups: readonly GroupId[]
     }
-  /** Takes the node out of all groups, and then out of the cluster. `isForced`: also where too few are left. */
+  /**
+   * Removes the node from all groups and then from the cluster. `isForced` allows leaving groups
+   * under-replicated.
+   */
   | {
       readonly kind: 'removeNode'
       readonly nodeId: string
       readonly isForced: boolean
       readonly reachable: readonly ReplicaId[]
     }
-  /** Told by the leader of a group: a node that is being removed does not vote there any more. */
+  /** A group's leader reports that a node being removed no longer votes in that group. */
   | { readonly kind: 'leaveGroup'; readonly replicaId: ReplicaId; readonly group: GroupId }
-  /** One more group for keys. `request`: any number but 0 that no other has. `number`: the group's; absent: the next. */
+  /**
+   * Adds a data group. `request` is a unique non-zero ID. `number` is the group's ID, by default the next
+   * free one.
+   */
   | {
       readonly kind: 'addGroup'
       readonly reachable: readonly ReplicaId[]
       readonly request: number
       readonly number?: number
     }
-  /** Told by its founder: it is there. Then by its leader: with all its replicas. */
+  /**
+   * The bootstrap node reports that it has created the group; then its leader reports that all replicas have
+   * joined.
+   */
   | { readonly kind: 'groupMade'; readonly group: GroupId }
   | { readonly kind: 'groupFounded'; readonly group: GroupId }
   | { readonly kind: 'removeGroup'; readonly group: GroupId }
-  /** Told by its leader: all of it has gone, and nobody can be looking for it here any more. */
+  /**
+   * A group's leader reports that it has handed over all its data, and that no request can still be routed to
+   * it.
+   */
   | { readonly kind: 'endGroup'; readonly group: GroupId }
-  /** Lets slots go to another group, or (rebalance) as few as it takes for all groups to have equally many. */
+  /** Moves slots to another group. `rebalance` moves the fewest slots that give all groups equal shares. */
   | { readonly kind: 'moveSlots'; readonly first: number; readonly last: number; readonly to: GroupId }
   | { readonly kind: 'rebalance' }
   | { readonly kind: 'cancelMove'; readonly move: number }
-  /** Told by the group that had the slots: they are gone, or (not done) stay for good. */
+  /** The source group reports that the slots were handed over or, if not `isDone`, that it keeps them. */
   | { readonly kind: 'endMove'; readonly move: number; readonly isDone: boolean }
   /** Starts a replica move (replica-moves.ts). The next two commands report its progress. */
   | ({ readonly kind: 'moveReplica'; readonly move: number } & ReplicaMove)
@@ -96,10 +117,10 @@ export type ClusterCommand =
   | { readonly kind: 'replicaDeleted'; readonly group: GroupId; readonly move: number }
   | { readonly kind: 'pauseBalancing'; readonly isPaused: boolean }
   | { readonly kind: 'read' }
-  /** Only to be asked: an earlier assignment of slots, by its number. */
+  /** A read-only query for an earlier slot assignment, by its number. */
   | { readonly kind: 'readConfiguration'; readonly configuration: number }
 
-/** Which group had which slots. */
+/** One assignment of slots to groups. */
 export type Configuration = {
   readonly configuration: number
   readonly groups: readonly Pick<GroupRecord, 'group' | 'slots'>[]
@@ -109,7 +130,7 @@ export type ClusterReply =
   | { readonly kind: 'catalog'; readonly catalog: Catalog }
   | { readonly kind: 'joined'; readonly replicaId: ReplicaId; readonly catalog: Catalog }
   | { readonly kind: 'configuration'; readonly configuration: Configuration }
-  /** `mayPass`: asking again later can succeed. */
+  /** `mayPass` means that a later retry can succeed. */
   | { readonly kind: 'refused'; readonly reason: string; readonly mayPass?: boolean }
 
 export function createClusterMachine(): Machine<ClusterCommand, ClusterReply> {
@@ -117,7 +138,7 @@ export function createClusterMachine(): Machine<ClusterCommand, ClusterReply> {
     version: CLUSTER_VERSION_MAX,
     partitionOf: () => META_PARTITION,
     encode: (command, writer) => writeJson(writer, command),
-    // Logs of earlier builds have commands that do not name who is reachable.
+    // Commands in the logs of earlier builds have no `reachable` field.
     decode: (reader) => ({ reachable: [], ...(readJson(reader) as object) }) as unknown as ClusterCommand,
     execute: (view, command, { machineVersion }) => {
       const refusal = command.kind === 'join' ? versionRefusal(command.node, machineVersion) : null
@@ -148,7 +169,7 @@ const NEED_CATALOG: Need = { kind: 'need', keys: [CATALOG_KEY], ranges: [] }
 function answer(view: MachineView): Done<ClusterReply> | Need {
   const stored = view.get(CATALOG_KEY)
   if (stored === undefined) return NEED_CATALOG
-  if (stored === null) return refuse(NOT_FOUNDED)
+  if (stored === null) return refuse(NOT_BOOTSTRAPPED)
   return reply({ kind: 'catalog', catalog: decodeCatalog(stored) })
 }
 
@@ -173,7 +194,7 @@ function change(catalog: Catalog | null, command: ClusterCommand): Done<ClusterR
         ? write(found(command.clusterId, command.node, command.groups))
         : refuse('the cluster is founded already')
     case 'join': {
-      if (catalog === null) return refuse(NOT_FOUNDED)
+      if (catalog === null) return refuse(NOT_BOOTSTRAPPED)
       const joined = join(catalog, command.node, command.reachable)
       if ('refusal' in joined)
         return reply({ kind: 'refused', reason: joined.refusal, mayPass: joined.mayPass })
@@ -182,9 +203,9 @@ function change(catalog: Catalog | null, command: ClusterCommand): Done<ClusterR
     }
     case 'read':
     case 'readConfiguration':
-      return catalog === null ? refuse(NOT_FOUNDED) : reply({ kind: 'catalog', catalog })
+      return catalog === null ? refuse(NOT_BOOTSTRAPPED) : reply({ kind: 'catalog', catalog })
     default: {
-      if (catalog === null) return refuse(NOT_FOUNDED)
+      if (catalog === null) return refuse(NOT_BOOTSTRAPPED)
       const decision = decide(catalog, command)
       if ('refusal' in decision) return refuse(decision.refusal)
       return decision.catalog === catalog ? reply({ kind: 'catalog', catalog }) : write(decision.catalog)
@@ -240,7 +261,7 @@ function write(catalog: Catalog): Done<ClusterReply> {
   const groups = catalog.groups.map(({ group, slots }) => ({ group, slots }))
   const writes = [
     { partition: META_PARTITION, key: CATALOG_KEY, value: encodeCatalog(catalog) },
-    // Written again by each change of anything else, with the same bytes: that costs nothing.
+    // Other catalog changes rewrite this record with the same bytes, which is harmless.
     {
       partition: META_PARTITION,
       key: configurationKey(configuration),

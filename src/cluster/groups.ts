@@ -1,11 +1,11 @@
 /**
- * How groups of keys come and go.
+ * Adding and removing data groups.
  *
- * A new group is made by one node alone, its founder, and nobody else may belong to it before the founder has said
- * that it is there: so it is never made twice, though the founder may die at any moment. It gets slots only when all its
- * replicas are there: until then the founder's disk may be the only one that has it. One that is removed gives its
- * slots away first, and is forgotten when its leader says that nobody can be looking for anything in it any more. No
- * number is used twice.
+ * A single bootstrap node creates a new group, and no other node may join until it has reported the creation.
+ * The group is therefore never created twice, even if that node crashes. It gets slots only once all its
+ * replicas have joined, because until then it may exist on only one disk. A group that is being removed first
+ * hands over its slots, and is deleted when its leader reports that no request can still be routed to it.
+ * Group numbers are never reused.
  */
 import { CONTROL_GROUP, type GroupId, makeGroupId, type ReplicaId } from '../base/ids.ts'
 import { type Catalog, type Decision, type Founding, withGroups } from './catalog.ts'
@@ -13,12 +13,13 @@ import { dropGroups } from './members.ts'
 import { emptyLeavingGroups, isTaker } from './placement.ts'
 import { chooseReplicas } from './replicas.ts'
 
-/** Each costs its nodes memory and heartbeats. */
+/** Each group costs its nodes memory and heartbeats. */
 export const DATA_GROUPS_MAX = 256
 
 /**
- * A group without slots; rebalancing gives it some. `reachable`: nodes that are alive, best first; one of them makes it. The
- * same `request` adds no other. Numbers that `number` skips count as used.
+ * Adds a group without slots; a rebalance assigns them. `reachable` lists live nodes in order of preference,
+ * and one of them bootstraps the group. Repeating a `request` adds no second group. Numbers that `number`
+ * skips count as used.
  */
 export function addGroup(
   catalog: Catalog,
@@ -42,12 +43,12 @@ export function addGroup(
   return { catalog: { ...withGroups(catalog, [...catalog.groups, record]), nextGroup: group + 1 } }
 }
 
-/** From now on others may belong to it. */
+/** The bootstrap node has created the group, so other replicas may join. */
 export function groupMade(catalog: Catalog, group: GroupId): Catalog {
   return withFounding(catalog, group, (founding) => ({ ...founding, isMade: true }))
 }
 
-/** All that should belong to it do: it may get slots. */
+/** All assigned replicas have joined, so the group may get slots. */
 export function groupFounded(catalog: Catalog, group: GroupId): Catalog {
   return withFounding(catalog, group, (founding) => (founding.isMade ? null : founding))
 }
@@ -65,13 +66,13 @@ function withFounding(
   return { ...catalog, groups: catalog.groups.map((one) => (one === found ? next : one)) }
 }
 
-/** Lets its slots go to the others. */
+/** Starts moving the group's slots to the other groups. */
 export function removeGroup(catalog: Catalog, group: GroupId): Decision {
   const found = catalog.groups.find((one) => one.group === group)
   const known = catalog.groups.map((one) => one.group).join(', ')
   if (found === undefined) return { refusal: `there is no group ${group} for keys; there are ${known}` }
   if (found.isLeaving) return { catalog }
-  // Nothing is in it.
+  // A group that is still being bootstrapped holds no data.
   if (found.founding !== null) return { catalog: dropGroups(catalog, (one) => one === found) }
   if (!catalog.groups.some((one) => one !== found && isTaker(one)))
     return { refusal: `nobody could take the keys of group ${group}: it can not be removed` }
@@ -79,17 +80,17 @@ export function removeGroup(catalog: Catalog, group: GroupId): Decision {
   return { catalog: emptyLeavingGroups({ ...catalog, groups }) }
 }
 
-/** Told by its leader; changes nothing while it has slots, or may get some back. */
+/** Reported by the group's leader. Has no effect while the group has slots or is part of a move. */
 export function endGroup(catalog: Catalog, group: GroupId): Catalog {
   return isEmptied(catalog, group) ? dropGroups(catalog, (one) => one.group === group) : catalog
 }
 
-/** A catalog that is older than the group does not name it either. */
+/** Whether the group was removed, as opposed to being newer than this catalog. */
 export function hasEnded({ groups, nextGroup }: Catalog, group: GroupId): boolean {
   return group !== CONTROL_GROUP && group < nextGroup && groups.every((one) => one.group !== group)
 }
 
-/** It is being removed, and all that it had has gone. */
+/** The group is being removed, and has handed over all its slots. */
 export function isEmptied({ groups, moves }: Catalog, group: GroupId): boolean {
   const found = groups.find((one) => one.group === group)
   if (found?.isLeaving !== true || found.slots.length > 0) return false

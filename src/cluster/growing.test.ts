@@ -1,4 +1,4 @@
-/** Nodes and groups that come and go, as the control group decides it. */
+/** The control group's decisions about adding and removing nodes and groups. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
@@ -66,7 +66,7 @@ function finishMoves(catalog: Catalog): Catalog {
   return next
 }
 
-test('a node is gone when each group has told that it does not count on it, and its directory never comes back', () => {
+test('a node is removed once every group has released it, and its data directory cannot rejoin', () => {
   let catalog = done(removeNode(clusterOf(4, 2), 'n2', false, []))
   assert.deepEqual(catalog.nodes[1]?.leaving, [CONTROL_GROUP, 1, 2])
   assert.equal(done(removeNode(catalog, 'n2', false, [])), catalog, 'a repeat changes nothing')
@@ -82,7 +82,7 @@ test('a node is gone when each group has told that it does not count on it, and 
   assert.equal(joined(catalog, facts('n2', 'another directory')).nodes.at(-1)?.replicaId, 5)
 })
 
-test('who removes too many nodes has to say that he means it; the last one stays', () => {
+test('removing nodes below the replication factor needs FORCE, and the last node cannot be removed', () => {
   const catalog = clusterOf(3, 1)
   assert.match(refusal(removeNode(catalog, 'n9', false, [])), /no node "n9".*n1, n2, n3/)
   assert.match(refusal(removeNode(catalog, 'n3', false, [])), /has 2 nodes.*3 replicas.*FORCE/)
@@ -90,16 +90,16 @@ test('who removes too many nodes has to say that he means it; the last one stays
   assert.match(refusal(removeNode(two, 'n1', true, [])), /last node/)
 })
 
-test('a new group gets slots when its founder has made it, and is forgotten with a founder that never did', () => {
+test('a new group gets slots only after its bootstrap, and is dropped if its bootstrap node is replaced first', () => {
   const three = clusterOf(3, 1)
   const added = done(addGroup(three, ids(2), 77))
   assert.deepEqual(added.groups[1]?.founding, { by: 2, isMade: false })
-  assert.equal(done(addGroup(added, ids(2), 77)), added, 'a repeat adds no other')
+  assert.equal(done(addGroup(added, ids(2), 77)), added, 'a repeat adds no second group')
   assert.match(refusal(moveSlots(added, 0, 5, makeGroupId(2))), /being made/)
   assert.equal(done(rebalance(added)).moves.length, 0)
   const made = groupMade(added, makeGroupId(2))
-  assert.equal(done(rebalance(made)).moves.length, 0, 'one disk has it so far')
-  assert.equal(groupFounded(added, makeGroupId(2)), added, 'it has to be made first')
+  assert.equal(done(rebalance(made)).moves.length, 0, 'the group has only one replica so far')
+  assert.equal(groupFounded(added, makeGroupId(2)), added, 'the group must be created first')
   const balanced = finishMoves(done(rebalance(groupFounded(made, makeGroupId(2)))))
   assert.equal(groupOfSlot(balanced, SLOT_COUNT - 1), 2)
   const replaced = joined(made, facts('n2', 'another directory'))
@@ -110,14 +110,14 @@ test('a new group gets slots when its founder has made it, and is forgotten with
   assert.equal(done(addGroup(replaced, ids(9), 78)).groups.at(-1)?.group, 3, 'no number is used twice')
 })
 
-test('a group that is removed gives its slots away, also those that come late, and ends when it has none', () => {
+test('a removed group hands over its slots, including late arrivals, and ends when it has none', () => {
   const two = makeGroupId(2)
   const [one] = done(moveSlots(clusterOf(3, 3), 0, 0, two)).moves
   const moving = done(removeGroup(done(moveSlots(clusterOf(3, 3), 0, 0, two)), two))
   assert.match(refusal(moveSlots(moving, 1, 1, two)), /being removed/)
   assert.equal(endGroup(moving, two), moving, 'it has slots')
   assert.ok(one !== undefined)
-  // Slot 0 arrives after all, and goes on.
+  // Slot 0 arrives late, and is moved on.
   const emptied = finishMoves(endMove(moving, one.number, true))
   assert.ok(isEmptied(emptied, two))
   const ended = endGroup(emptied, two)
@@ -128,7 +128,7 @@ test('a group that is removed gives its slots away, also those that come late, a
   for (let slot = 0; slot < SLOT_COUNT; slot++) assert.notEqual(groupOfSlot(ended, slot), null)
 })
 
-test('a new group begins where the fewest are, and stays there; who is removed is replaced', () => {
+test('a new group is placed on the least loaded nodes, and a removed node is replaced', () => {
   const replicasOf = (catalog: Catalog): readonly (readonly number[])[] =>
     catalog.groups.map(({ replicas }) => replicas)
   const six = clusterOf(6, 1)
@@ -137,35 +137,39 @@ test('a new group begins where the fewest are, and stays there; who is removed i
   const two = done(addGroup(six, all, 1))
   assert.deepEqual(replicasOf(two).at(-1), [4, 5, 6])
   assert.equal(two.groups.at(-1)?.founding?.by, 4)
-  // Node 4 does not answer.
+  // Node 4 is unreachable.
   const other = done(addGroup(six, ids(3, 1, 2, 5, 6), 1)).groups.at(-1)
   assert.deepEqual([other?.replicas, other?.founding?.by], [[1, 5, 6], 1])
   const founded = groupFounded(groupMade(two, makeGroupId(2)), makeGroupId(2))
   const five = done(removeNode(founded, 'n5', false, []))
-  assert.deepEqual(five.nodes[4]?.leaving, [CONTROL_GROUP, 2], 'group 1 never counted on it')
+  assert.deepEqual(five.nodes[4]?.leaving, [CONTROL_GROUP, 2], 'group 1 never had a replica on it')
   assert.deepEqual(replicasOf(five), [
     [1, 2, 3],
     [1, 4, 6],
   ])
-  // One that is dead would never catch up.
+  // A dead replacement would never catch up.
   const others = done(removeNode(founded, 'n5', false, ids(6, 4, 3, 2)))
   assert.deepEqual(replicasOf(others).at(-1), [2, 4, 6])
-  // The same machine with an empty disk is another replica, and has the least to do.
+  // The same host with an empty disk is a new replica, and has the lowest load.
   assert.deepEqual(replicasOf(joined(five, facts('n1', 'new disk'))), [
     [2, 3, 7],
     [4, 6, 7],
   ])
 })
 
-test('the last group that could take the keys can not be removed', () => {
+test('the last group that can hold slots cannot be removed', () => {
   const catalog = clusterOf(3, 2)
   assert.match(refusal(removeGroup(catalog, makeGroupId(7))), /no group 7.*1, 2/)
   const added = done(addGroup(done(removeGroup(catalog, makeGroupId(1))), ids(1), 1))
   assert.match(refusal(removeGroup(added, makeGroupId(2))), /nobody could take/)
-  assert.equal(done(removeGroup(added, makeGroupId(3))).groups.length, 2, 'nothing was in it yet')
+  assert.equal(
+    done(removeGroup(added, makeGroupId(3))).groups.length,
+    2,
+    'a group that is being bootstrapped is dropped at once',
+  )
 })
 
-test('a catalog that was written before any of this reads as one in which nothing is leaving', () => {
+test('a catalog from before removals were supported decodes with nothing being removed', () => {
   const isNew = (key: string): boolean =>
     ['nextGroup', 'leaving', 'founding', 'isLeaving', 'request', 'replicas'].includes(key)
   const text = JSON.stringify(clusterOf(2, 2), (key, value: unknown) => (isNew(key) ? undefined : value))
@@ -174,10 +178,10 @@ test('a catalog that was written before any of this reads as one in which nothin
   assert.deepEqual(decodeCatalog(encodeCatalog(old)), clusterOf(2, 2))
 })
 
-/** What anybody may ask for, and what nodes tell, in any order. */
+/** A random operator command or node report. */
 const step = fc.record({ kind: fc.nat(10), number: fc.nat(40), slot: fc.nat(SLOT_COUNT - 1) })
 
-test('whatever is asked for in whatever order: each slot has a group, and configurations are numbered without gaps', () => {
+test('after any command sequence, every slot has an owner and configuration numbers have no gaps', () => {
   const property = fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
     let catalog = clusterOf(4, 2)
     const seen = new Map([[1, slotsOf(catalog)]])
@@ -210,14 +214,17 @@ function assertSound(catalog: Catalog): void {
   for (const { from, to } of catalog.moves) assert.ok(groups.has(from) && groups.has(to))
   for (const { founding, slots, replicas } of catalog.groups)
     assert.ok(founding === null || (slots.length === 0 && replicas.includes(founding.by)))
-  // Or else nobody would ever strike it off.
+  // Otherwise the node's removal would never complete.
   for (const { leaving } of catalog.nodes)
     if (leaving !== null)
       assert.ok(leaving.length > 0 && leaving.every((group) => group === 0 || groups.has(group)))
   assert.ok(stayingNodes(catalog).length > 0)
 }
 
-/** Its number would be taken for that of the replica that had voted there. */
+/**
+ * A staying node never loses a replica: if it rejoined, it would be mistaken for the replica that had voted
+ * there.
+ */
 function assertStaying(before: Catalog, after: Catalog): void {
   const staying = stayingNodes(after).map(({ replicaId }) => replicaId)
   for (const { group, replicas } of after.groups) {

@@ -1,4 +1,4 @@
-/** Which nodes belong to the cluster: how they come, say where they are, and go. */
+/** Cluster membership: how nodes join, announce their addresses and leave. */
 
 import { FIRST_RELEASE_VERSIONS } from '../base/format-versions.ts'
 import { CONTROL_GROUP, type GroupId, makeReplicaId, type ReplicaId } from '../base/ids.ts'
@@ -16,12 +16,15 @@ import { retirementsOf } from './replica-moves.ts'
 import { dataNodes, fillGroups, groupsOf } from './replicas.ts'
 
 const REPLICATION_FACTOR = 3
-/** A request to join is late by seconds, and disks are replaced rarely. */
+/** Enough, because a join request is delayed only by seconds and disks are rarely replaced. */
 const DISPLACED_TOKENS_MAX = 64
-/** All of them listen in the control group: fewer than Raft takes, for a few that come while others go. */
+/**
+ * Every node is a member of the control group. This is below Raft's limit, to allow for joins during
+ * removals.
+ */
 const NODES_MAX = 60
-/** More than were ever given to anything since a node heard last of it. */
-const LEAP = 2 ** 20
+/** More IDs than the old cluster can have assigned since this node last heard from it. */
+const ID_GAP = 2 ** 20
 
 export function found(clusterId: string, node: NodeFacts, groups: readonly GroupId[]): Catalog {
   const founder = makeReplicaId(1)
@@ -40,19 +43,19 @@ export function found(clusterId: string, node: NodeFacts, groups: readonly Group
 }
 
 export type Joined = { readonly replicaId: ReplicaId; readonly catalog: Catalog }
-/** `mayPass`: asking again later can succeed. */
+/** `mayPass` means that a later retry can succeed. */
 export type JoinRefusal = { readonly refusal: string; readonly mayPass: boolean }
 
 /** Why the node cannot join a cluster at this version; null: it can. */
 export function versionRefusal(node: NodeFacts, clusterVersion: number): string | null {
   const { min, max } = node.versions ?? FIRST_RELEASE_VERSIONS
-  // Replicas of the first release check nothing, and all replicas must decide alike.
+  // Replicas of the first release check nothing, and all replicas must make the same decision.
   if (clusterVersion === 1 || (min <= clusterVersion && clusterVersion <= max)) return null
   const supported = max < clusterVersion ? `up to ${max}` : `from ${min}`
   return `the cluster is at version ${clusterVersion}, but node ${node.nodeId} supports only cluster versions ${supported}; install the release that the other nodes run`
 }
 
-/** `reachable`: nodes that are alive. */
+/** `reachable` lists the live nodes. */
 export function join(
   catalog: Catalog,
   node: NodeFacts,
@@ -67,7 +70,8 @@ export function join(
     }
   const replicaId = makeReplicaId(catalog.nextReplicaId)
   const old = catalog.nodes.find((candidate) => candidate.nodeId === node.nodeId)
-  // A process that has just died may count as alive for a moment. One that lives has data that would be lost.
+  // Replacing a live node would lose its data. One that has just died may still look alive, so a retry can
+  // succeed.
   if (old !== undefined && reachable.includes(old.replicaId))
     return {
       refusal: `a node ${node.nodeId} is running at ${old.peer.host}:${old.peer.port}, and no two nodes can have one name: give this one another node-id, or stop the other if this one is to take its place`,
@@ -83,7 +87,7 @@ export function join(
       refusal: `the cluster has ${catalog.nodes.length} nodes, and there can't be more; holdfast cluster remove-node takes out those that never come back`,
       mayPass: false,
     }
-  // The same name with another data directory: the old incarnation's disk is gone, and with it its vote.
+  // The same name with a new data directory means that the old member's disk, and its vote, are gone.
   const others = old === undefined ? catalog : without(catalog, old)
   const nodes = [...others.nodes, record(replicaId, node)]
   const joined = { ...others, nextReplicaId: replicaId + 1, nodes }
@@ -105,8 +109,9 @@ export function announce(catalog: Catalog, replicaId: ReplicaId, node: NodeFacts
 }
 
 /**
- * The node votes nowhere any more as soon as others can take its place, and is forgotten when all groups have told so
- * (`leaveGroup`). It may be dead. `isForced`: although groups will have fewer replicas than they should.
+ * Starts removing a node, which may be dead. It stops voting as soon as replacements are ready, and is
+ * deleted once every group has reported that (`leaveGroup`). `isForced` allows leaving groups
+ * under-replicated.
  */
 export function removeNode(
   catalog: Catalog,
@@ -133,7 +138,7 @@ export function removeNode(
   return { catalog: fillGroups({ ...rest, nodes }, reachable) }
 }
 
-/** The node has no vote in the group any more, and never gets one again. */
+/** Records that the node has permanently stopped voting in the group. */
 export function leaveGroup(catalog: Catalog, replicaId: ReplicaId, group: GroupId): Catalog {
   const node = catalog.nodes.find((one) => one.replicaId === replicaId)
   if (node === undefined || node.leaving?.includes(group) !== true) return catalog
@@ -144,14 +149,15 @@ export function leaveGroup(catalog: Catalog, replicaId: ReplicaId, group: GroupI
 
 export type Refounding = {
   readonly clusterId: string
-  /** The node that is left, and the groups that it has. */
+  /** The surviving node, and the groups that it holds. */
   readonly replicaId: ReplicaId
   readonly groups: readonly GroupId[]
 }
 
 /**
- * The others may still run: nothing that belongs to the old cluster may come back. This catalog may lack its last changes, so
- * what is numbered goes on far behind, and a group that is here counts, whatever is said of it.
+ * Forces a new cluster. The other nodes may still be running, so nothing from the old cluster may rejoin.
+ * This catalog may lack the latest changes, so ID counters skip far ahead, and every group present on this
+ * node is kept regardless of its recorded state.
  */
 export function refound(catalog: Catalog, { clusterId, replicaId, groups }: Refounding): Catalog {
   const gone = catalog.nodes.filter((one) => one.replicaId !== replicaId)
@@ -166,26 +172,26 @@ export function refound(catalog: Catalog, { clusterId, replicaId, groups }: Refo
     clusterId,
     nodes: left.map((one) => ({ ...one, leaving: null })),
     groups: present,
-    nextReplicaId: catalog.nextReplicaId + LEAP,
-    nextGroup: catalog.nextGroup + LEAP,
-    nextMove: catalog.nextMove + LEAP,
+    nextReplicaId: catalog.nextReplicaId + ID_GAP,
+    nextGroup: catalog.nextGroup + ID_GAP,
+    nextMove: catalog.nextMove + ID_GAP,
     displacedTokens: displacedTokens.slice(-DISPLACED_TOKENS_MAX),
   }
   return dropGroups(alone, ({ founding }) => founding !== null)
 }
 
-/** Its data directory never comes back: a late request to join of it is refused. */
+/** Deletes the node and blocks its join token, so that a delayed join from its data directory is rejected. */
 function without(catalog: Catalog, gone: NodeRecord): Catalog {
   const rest = {
     ...catalog,
     nodes: catalog.nodes.filter((one) => one !== gone),
     displacedTokens: [...catalog.displacedTokens, gone.joinToken].slice(-DISPLACED_TOKENS_MAX),
   }
-  // Perhaps nobody else has anything of a group that it was founding; and nothing is in it.
+  // A group that it was bootstrapping may exist on no other node, and holds no data.
   return dropGroups(rest, ({ founding }) => founding?.by === gone.replicaId)
 }
 
-/** Nobody has to leave a group that is no more. */
+/** Deletes groups, and releases the nodes that were waiting to leave them. */
 export function dropGroups(catalog: Catalog, isGone: (group: GroupRecord) => boolean): Catalog {
   const gone = catalog.groups.filter(isGone)
   if (gone.length === 0) return catalog

@@ -35,7 +35,7 @@ function placed(result: Decision): Catalog {
 }
 
 function refusal(result: Decision): string {
-  return 'refusal' in result ? result.refusal : assert.fail('it was taken')
+  return 'refusal' in result ? result.refusal : assert.fail('expected a refusal')
 }
 
 function finishAll(catalog: Catalog): Catalog {
@@ -48,12 +48,12 @@ function countsOf(catalog: Catalog): readonly number[] {
 
 const two = makeGroupId(2)
 
-test('slots stay where they were until their move is done; each configuration has the next number', () => {
+test('slots keep their owner until the move is done, which increments the configuration number', () => {
   const asked = placed(moveSlots(catalogOf(3), 5_000, 5_999, two))
   assert.deepEqual(
     asked.moves.map(({ number, first, last, from }) => [number, first, last, from]),
     [[1, 5_000, 5_460, 1]],
-    'what group 2 has already does not move',
+    'slots that group 2 already owns do not move',
   )
   assert.equal(groupOfSlot(asked, 5_000), 1)
   const done = endMove(asked, 1, true)
@@ -63,7 +63,7 @@ test('slots stay where they were until their move is done; each configuration ha
   assert.deepEqual(decodeCatalog(encodeCatalog(done)), done)
 })
 
-test('a large range goes in pieces of one old owner each', () => {
+test('a large range is split into bounded moves with one source each', () => {
   const asked = placed(moveSlots(catalogOf(3), 0, SLOT_COUNT - 1, makeGroupId(3)))
   assert.ok(asked.moves.every(({ first, last, from, to }) => last - first < 512 && from !== to))
   assert.equal(
@@ -73,7 +73,7 @@ test('a large range goes in pieces of one old owner each', () => {
   assert.deepEqual(countsOf(finishAll(asked)), [0, 0, SLOT_COUNT])
 })
 
-test('what is wrong is refused whole, and says why', () => {
+test('an invalid move is rejected entirely, with the reason', () => {
   const catalog = catalogOf(2)
   assert.match(refusal(moveSlots(catalog, 0, SLOT_COUNT, two)), /numbered from 0 to 16383/)
   assert.match(refusal(moveSlots(catalog, 7, 6, two)), /no range/)
@@ -83,7 +83,7 @@ test('what is wrong is refused whole, and says why', () => {
   assert.match(refusal(cancelMove(busy, 9)), /not under way/)
 })
 
-test('a move that is given up leaves the slots, and its number is not used again', () => {
+test('a cancelled move leaves the slots in place, and its number is not reused', () => {
   const cancelled = placed(cancelMove(placed(moveSlots(catalogOf(2), 100, 200, two)), 1))
   assert.equal(cancelled.moves[0]?.isCancelled, true)
   const ended = endMove(cancelled, 1, false)
@@ -91,7 +91,7 @@ test('a move that is given up leaves the slots, and its number is not used again
   assert.deepEqual([ended.configuration, ended.nextMove], [1, 2])
 })
 
-test('rebalancing is even, moves no slot more than it must, and comes to the same everywhere', () => {
+test('rebalancing is even, minimal and deterministic', () => {
   const steps = fc.array(fc.tuple(fc.nat(SLOT_COUNT - 1), fc.nat(4_000), fc.integer({ min: 1, max: 6 })), {
     maxLength: 6,
   })
@@ -113,7 +113,7 @@ test('rebalancing is even, moves no slot more than it must, and comes to the sam
       const counts = countsOf(after)
       const isFixed = (slot: number): boolean =>
         catalog.moves.some(({ first, last }) => slot >= first && slot <= last)
-      // What is under way is left alone, so it may stand in the way of evenness.
+      // Moves in progress are left alone, so they may prevent an even result.
       if (catalog.moves.length === 0) assert.ok(Math.max(...counts) - Math.min(...counts) <= 1, counts.join())
       const share = Math.floor(SLOT_COUNT / groups)
       const surplus = countsOf(before).reduce((sum, count) => sum + Math.max(0, count - share), 0)
@@ -125,7 +125,7 @@ test('rebalancing is even, moves no slot more than it must, and comes to the sam
         changed += 1
         assert.ok(!isFixed(slot))
       }
-      assert.ok(changed <= surplus, `${changed} moved where ${surplus} were too many`)
+      assert.ok(changed <= surplus, `${changed} slots moved for a surplus of ${surplus}`)
       if (catalog.moves.length === 0)
         assert.deepEqual(placed(rebalance(after)), after, 'nothing is left to do')
     },

@@ -1,17 +1,19 @@
 /**
- * Which group has which slots, and how that changes: the pure part of the control group's decisions.
+ * The assignment of slots to groups, and the control group's pure decisions about changing it.
  *
- * A catalog lists moves that are under way; slots count as their old group's until the move is done. Each
- * configuration, the assignment of all slots, has a number: the next one has the next, and none is used twice.
+ * The catalog lists the moves in progress, and slots belong to their old group until the move is done. Each
+ * configuration (an assignment of all slots) has a sequential number that is never reused.
  */
 import assert from 'node:assert/strict'
 import { type GroupId, SLOT_COUNT } from '../base/ids.ts'
 import { type Catalog, type Decision, type GroupRecord, type SlotMove, withGroups } from './catalog.ts'
 
-/** What moves at once: everybody waits for the last part of it, which is short only if the whole is not large. */
+/**
+ * The most slots per move. Clients wait for a move's final phase, which is short only if the move is small.
+ */
 const MOVE_SLOTS_MAX = 512
 
-/** Lets all of the slots from `first` to `last` that another group has go to `to`. */
+/** Moves every slot in [first, last] that another group owns to `to`. */
 export function moveSlots(catalog: Catalog, first: number, last: number, to: GroupId): Decision {
   const isRange = Number.isSafeInteger(first) && Number.isSafeInteger(last) && first >= 0 && first <= last
   if (!isRange || last >= SLOT_COUNT)
@@ -24,16 +26,16 @@ export function moveSlots(catalog: Catalog, first: number, last: number, to: Gro
   if (target.founding !== null) return { refusal: `group ${to} is being made: it can take slots in a moment` }
   if (target.isLeaving) return { refusal: `group ${to} is being removed: it takes no slots` }
   const busy = catalog.moves.find((move) => move.first <= last && move.last >= first)
-  if (busy !== undefined && isUnderWay(catalog, first, last, to)) return { catalog }
+  if (busy !== undefined && isAlreadyRequested(catalog, first, last, to)) return { catalog }
   if (busy !== undefined)
     return {
       refusal: `slots ${busy.first}-${busy.last} are moving to group ${busy.to} already (move ${busy.number}): wait for it, or cancel it`,
     }
-  return { catalog: withMoves(catalog, piecesOf(catalog, first, last, to)) }
+  return { catalog: withMoves(catalog, splitIntoMoves(catalog, first, last, to)) }
 }
 
-/** Asked for again: each of the slots is there, or on its way. */
-function isUnderWay({ groups, moves }: Catalog, first: number, last: number, to: GroupId): boolean {
+/** Detects a repeated request: every slot is already owned by `to` or moving to it. */
+function isAlreadyRequested({ groups, moves }: Catalog, first: number, last: number, to: GroupId): boolean {
   const there = groups.find(({ group }) => group === to)?.slots ?? []
   const coming = moves.filter((move) => move.to === to && !move.isCancelled)
   const ranges = [...there, ...coming.map((move) => [move.first, move.last] as const)]
@@ -47,42 +49,41 @@ function isUnderWay({ groups, moves }: Catalog, first: number, last: number, to:
 
 type Owned = { readonly first: number; readonly last: number; readonly group: GroupId }
 
-/** Ascending. */
 function ownedRanges({ groups }: Catalog): readonly Owned[] {
   return groups
     .flatMap(({ group, slots }) => slots.map(([first, last]) => ({ first, last, group })))
     .sort((left, right) => left.first - right.first)
 }
 
-/** Pieces of one old owner each, and not too large. */
-function piecesOf(
+/** Splits the range into moves of at most `MOVE_SLOTS_MAX` slots with one source each. */
+function splitIntoMoves(
   catalog: Catalog,
   first: number,
   last: number,
   to: GroupId,
 ): readonly Omit<SlotMove, 'number'>[] {
-  const pieces: Omit<SlotMove, 'number'>[] = []
+  const planned: Omit<SlotMove, 'number'>[] = []
   for (const owned of ownedRanges(catalog)) {
     const end = Math.min(owned.last, last)
     if (owned.group === to) continue
     for (let begin = Math.max(owned.first, first); begin <= end; begin += MOVE_SLOTS_MAX) {
       const until = Math.min(end, begin + MOVE_SLOTS_MAX - 1)
-      pieces.push({ first: begin, last: until, from: owned.group, to, isCancelled: false })
+      planned.push({ first: begin, last: until, from: owned.group, to, isCancelled: false })
     }
   }
-  return pieces
+  return planned
 }
 
-function withMoves(catalog: Catalog, pieces: readonly Omit<SlotMove, 'number'>[]): Catalog {
-  const numbered = pieces.map((piece, at) => ({ number: catalog.nextMove + at, ...piece }))
+function withMoves(catalog: Catalog, planned: readonly Omit<SlotMove, 'number'>[]): Catalog {
+  const numbered = planned.map((move, at) => ({ number: catalog.nextMove + at, ...move }))
   return {
     ...catalog,
-    nextMove: catalog.nextMove + pieces.length,
+    nextMove: catalog.nextMove + planned.length,
     moves: [...catalog.moves, ...numbered],
   }
 }
 
-/** Unless the slots have gone already, they stay where they are. */
+/** The slots stay with their old group, unless they have already been handed over. */
 export function cancelMove(catalog: Catalog, number: number): Decision {
   const move = catalog.moves.find((candidate) => candidate.number === number)
   if (move === undefined) return { refusal: `move ${number} is not under way` }
@@ -90,7 +91,7 @@ export function cancelMove(catalog: Catalog, number: number): Decision {
   return { catalog: { ...catalog, moves } }
 }
 
-/** `isDone`: the new group has the slots. Else nobody but the old one ever will, by this move. */
+/** If `isDone`, the new group owns the slots. Otherwise the move was aborted and the old group keeps them. */
 export function endMove(catalog: Catalog, number: number, isDone: boolean): Catalog {
   const move = catalog.moves.find((candidate) => candidate.number === number)
   if (move === undefined) return catalog
@@ -122,20 +123,20 @@ function joined(ranges: readonly SlotPair[]): readonly SlotPair[] {
 }
 
 /**
- * Moves as few slots as it takes for no group to have two more than another, and for those that are being removed to
- * have none. What is under way counts as there. The same catalog gives the same moves on every replica.
+ * Moves the fewest slots that leave all groups within one slot of each other, and groups that are being
+ * removed with none. Moves in progress count as done. Deterministic, so every replica plans the same moves.
  */
 export function rebalance(catalog: Catalog): Decision {
   return { catalog: level(catalog, () => true) }
 }
 
-/** Slots that came back to a group that is being removed, or were still on their way to it, go on to others. */
+/** Moves on any slots that returned to, or arrived late at, a group that is being removed. */
 export function emptyLeavingGroups(catalog: Catalog): Catalog {
   const isDone = catalog.groups.every((one) => !one.isLeaving || countOfStaying(catalog, one) === 0)
   return isDone ? catalog : level(catalog, ({ isLeaving }) => isLeaving)
 }
 
-/** How many of its slots are in no move. */
+/** The number of the group's slots that are not in a move. */
 function countOfStaying({ moves }: Catalog, { group, slots }: GroupRecord): number {
   let count = countOfSlots(slots)
   for (const { first, last, from } of moves) if (from === group) count -= last - first + 1
@@ -149,13 +150,13 @@ function countOfSlots(slots: readonly SlotPair[]): number {
 function level(catalog: Catalog, mayGive: (group: GroupRecord) => boolean): Catalog {
   const surplus = surpluses(catalog)
   const surplusOf = (group: GroupId): number => surplus.get(group) ?? 0
-  const givers = new Set(catalog.groups.filter(mayGive).map(({ group }) => group))
+  const sources = new Set(catalog.groups.filter(mayGive).map(({ group }) => group))
   const changes: { readonly first: number; readonly last: number; readonly to: GroupId }[] = []
-  // From the end: what is left of a group stays in one piece, as far as it was.
+  // Take slots from the end, so that a group's remaining range stays contiguous.
   for (const { first, last, group } of stayingRanges(catalog).toReversed()) {
-    for (let end = last; end >= first && givers.has(group) && surplusOf(group) > 0; ) {
+    for (let end = last; end >= first && sources.has(group) && surplusOf(group) > 0; ) {
       const to = catalog.groups.find((one) => surplusOf(one.group) < 0)?.group
-      assert(to !== undefined, 'what one has too much another lacks')
+      assert(to !== undefined, 'a surplus implies a deficit in another group')
       const count = Math.min(end - first + 1, surplusOf(group), -surplusOf(to))
       surplus.set(group, surplusOf(group) - count)
       surplus.set(to, surplusOf(to) + count)
@@ -172,7 +173,7 @@ function level(catalog: Catalog, mayGive: (group: GroupRecord) => boolean): Cata
   return next
 }
 
-/** What is in no move, ascending. */
+/** The ranges that are not in a move, ascending. */
 function stayingRanges(catalog: Catalog): readonly Owned[] {
   const moves = catalog.moves.toSorted((left, right) => left.first - right.first)
   const staying: Owned[] = []
@@ -188,12 +189,15 @@ function stayingRanges(catalog: Catalog): readonly Owned[] {
   return staying
 }
 
-/** It may get slots. */
+/** Whether the group can receive slots. */
 export function isTaker({ isLeaving, founding }: GroupRecord): boolean {
   return !isLeaving && founding === null
 }
 
-/** How many slots each group will have beyond its equal share; those that have most keep what can't be shared. */
+/**
+ * Each group's slot count above its equal share, once current moves finish. The largest groups keep the
+ * remainder.
+ */
 function surpluses({ groups, moves }: Catalog): Map<GroupId, number> {
   const counts = new Map(groups.map(({ group, slots }) => [group, countOfSlots(slots)]))
   const countOf = (group: GroupId): number => counts.get(group) ?? 0
