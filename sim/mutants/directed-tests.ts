@@ -10,7 +10,7 @@ export type DirectedTest = { readonly file: string; readonly title: string }
 export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'abandoned-move-begins-again': {
     file: 'src/kv/slots/moves.test.ts',
-    title: 'does not begin one that is over',
+    title: 'cannot restart a finished move',
   },
   'applied-while-a-snapshot-is-installed': {
     file: 'src/replica/ready-runner.test.ts',
@@ -42,7 +42,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   },
   'last-changes-not-sent-and-not-missed': {
     file: 'src/server/moves/moving-slots.test.ts',
-    title: 'a client that counts waits for a moment',
+    title: 'a client that increments a counter during moves',
   },
   'log-failure-taken-for-a-refusal': {
     file: 'src/replica/group-host.test.ts',
@@ -88,7 +88,10 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'src/server/routing/gateway-session.test.ts',
     title: 'sequences count up',
   },
-  'sessions-stay-behind': { file: 'src/kv/slots/moves.test.ts', title: 'brings its sessions' },
+  'sessions-stay-behind': {
+    file: 'src/kv/slots/moves.test.ts',
+    title: 'takes its deduplication sessions along',
+  },
   'skipped-entry-taken-for-lost': {
     file: 'src/replica/proposer.test.ts',
     title: 'a snapshot that covers entries leaves their fate unknown',

@@ -1,4 +1,7 @@
-/** Which slots a command is about; for the gateway, which finds a group for it, and for the group, which must have them. */
+/**
+ * Finds the slots that a command touches. The gateway routes by them, and the group checks that it serves
+ * them.
+ */
 import type { ByteString } from '../../base/bytes.ts'
 import { SLOT_COUNT } from '../../base/ids.ts'
 import type { CommandInfo } from '../command-info.ts'
@@ -9,7 +12,7 @@ import { parseCursor } from '../scan.ts'
 import { SCRIPT_SLOT } from '../script/script-names.ts'
 import { slotOf } from '../slot.ts'
 
-/** No key is named, and every key counts. */
+/** Commands that name no key and cover all keys. */
 const ABOUT_ALL_KEYS: ReadonlySet<string> = new Set(['dbsize', 'flushall', 'flushdb', 'keys', 'randomkey'])
 
 export function isAboutAllKeys({ name }: CommandInfo): boolean {
@@ -20,7 +23,7 @@ export function isScan({ name }: CommandInfo): boolean {
   return name === 'scan' || name === 'holdfast.scan'
 }
 
-/** Of a command that names keys, or that asks about a slot; nothing for any other. */
+/** The slots of a command's keys, or the slot that it asks about. Empty for other commands. */
 export function* slotsOfCommand(info: CommandInfo, args: readonly ByteString[]): Iterable<number> {
   const keys = commandKeys(info, args)
   for (const key of keys) yield slotOf(key)
@@ -32,7 +35,7 @@ export function* slotsOfCommand(info: CommandInfo, args: readonly ByteString[]):
   }
 }
 
-/** Where the cursor of a SCAN stands; the last slot for one that stands behind it, and 0 for a text that is none. */
+/** The slot of a SCAN cursor. A cursor past the end maps to the last slot, and an invalid one to 0. */
 export function slotOfCursor(args: readonly ByteString[]): number {
   const cursor = parseCursor(args[1] as ByteString)
   return cursor === null ? 0 : Math.min(slotOfScanPosition(cursor), SLOT_COUNT - 1)

@@ -1,6 +1,7 @@
 /**
- * Records of slots that come from another group, and the removal of those that have left: raw, without the commands that
- * once wrote them. What can be told from a record is not sent: the index of expiries, that of idle sessions.
+ * Imports the records of slots that arrive from another group, and removes those of slots that have left.
+ * Both work on raw records, not on the commands that wrote them. The expiry and idle session indexes are
+ * derived from the records and are not sent.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
@@ -27,10 +28,13 @@ import { progressOf, writeProgress } from './move-progress.ts'
 import { changeSlots, rangeOfMove } from './scope.ts'
 import { type ImportRecords, Refusal } from './slot-command.ts'
 
-/** Records that are found between the bounds of an import beyond those that it brings: where there are more, they go first. */
+/**
+ * How many more existing records than imported ones a step reads within its bounds. Any further ones take
+ * another step.
+ */
 const SURPLUS_MAX = 256
 
-/** Undefined when something it must read isn't in memory. */
+/** Returns undefined if a record that it needs is not in memory. */
 export function importRecords(transaction: KvTransaction, command: ImportRecords): Reply | undefined {
   const { move, epoch, sequence, bounds, records } = command
   const progress = progressOf(transaction, move)
@@ -38,32 +42,36 @@ export function importRecords(transaction: KvTransaction, command: ImportRecords
   const range = transaction.scope === null ? null : rangeOfMove(transaction.scope, move)
   if (range?.state !== 'receiving' || progress === null) return Refusal.wrongState
   if (epoch !== progress.epoch || sequence > progress.sequence + 1) return Refusal.wrongEpoch
-  // It came before.
+  // A duplicate of an import that was already applied.
   if (sequence <= progress.sequence) return 'ok'
   const limit = records.length + SURPLUS_MAX
-  const found = bounds === null ? known(transaction, records) : among(transaction, { ...bounds, limit })
+  const found =
+    bounds === null
+      ? readExistingKeys(transaction, records)
+      : readExistingRange(transaction, { ...bounds, limit })
   if (found === undefined) return undefined
   const { before, isAll } = found
   const counts = [...progress.counts]
   for (const { key, value } of records) {
-    // To put another record in the place of one takes knowing it. Those behind come with the same import once more.
+    // Replacing a record requires its old value. Records that were not read are handled when the import is
+    // repeated.
     if (found.isKnown(key)) putRaw(transaction, key, before.get(key) ?? null, value, counts)
     before.delete(key)
   }
-  // What is left is what the other group does not have.
+  // The remaining records do not exist in the source group.
   if (bounds !== null) for (const [key, value] of before) putRaw(transaction, key, value, null, counts)
   writeProgress(transaction, move, { ...progress, sequence: isAll ? sequence : progress.sequence, counts })
   return isAll ? 'ok' : Refusal.again
 }
 
-/** What is there now, as far as there is room for it: at least one record. */
+/** The existing records, as many as fit in the read budget and at least one. */
 type Before = {
   readonly before: Map<ByteString, ByteString>
   readonly isKnown: (key: ByteString) => boolean
   readonly isAll: boolean
 }
 
-function among(transaction: KvTransaction, range: KeyRange): Before | undefined {
+function readExistingRange(transaction: KvTransaction, range: KeyRange): Before | undefined {
   const part = transaction.part({ ...range, bytesMax: transaction.limits.readBytesMax })
   if (part === undefined) return undefined
   const { records, isCut } = part
@@ -76,21 +84,24 @@ function among(transaction: KvTransaction, range: KeyRange): Before | undefined 
   }
 }
 
-function known(transaction: KvTransaction, records: ImportRecords['records']): Before | undefined {
-  const piece = readPiece(transaction, records, ({ key }) => {
+function readExistingKeys(transaction: KvTransaction, records: ImportRecords['records']): Before | undefined {
+  const batch = readPiece(transaction, records, ({ key }) => {
     const value = transaction.get(key)
     return value === undefined ? undefined : { key, value }
   })
-  if (piece === undefined) return undefined
-  const read = new Set(piece.found.map(({ key }) => key))
+  if (batch === undefined) return undefined
+  const read = new Set(batch.found.map(({ key }) => key))
   return {
-    before: new Map(piece.found.flatMap(({ key, value }) => (value === null ? [] : [[key, value]]))),
+    before: new Map(batch.found.flatMap(({ key, value }) => (value === null ? [] : [[key, value]]))),
     isKnown: (key) => read.has(key),
-    isAll: piece.isAll,
+    isAll: batch.isAll,
   }
 }
 
-/** Removes about `limit` records of slots that have left, and the slots from the scope with the last. Answers how many. */
+/**
+ * Removes about `limit` records of slots that have left, and drops the slots from the scope after the last
+ * one. Returns the number removed.
+ */
 export function clearSlots(transaction: KvTransaction, limit: number): number | undefined {
   const { scope } = transaction
   const leaving = scope?.ranges.find(({ state }) => state === 'leaving')
@@ -100,9 +111,9 @@ export function clearSlots(transaction: KvTransaction, limit: number): number | 
   const data = dataRangesOfSlots(first, last, limit, databases)
   const ranges = [...data, ...companionRangesOfSlots(first, last, limit)]
   const bytesMax = transaction.limits.pieceBytesMax
-  const piece = readPiece(transaction, ranges, (range) => transaction.part({ ...range, bytesMax }))
-  if (piece === undefined) return undefined
-  const { found, isAll } = piece
+  const batch = readPiece(transaction, ranges, (range) => transaction.part({ ...range, bytesMax }))
+  if (batch === undefined) return undefined
+  const { found, isAll } = batch
   let removed = 0
   for (const { key, value } of found.flatMap(({ records }) => records)) {
     if (removed === limit) return removed
@@ -111,7 +122,7 @@ export function clearSlots(transaction: KvTransaction, limit: number): number | 
   }
   if (!isAll || found.some(({ records, isCut }) => isCut || records.length === limit)) return limit
   transaction.changeScope(changeSlots(scope.ranges, first, last, null))
-  // More may have left.
+  // Other ranges may be leaving too.
   return limit
 }
 

@@ -1,4 +1,7 @@
-/** What the groups remember of each move, until everybody knows that it is over: the one that takes in slots how far they have come, both how it ended. */
+/**
+ * Each group's record of a slot move, kept until all parties know that it is over. The target records the
+ * import's progress, and both groups record the outcome.
+ */
 import type { ByteString } from '../../base/bytes.ts'
 import { META_PARTITION } from '../../base/machine.ts'
 import type { KeyCounts } from '../key-counts.ts'
@@ -6,20 +9,20 @@ import { MOVE_FLOOR_KEY, moveProgressKey, readU64, u64Bytes } from '../record-ke
 import type { KvTransaction } from '../transaction.ts'
 
 export type MoveProgress = {
-  /** 0: none has begun, or FLUSHALL has ended it. */
+  /** 0 if no epoch has begun, or FLUSHALL has ended it. */
   readonly epoch: number
-  /** Of the last import. */
+  /** The sequence number of the last import. */
   readonly sequence: number
-  /** Of the keys imported so far. */
+  /** The counts of the keys imported so far. */
   readonly counts: KeyCounts
-  /** `taken`: the slots went to the other group. `given up`: they never will, by this move. */
+  /** `taken`: the target took over the slots. `given up`: the move was aborted permanently. */
   readonly state: 'open' | 'taken' | 'given up'
 }
 
 const STATES: readonly MoveProgress['state'][] = ['open', 'taken', 'given up']
 export const NOTHING_YET: MoveProgress = { epoch: 0, sequence: 0, counts: [0], state: 'open' }
 
-/** Null: the move is not known here. Undefined: that isn't in memory. */
+/** Null if this group has no record of the move; undefined if the record is not in memory. */
 export function progressOf(transaction: KvTransaction, move: number): MoveProgress | null | undefined {
   const stored = transaction.get(moveProgressKey(move))
   return typeof stored === 'string' ? parseProgress(stored) : stored
@@ -29,7 +32,7 @@ export function writeProgress(transaction: KvTransaction, move: number, progress
   transaction.write(META_PARTITION, moveProgressKey(move), progress === null ? null : format(progress))
 }
 
-/** Moves with a lower number that are not known here are over. Undefined: that isn't in memory. */
+/** Moves below this number that have no record here are over. Undefined if it is not in memory. */
 export function moveFloor(transaction: KvTransaction): number | undefined {
   const stored = transaction.get(MOVE_FLOOR_KEY)
   return typeof stored === 'string' ? readU64(stored, 0) : stored === null ? 0 : undefined

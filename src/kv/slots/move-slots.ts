@@ -1,4 +1,7 @@
-/** The steps of a move, but for the records themselves (import-records.ts): docs/internals/formats/moving-slots.md, "The steps". */
+/**
+ * The steps of a slot move (docs/internals/formats/moving-slots.md, "The steps"), except the import of
+ * records, which is in import-records.ts.
+ */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import { META_PARTITION } from '../../base/machine.ts'
@@ -27,11 +30,11 @@ import {
 } from './slot-command.ts'
 
 const HASH_BYTES = 8
-/** Moves of one step; the next one takes more. */
-const FORGOTTEN_MAX = 256
+/** The most move records that one step deletes. The next step deletes more. */
+const FORGET_BATCH_MAX = 256
 const SERVING = { state: 'serving', move: 0, peer: NO_PEER } as const
 
-/** Undefined when something it must read isn't in memory. */
+/** Returns undefined if a record that it needs is not in memory. */
 export function takeStep(transaction: KvTransaction, command: SlotCommand): Reply | undefined {
   switch (command.kind) {
     case 'receiveSlots':
@@ -64,14 +67,16 @@ function receive(transaction: KvTransaction, command: BeginMove): Reply | undefi
   if (progress !== null) return progress.state === 'given up' ? Refusal.wrongState : 'ok'
   const scope = transaction.scope ?? scopeFoundedWith(command.founded)
   const isFree = scope.ranges.every((range) => range.last < first || range.first > last)
-  // A driver that slept through the end of the move would begin it again.
+  // A stalled driver that missed the end of the move must not restart it.
   if (move < floor || !isFree) return Refusal.wrongState
   transaction.changeScope(changeSlots(scope.ranges, first, last, { state: 'receiving', move, peer }))
   writeProgress(transaction, move, NOTHING_YET)
   return 'ok'
 }
 
-/** Answers the state of the slots; `gone` when they have left by this move, and their records too. */
+/**
+ * Returns the state of the slots, or `gone` if this move has handed them over and their records are removed.
+ */
 function send(transaction: KvTransaction, command: BeginMove): Reply | undefined {
   const { move, first, last, peer } = command
   const [progress, floor] = [progressOf(transaction, move), moveFloor(transaction)]
@@ -81,7 +86,7 @@ function send(transaction: KvTransaction, command: BeginMove): Reply | undefined
   if (known !== null) return known.state
   if (progress?.state === 'taken') return 'gone'
   const own = scope.ranges.find((range) => range.first <= first && range.last >= last)
-  // A driver that slept through the end of the move would begin it again.
+  // A stalled driver that missed the end of the move must not restart it.
   if (progress !== null || move < floor || own?.state !== 'serving') return Refusal.wrongState
   transaction.changeScope(changeSlots(scope.ranges, first, last, { state: 'sending', move, peer }))
   return 'sending'
@@ -106,7 +111,7 @@ function release(transaction: KvTransaction, move: number, counts: KeyCounts): R
   return 'leaving'
 }
 
-/** At the group that takes the slots first. The other one serves them again only when that has said so. */
+/** Aborts a move. The target must do so first; only then may the source serve the slots again. */
 function abandon(transaction: KvTransaction, move: number): Reply | undefined {
   const progress = progressOf(transaction, move)
   if (progress === undefined) return undefined
@@ -116,22 +121,22 @@ function abandon(transaction: KvTransaction, move: number): Reply | undefined {
     transaction.changeScope(become(scope, range, { ...range, state: 'leaving' }))
   if (scope !== null && (range?.state === 'sending' || range?.state === 'frozen'))
     transaction.changeScope(become(scope, range, SERVING))
-  // Also where nobody has heard of the move yet: a step of it may still be on its way.
+  // Record this even for an unknown move, because one of its steps may still be in flight.
   writeProgress(transaction, move, { ...NOTHING_YET, state: 'given up' })
   return 'ok'
 }
 
-/** Everybody knows how the moves below `floor` ended: what was written down of them can go, the floor stands for it. */
+/** Deletes the records of moves below `floor`, whose outcomes all parties know. The floor replaces them. */
 function forget(transaction: KvTransaction, floor: number): Reply | undefined {
   const known = moveFloor(transaction)
-  const found = transaction.whole(moveProgressRange(floor, FORGOTTEN_MAX))
+  const found = transaction.whole(moveProgressRange(floor, FORGET_BATCH_MAX))
   if (known === undefined || found === undefined) return undefined
   if (floor > known) writeMoveFloor(transaction, floor)
   for (const { key, value } of found) transaction.write(META_PARTITION, key, null, value)
   return 'ok'
 }
 
-/** Begins an epoch; what was imported under an earlier one stays, as far as it is equal. */
+/** Begins an epoch. Slots imported in an earlier epoch are kept if their hashes match. */
 function compare(transaction: KvTransaction, { move, epoch, hashes }: CompareSlots): Reply | undefined {
   const progress = progressOf(transaction, move)
   if (progress === undefined) return undefined
@@ -179,12 +184,15 @@ function become(
   return changeSlots(ranges, first, last, { state, move, peer })
 }
 
-/** Of another range they are of another move: what every replica carries out must not end all of them. */
+/**
+ * Hashes of the wrong length belong to another move. Reject them, because a failed assertion would stop every
+ * replica.
+ */
 function isHashForEach({ first, last }: SlotRange, hashes: ByteString): boolean {
   return hashes.length === (last - first + 1) * HASH_BYTES
 }
 
-/** The slots whose records differ from those that `hashes` were made of; empty: none. */
+/** The slots whose hashes differ from `hashes`, as text; empty if none does. */
 function differences(transaction: KvTransaction, { first, last }: SlotRange, hashes: ByteString): ByteString {
   const own = transaction.hashes(first, last + 1)
   assert(hashes.length === own.length, 'a hash for each slot')

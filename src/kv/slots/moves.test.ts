@@ -1,6 +1,6 @@
 /**
- * Two groups, and ranges of slots that go from one to the other while clients use both: what one group alone would
- * answer, two must.
+ * Slot ranges move between two groups while clients use both. Together the groups must answer as a single
+ * group would.
  */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
@@ -21,7 +21,7 @@ import { Refusal, type SlotCommand } from './slot-command.ts'
 const [SOURCE, TARGET] = [1, 2].map(makeGroupId) as [never, never]
 const HALF = SLOT_COUNT / 2
 const LAST = SLOT_COUNT - 1
-/** As they were founded. */
+/** Each group's initial slots. */
 const FOUNDED = { source: [[0, HALF - 1]], target: [[HALF, LAST]] } as const
 
 type Groups = { readonly source: KvClient; readonly target: KvClient }
@@ -39,7 +39,7 @@ function hashesOf({ host }: KvClient, first: number, last: number): ByteString {
   return host.hashes(first, last + 1)
 }
 
-/** Steps of one move, as the leader of the source takes them; `epoch` rises with each leader. */
+/** The steps of one move, as the source's leader drives them. `epoch` increases with each leader. */
 class Move {
   readonly #groups: Groups
   readonly number: number
@@ -76,7 +76,7 @@ class Move {
     return take(this.#groups.target, { kind: 'compareSlots', move: this.number, epoch, hashes })
   }
 
-  /** All that the source has, in pages of `pageRecords`. */
+  /** Copies all the source's records, in pages of `pageRecords`. */
   copy(epoch: number, pageRecords = 3): void {
     const [first, last] = [this.first, this.last]
     for (const { from, to } of [
@@ -129,7 +129,7 @@ class Move {
     return take(this.#groups.source, { kind: 'releaseSlots', move: this.number, counts })
   }
 
-  /** Once the control group knows that this move, and all before it, are over. */
+  /** Runs once the control group knows that this move and all earlier ones are over. */
   forget(): void {
     const { source, target } = this.#groups
     for (const group of [source, target])
@@ -165,9 +165,9 @@ const SLOT = slotOf(KEY)
 const OTHER = 'bar'
 assert(slotOf(OTHER) < HALF && SLOT >= HALF)
 
-describe('a range of slots that moves', () => {
+describe('a moving slot range', () => {
   for (const isCold of [false, true]) {
-    test(`takes everything along and leaves nothing, records ${isCold ? 'fetched on demand' : 'in memory'}`, () => {
+    test(`takes all its records along and leaves none behind, records ${isCold ? 'fetched on demand' : 'in memory'}`, () => {
       const groups = makeGroups(isCold)
       const { source, target } = groups
       const untouched = createKvClient({ isCold })
@@ -197,7 +197,7 @@ describe('a range of slots that moves', () => {
     })
   }
 
-  test('is served by one group at any time, and the other says which', () => {
+  test('is served by one group at any time, and the other redirects to it', () => {
     const groups = makeGroups()
     const { source, target } = groups
     const slot = slotOf(OTHER)
@@ -218,7 +218,7 @@ describe('a range of slots that moves', () => {
     expect(2, 'refused')
     move.freeze()
     expect('refused', 'refused')
-    assert.deepEqual(move.takeOver(1), ['differs', `${slot}-${slot}`], 'the last change has not come')
+    assert.deepEqual(move.takeOver(1), ['differs', `${slot}-${slot}`], 'the last change has not been copied')
     move.copy(1)
     assert.deepEqual(move.takeOver(1), ['taken', 1])
     expect('refused', 3)
@@ -229,7 +229,7 @@ describe('a range of slots that moves', () => {
     expect('refused', 4)
   })
 
-  test('brings its sessions: what one group carried out, the other does not repeat', () => {
+  test('takes its deduplication sessions along, so the target does not repeat a command', () => {
     const groups = makeGroups()
     const tag: SessionTag = {
       id: 's'.repeat(16),
@@ -247,7 +247,7 @@ describe('a range of slots that moves', () => {
     assert.deepEqual(records, [])
   })
 
-  test('brings its time and its revisions: what had expired stays so, and what was watched was', () => {
+  test('takes its logical time and revisions along, so expiry and watches stay correct', () => {
     const groups = makeGroups()
     const { source, target } = groups
     source.timeMs += 100_000
@@ -257,7 +257,7 @@ describe('a range of slots that moves', () => {
     source.log(['ping-nobody-knows'])
     const slot = slotOf(OTHER)
     run(groups, 1, slot, slot)
-    assert.equal(target.timeMs, TEST_START_MS, 'the clock of its leader is behind')
+    assert.equal(target.timeMs, TEST_START_MS, 'the clock of the target leader is behind')
     assert.equal(target.log(['get', OTHER]), null)
     const [revision] = target.call('holdfast.revisions', OTHER) as readonly [number]
     target.call('set', OTHER, 'again')
@@ -267,8 +267,8 @@ describe('a range of slots that moves', () => {
   })
 })
 
-describe('who drives a move', () => {
-  test('begins again where much is gone meanwhile: nothing of it stays, and the keys are counted', () => {
+describe('the driver of a move', () => {
+  test('can restart after many deletes, leaving no stale records and correct key counts', () => {
     const groups = makeGroups()
     const { source, target } = groups
     const slot = slotOf(OTHER)
@@ -290,11 +290,11 @@ describe('who drives a move', () => {
     assert.deepEqual(
       target.host.records().filter(({ key: record }) => /^[dx]/.test(record)),
       [],
-      'each index record had its key',
+      'no expiry index record is orphaned',
     )
   })
 
-  test('may take every step again, and gets the same answers', () => {
+  test('can repeat every step and gets the same replies', () => {
     const groups = makeGroups()
     groups.source.call('set', OTHER, 'v')
     const slot = slotOf(OTHER)
@@ -309,7 +309,7 @@ describe('who drives a move', () => {
     assert.deepEqual(move.begin(), ['ok', 'gone'])
   })
 
-  test('is not heard any more once another has begun', () => {
+  test('is rejected once another driver has begun a later epoch', () => {
     const groups = makeGroups()
     groups.source.call('set', OTHER, 'old')
     const slot = slotOf(OTHER)
@@ -317,18 +317,18 @@ describe('who drives a move', () => {
     move.begin()
     move.compare(5)
     move.copy(5)
-    assert.deepEqual(move.compare(6), ['differs', ''], 'what had come still counts')
+    assert.deepEqual(move.compare(6), ['differs', ''], 'the records already imported are kept')
     assert.equal(move.compare(5), Refusal.wrongEpoch)
     const late = { kind: 'importRecords', move: 1, epoch: 5, sequence: 1, bounds: null, records: [] } as const
     assert.equal(take(groups.target, late), Refusal.wrongEpoch)
     assert.equal(
       take(groups.target, { ...late, epoch: 6, sequence: 2 }),
       Refusal.wrongEpoch,
-      'one is missing',
+      'a sequence number was skipped',
     )
   })
 
-  test('gives up only where nothing was taken over, and for good', () => {
+  test('can abort only before the takeover, and the abort is permanent', () => {
     const groups = makeGroups()
     const { source, target } = groups
     source.call('set', OTHER, 'v')
@@ -341,14 +341,18 @@ describe('who drives a move', () => {
     for (const group of [target, source]) assert.equal(take(group, { kind: 'abandonSlots', move: 1 }), 'ok')
     assert.equal(source.call('get', OTHER), 'v')
     assert.equal(given.takeOver(1), Refusal.wrongState)
-    assert.deepEqual(given.begin(), [Refusal.wrongState], 'also for one who slept through it')
+    assert.deepEqual(given.begin(), [Refusal.wrongState], 'a stalled driver cannot restart it')
     clear(target)
     run(groups, 2, slot, slot)
-    assert.equal(take(target, { kind: 'abandonSlots', move: 2 }), 'ok', 'forgotten: nothing to give up')
+    assert.equal(
+      take(target, { kind: 'abandonSlots', move: 2 }),
+      'ok',
+      'a forgotten move has nothing to abort',
+    )
     assert.deepEqual(new Move(groups, 1, slot, slot).begin(), [Refusal.wrongState])
   })
 
-  test('does not begin one that is over, however late it asks', () => {
+  test('cannot restart a finished move, however late it asks', () => {
     const groups = makeGroups()
     const { source, target } = groups
     const slot = slotOf(OTHER)
@@ -368,7 +372,7 @@ describe('who drives a move', () => {
 })
 
 describe('FLUSHALL', () => {
-  test('at the group that receives lets the copy begin again; nothing comes back, nothing is lost', () => {
+  test('on the target restarts the copy, without resurrecting or losing keys', () => {
     const groups = makeGroups()
     const { source, target } = groups
     source.call('set', OTHER, 'v')
@@ -388,7 +392,7 @@ describe('FLUSHALL', () => {
     assert.deepEqual(move.takeOver(2), ['taken', 1])
   })
 
-  test('does not touch what the other group is about to take over, whatever slots it names', () => {
+  test('never touches frozen slots, whichever slots it names', () => {
     const groups = makeGroups()
     const { source } = groups
     source.call('set', OTHER, 'v')
@@ -404,7 +408,7 @@ describe('FLUSHALL', () => {
     assert.equal(showReply(source.call(OF_SLOTS, formatWithout(slot), 'flushall')), 'OK')
   })
 
-  test('and all that is about every key names the slots that it is about', () => {
+  test('and every other command on all keys must name the slots that it covers', () => {
     const { source, target } = makeGroups()
     const slot = slotOf(OTHER)
     new Move({ source, target }, 1, slot, slot).begin()
@@ -417,7 +421,7 @@ describe('FLUSHALL', () => {
   })
 })
 
-test('whatever clients do while slots move back and forth, two groups hold what one would', () => {
+test('two groups match a single group under random commands while slots move back and forth', () => {
   const slots = [slotOf('{a}'), slotOf('{b}'), slotOf(OTHER)].map(Number)
   const keys = ['{a}1', '{a}2', '{b}1', '{b}2', OTHER]
   const call = fc.oneof(
@@ -493,7 +497,7 @@ function runBetween(source: KvClient, target: KvClient, from: 0 | 1, number: num
   move.finish(1)
 }
 
-/** What the source serves but for one slot. */
+/** The source's slots, except one. */
 function formatWithout(slot: number): string {
   return `0-${slot - 1},${slot + 1}-${HALF - 1}`
 }

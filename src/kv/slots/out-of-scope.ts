@@ -1,6 +1,6 @@
 /**
- * What a group answers to commands about slots that it does not serve (any more, or yet). The gateway finds who does and
- * brings the command there, so clients see it only when that takes too long.
+ * A group's reply to commands for slots that it no longer serves or does not serve yet. The gateway retries
+ * at the owning group, so clients see this error only if that takes too long.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import { type GroupId, makeGroupId, SLOT_COUNT } from '../../base/ids.ts'
@@ -13,8 +13,9 @@ import { isAboutAllKeys, isScan, slotOfCursor, slotsOfCommand } from './command-
 import { formatSlots, rangeOfSlot, type Scope, servedSlots } from './scope.ts'
 
 /**
- * `holdfast.of SLOTS command …`: the command, if this group serves exactly these slots. For commands about all keys, which
- * several groups carry out: without it a slot that moves meanwhile would count twice, or not at all.
+ * `holdfast.of SLOTS command …` runs the command only if this group serves exactly these slots. It wraps
+ * commands on all keys, which run on several groups: without it, a slot that moves meanwhile could be counted
+ * twice or not at all.
  */
 export const OF_SLOTS = 'holdfast.of'
 
@@ -26,11 +27,11 @@ export function withoutSlots(args: readonly ByteString[]): readonly ByteString[]
 const MOVING = 'TRYAGAIN slots of this command are moving to another group'
 const KNOWN_PEER = /: group (\d+)$/
 
-/** In the name of a group that is no more. */
+/** The reply on behalf of a group that has been removed. */
 export const SLOTS_ARE_ELSEWHERE = error(MOVING)
 const ALL_SLOTS = formatSlots([[0, SLOT_COUNT - 1]])
 
-/** Null: the group serves all that the command is about. */
+/** Returns null if the group serves every slot that the command touches. */
 export function outOfScope(scope: Scope, command: KvCommand): ErrorReply | null {
   if (command.kind === 'client') return refusalOf(scope, command.args)
   if (command.kind === 'shard') return refusalOfSlot(scope, slotOf(command.shard))
@@ -51,7 +52,7 @@ function refusalOf(scope: Scope, args: readonly ByteString[]): ErrorReply | null
   if (name === OF_SLOTS) return servesExactly(scope, rest[0] as ByteString) ? null : error(MOVING)
   const info = kvCommands.get(name)?.info
   if (info === undefined) return null
-  // So it is sent where there is one group; this one may have been another once.
+  // An unwrapped command assumes a single group, so this group must still serve all slots.
   if (isAboutAllKeys(info) || name === 'scan') return servesExactly(scope, ALL_SLOTS) ? null : error(MOVING)
   if (isScan(info)) return refusalOfScan(scope, args)
   for (const slot of slotsOfCommand(info, args)) {
@@ -62,11 +63,12 @@ function refusalOf(scope: Scope, args: readonly ByteString[]): ErrorReply | null
 }
 
 function servesExactly(scope: Scope, slots: string): boolean {
-  // What is frozen is as the other group compares it: not even who does not mean it may remove it.
+  // Frozen records must stay as the target compared them, so no command on all keys may run, even one for
+  // other slots.
   return scope.ranges.every(({ state }) => state !== 'frozen') && servedSlots(scope) === slots
 }
 
-/** From where its cursor stands to where it ends. */
+/** Checks the slots from the cursor's position to the scan's end. */
 function refusalOfScan(scope: Scope, args: readonly ByteString[]): ErrorReply | null {
   const end = Number(parseInteger(args[2] as ByteString) ?? 0)
   for (let slot = slotOfCursor(args); slot < end; slot++) if (scope.serves[slot] !== 1) return error(MOVING)
@@ -79,12 +81,12 @@ function refusalOfSlot(scope: Scope, slot: number): ErrorReply | null {
   return error(peer === undefined ? MOVING : `${MOVING}: group ${peer}`)
 }
 
-/** A group does not serve the slots: the command was not carried out, and is somebody else's. */
+/** The group does not serve the slots, and did not execute the command. */
 export function isOutOfScope(reply: Reply): reply is ErrorReply {
   return isError(reply) && reply.text.startsWith(MOVING)
 }
 
-/** Who has them, or soon will; null: look at the catalog. */
+/** The group that has the slots or soon will. If null, consult the catalog. */
 export function peerOfRefusal(refusal: ErrorReply): GroupId | null {
   const digits = KNOWN_PEER.exec(refusal.text)?.[1]
   return digits === undefined ? null : makeGroupId(Number(digits))

@@ -1,13 +1,13 @@
 /**
- * Which slots a group has, and what is happening to them: the machine's scope (base/machine.ts), so that it is at hand
- * for every command. Empty until the first slot moves: then the group has what it was founded with, and need not look.
- * States and their order: docs/internals/formats/moving-slots.md.
+ * A group's slots and their states. They are stored as the state machine's scope (base/machine.ts), so that
+ * every command has them without a read. The scope is empty until the first move; the group then still has
+ * its initial slots and needs no check. docs/internals/formats/moving-slots.md describes the states.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import { type GroupId, SLOT_COUNT } from '../../base/ids.ts'
 
-/** As operators are shown them, after eRaft: Serving, BePulling (twice), Pulling, GCing. */
+/** Operators see these under eRaft's names: Serving, BePulling (for two of them), Pulling and GCing. */
 export type SlotState = 'serving' | 'sending' | 'frozen' | 'receiving' | 'leaving'
 
 export type SlotRange = {
@@ -16,14 +16,14 @@ export type SlotRange = {
   readonly state: SlotState
   /** The number of the move; 0 while `serving`. */
   readonly move: number
-  /** Where they come from or go to; 0 while `serving`. */
+  /** The other group of the move; 0 while `serving`. */
   readonly peer: GroupId
 }
 
 export type Scope = {
-  /** Ascending and disjoint. What is in none belongs to others. */
+  /** Ascending and disjoint. Slots outside all ranges belong to other groups. */
   readonly ranges: readonly SlotRange[]
-  /** For each slot, whether its commands are carried out here. */
+  /** For each slot, whether this group executes its commands. */
   readonly serves: Uint8Array
 }
 
@@ -33,11 +33,11 @@ export function encodeScope(ranges: readonly SlotRange[]): ByteString {
   return JSON.stringify(ranges.map(({ first, last, state, move, peer }) => [first, last, state, move, peer]))
 }
 
-/** Those of the groups of this process, which are asked for command after command, and of their last changes. */
+/** Caches the current and recent scopes of this process's groups, because every command needs one. */
 const scopes = new Map<ByteString, Scope>()
 const SCOPES_MAX = 256
 
-/** Null for a group that has never given or taken a slot. */
+/** Null for a group that has never sent or received a slot. */
 export function scopeOf(text: ByteString): Scope | null {
   if (text === '') return null
   const known = scopes.get(text)
@@ -51,7 +51,7 @@ export function scopeOf(text: ByteString): Scope | null {
   return scope
 }
 
-/** What a group has that has no scope yet. */
+/** The implicit scope of a group that still has its initial slots. */
 export function scopeFoundedWith(slots: readonly (readonly [number, number])[]): Scope {
   return makeScope(slots.map(([first, last]) => ({ first, last, state: 'serving', move: 0, peer: NO_PEER })))
 }
@@ -59,7 +59,7 @@ export function scopeFoundedWith(slots: readonly (readonly [number, number])[]):
 function makeScope(ranges: readonly SlotRange[]): Scope {
   const serves = new Uint8Array(SLOT_COUNT)
   for (const { first, last, state } of ranges) {
-    assert(first <= last && last < SLOT_COUNT, 'a range of slots that is none')
+    assert(first <= last && last < SLOT_COUNT, 'invalid slot range')
     if (isServed(state)) serves.fill(1, first, last + 1)
   }
   return { ranges, serves }
@@ -77,12 +77,12 @@ export function rangeOfMove({ ranges }: Scope, move: number): SlotRange | null {
   return ranges.find((range) => range.move === move) ?? null
 }
 
-/** What is served, as text: `0-99,200-16383`. Equal for equal slots. */
+/** The served slots in canonical text form, such as `0-99,200-16383`. */
 export function servedSlots({ ranges }: Scope): string {
   return formatSlots(ranges.filter(({ state }) => isServed(state)).map(({ first, last }) => [first, last]))
 }
 
-/** `ranges`: ascending. Those that touch become one. */
+/** `ranges` must be ascending. Adjacent ranges are merged. */
 export function formatSlots(ranges: readonly (readonly [number, number])[]): string {
   const joined: [number, number][] = []
   for (const [first, last] of ranges) {
@@ -93,7 +93,10 @@ export function formatSlots(ranges: readonly (readonly [number, number])[]): str
   return joined.map(([first, last]) => `${first}-${last}`).join(',')
 }
 
-/** `ranges` with [first, last] in another state, or (null) without them. Neighbours that are served alike are joined. */
+/**
+ * Returns `ranges` with [first, last] in a new state, or removed if `become` is null. Adjacent serving ranges
+ * are merged.
+ */
 export function changeSlots(
   ranges: readonly SlotRange[],
   first: number,
@@ -110,8 +113,9 @@ export function changeSlots(
   const joined: SlotRange[] = []
   for (const range of changed) {
     const before = joined.at(-1)
-    const isOne = before?.state === 'serving' && range.state === 'serving' && before.last + 1 === range.first
-    if (before !== undefined && isOne) joined[joined.length - 1] = { ...before, last: range.last }
+    const isAdjacent =
+      before?.state === 'serving' && range.state === 'serving' && before.last + 1 === range.first
+    if (before !== undefined && isAdjacent) joined[joined.length - 1] = { ...before, last: range.last }
     else joined.push(range)
   }
   return joined

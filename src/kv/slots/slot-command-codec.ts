@@ -1,5 +1,5 @@
 /**
- * The log form of the steps by which slots move.
+ * The log encoding of the steps of a slot move.
  *
  *   step := kind:u8 move:varint body
  *   1 receive, 2 send   first:varint last:varint peer:varint ranges:varint (first:varint last:varint)*
@@ -139,7 +139,7 @@ function decodeImport(move: number, reader: ByteReader): ImportRecords {
   return { kind: 'importRecords', move, epoch, sequence, bounds, records }
 }
 
-/** Each takes a byte at least: a count beyond that is damage, not a reason to allocate. */
+/** Each item takes at least one byte, so a larger count is corrupt and must not cause an allocation. */
 function checkedCount(reader: ByteReader): number {
   const count = reader.varint()
   if (count > reader.remaining) throw new MalformedBytes(`${count} items in ${reader.remaining} bytes`)

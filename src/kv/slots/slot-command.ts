@@ -1,28 +1,31 @@
-/** The steps by which a range of slots moves: docs/internals/formats/moving-slots.md. Proposed by leaders, never by clients. */
+/**
+ * The commands that move a slot range (docs/internals/formats/moving-slots.md). Only leaders propose them,
+ * never clients.
+ */
 import type { ByteString } from '../../base/bytes.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { Found } from '../../base/machine.ts'
 
 export type SlotCommand = BeginMove | StepOfMove | CompareSlots | ImportRecords | TakeOverSlots
 
-/** `receive` at the group that gets the slots, `send` at the one that has them. */
+/** `receiveSlots` goes to the target group, and `sendSlots` to the source. */
 export type BeginMove = {
   readonly kind: 'receiveSlots' | 'sendSlots'
   readonly move: number
   readonly first: number
   readonly last: number
   readonly peer: GroupId
-  /** What the group was founded with: its scope, where it has none yet. */
+  /** The group's initial slots, which become its scope if it has none yet. */
   readonly founded: readonly (readonly [number, number])[]
 }
 
 export type StepOfMove =
-  /** `forgetMoves`: no move with a lower number than this is under way any more, and none ever will be. */
+  /** `forgetMoves` declares that all moves with a lower number are permanently over. */
   | { readonly kind: 'freezeSlots' | 'abandonSlots' | 'forgetMoves'; readonly move: number }
-  /** `counts`: as `takeOverSlots` answered. */
+  /** `counts` is the reply to `takeOverSlots`. */
   | { readonly kind: 'releaseSlots'; readonly move: number; readonly counts: readonly number[] }
 
-/** `hashes`: of the slots in their order, 8 bytes each. */
+/** `hashes` holds 8 bytes per slot, in slot order. */
 export type CompareSlots = {
   readonly kind: 'compareSlots'
   readonly move: number
@@ -35,7 +38,7 @@ export type TakeOverSlots = {
   readonly move: number
   readonly epoch: number
   readonly hashes: ByteString
-  /** Logical time and last revision of the group that gives them. */
+  /** The source group's logical time and last revision. */
   readonly timeMs: number
   readonly revision: number
 }
@@ -44,19 +47,22 @@ export type ImportRecords = {
   readonly kind: 'importRecords'
   readonly move: number
   readonly epoch: number
-  /** Counts up by one from 1 within the epoch. */
+  /** Starts at 1 in each epoch and increases by one. */
   readonly sequence: number
-  /** The records are all that there are between the two; null: each stands for itself, one without a value is gone. */
+  /**
+   * If set, `records` replaces everything in this key range. If null, each record stands alone, and a null
+   * value deletes it.
+   */
   readonly bounds: { readonly from: ByteString; readonly to: ByteString } | null
   readonly records: readonly Found[]
 }
 
-/** What a step answers when it is not taken. */
+/** The replies of a step that is rejected. */
 export const Refusal = {
-  /** The slots are not in a state for it: ask again later, or look at the catalog again. */
+  /** The slots are in the wrong state for this step. Retry later, or reread the catalog. */
   wrongState: 'wrongState',
-  /** Another leader has begun an epoch, or what had come is gone: compare again. */
+  /** Another leader has begun an epoch, or the imported data was flushed. Compare again. */
   wrongEpoch: 'wrongEpoch',
-  /** There was more to remove than one step does: the same import once more. */
+  /** There was more to remove than fits in one step. Repeat the same import. */
   again: 'again',
 } as const

@@ -1,4 +1,4 @@
-/** Which records of a range of slots were written since somebody looked last. */
+/** Tracks which records of a slot range were written since the last `take`. */
 import type { ByteString } from '../../base/bytes.ts'
 import { slotOfMovingRecord } from '../../kv/record-keys.ts'
 import type { StateStore } from '../../replica/state/state-store.ts'
@@ -24,7 +24,7 @@ export class ChangedRecords {
     return this.#keys.size
   }
 
-  /** Null: all records were removed at once, and what has changed since does not tell which. */
+  /** Returns null if all data was cleared, in which case the changed keys are unknown. */
   take(): readonly ByteString[] | null {
     const keys = this.#isCleared ? null : [...this.#keys]
     this.#keys = new Set()

@@ -27,12 +27,12 @@ const EARLIER = [1, 2, 3, 4, 5, 6].map((number) => ({
 /** The record of a move whose slots were released. */
 const TAKEN = `${'\0'.repeat(24)}\x01`
 
-/** On the leader of a group that has the slots of `MOVE` in this state. No group answers. */
+/** A service on the leader of a group that has the slots of `MOVE` in this state. No group replies. */
 function lead(moves: readonly SlotMove[], state: SlotState | 'gone') {
   const scheduler = createScheduler()
   const handOvers: number[] = []
   const resignations: number[] = []
-  const told: unknown[] = []
+  const clusterCommands: unknown[] = []
   const moving = state === 'gone' ? [] : [[5, 6, state, MOVE.number, 2]]
   const raft = { term: 3, isTransferring: true, canElect: true }
   const source = {
@@ -55,12 +55,12 @@ function lead(moves: readonly SlotMove[], state: SlotState | 'gone') {
     catalog: () => ({ moves, groups: [] }) as unknown as Catalog,
     groupHere: () => source,
     keys: { submit: (_request, responder) => fails.push(() => responder.fail({ kind: 'noLeader' })) },
-    cluster: { submit: ({ command }) => told.push(command) },
+    cluster: { submit: ({ command }) => clusterCommands.push(command) },
   })
-  return { scheduler, service, raft, handOvers, resignations, fails, told }
+  return { scheduler, service, raft, handOvers, resignations, fails, clusterCommands }
 }
 
-test('moves wait their turn, but not one whose slots are frozen', async () => {
+test('moves queue behind the concurrency limit, except one whose slots are frozen', async () => {
   const driven = async (state: SlotState): Promise<readonly number[]> => {
     const { scheduler, service } = lead([...EARLIER, MOVE], state)
     await scheduler.run({ untilMs: 500 })
@@ -70,19 +70,19 @@ test('moves wait their turn, but not one whose slots are frozen', async () => {
   assert.deepEqual(await driven('frozen'), [1, 2, 3, 4, MOVE.number])
 })
 
-test('the catalog hears at once of slots that are gone, though their new group does not answer (seed 548178)', async () => {
-  const { scheduler, told } = lead([...EARLIER, MOVE], 'gone')
+test('released slots are reported to the catalog immediately, even if the target does not reply (seed 548178)', async () => {
+  const { scheduler, clusterCommands } = lead([...EARLIER, MOVE], 'gone')
   await scheduler.run({ untilMs: 500 })
-  assert.deepEqual(told, [{ kind: 'endMove', move: MOVE.number, isDone: true }])
+  assert.deepEqual(clusterCommands, [{ kind: 'endMove', move: MOVE.number, isDone: true }])
 })
 
-test('when the control group does not answer a leader of slots that are gone lets another one lead (seed 541987)', async () => {
+test('the leader of released slots transfers leadership if the control group does not reply (seed 541987)', async () => {
   const { scheduler, handOvers } = lead([MOVE], 'gone')
   await scheduler.run({ untilMs: 3_000 })
   assert.deepEqual(handOvers, [2_100])
 })
 
-test('a leader of frozen slots gives up leadership as soon as its offer has lapsed (seed 616564)', async () => {
+test('the leader of frozen slots resigns as soon as its leadership transfer times out (seed 616564)', async () => {
   const { scheduler, raft, handOvers, resignations } = lead([MOVE], 'frozen')
   await scheduler.run({ untilMs: 2_450 })
   raft.isTransferring = false
@@ -90,7 +90,7 @@ test('a leader of frozen slots gives up leadership as soon as its offer has laps
   assert.deepEqual([handOvers, resignations], [[2_100], [2_500]])
 })
 
-test('or as soon as another one can be elected', async () => {
+test('the leader of frozen slots delays resigning until another replica can be elected', async () => {
   const { scheduler, raft, resignations } = lead([MOVE], 'frozen')
   await scheduler.run({ untilMs: 2_150 })
   Object.assign(raft, { isTransferring: false, canElect: false })
@@ -100,7 +100,7 @@ test('or as soon as another one can be elected', async () => {
   assert.deepEqual(resignations, [3_500])
 })
 
-test('but not when it has been elected again since, or its call has ended', async () => {
+test('the leader does not resign if it was re-elected meanwhile, or if its request has ended', async () => {
   const [elected, ended] = [lead([MOVE], 'frozen'), lead([MOVE], 'frozen')]
   for (const { scheduler } of [elected, ended]) await scheduler.run({ untilMs: 2_450 })
   elected.raft.term = 5
@@ -112,7 +112,7 @@ test('but not when it has been elected again since, or its call has ended', asyn
   }
 })
 
-test('the offer is made as soon as there is somebody to take it', async () => {
+test('the leadership transfer starts as soon as a successor is available', async () => {
   const { scheduler, raft, handOvers } = lead([MOVE], 'frozen')
   raft.canElect = false
   await scheduler.run({ untilMs: 3_450 })
@@ -125,13 +125,13 @@ for (const [state, expected] of [
   ['frozen', [2_100, 6_400]],
   ['sending', []],
 ] as const) {
-  test(`when the other group does not answer a leader of ${state} slots lets ${expected.length > 0 ? 'another one' : 'nobody'} lead`, async () => {
-    const { scheduler, service, handOvers, fails, told } = lead([MOVE], state)
-    // It leads still, so it begins again, and is more patient.
+  test(`the leader of ${state} slots ${expected.length > 0 ? 'transfers' : 'keeps'} leadership if the target does not reply`, async () => {
+    const { scheduler, service, handOvers, fails, clusterCommands } = lead([MOVE], state)
+    // It is still the leader, so it retries with a longer timeout.
     await scheduler.run({ untilMs: 2_200 })
     for (const fail of fails.splice(0)) fail()
     await scheduler.run({ untilMs: 9_000 })
-    assert.deepEqual([handOvers, told], [expected, []])
+    assert.deepEqual([handOvers, clusterCommands], [expected, []])
     service.stop()
   })
 }

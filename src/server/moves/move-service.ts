@@ -1,4 +1,4 @@
-/** Sees to it that the moves of the catalog happen: each by the node that leads the group which has the slots. */
+/** Runs the slot moves in the catalog. The node that leads a move's source group drives it. */
 
 import type { ByteString } from '../../base/bytes.ts'
 import { CONTROL_GROUP, type GroupId } from '../../base/ids.ts'
@@ -17,22 +17,24 @@ import { type MoveProgress, MoveProgressTracker } from './move-progress-tracker.
 import { isPastFreeze, type MoveSource, SlotMover } from './slot-mover.ts'
 
 const POLL_MS = 100
-/** After a failure, or when one of the groups was not ready. */
+/** The retry delay after a failure, or if one of the groups was not ready. */
 const PAUSE_MS = 200
 /**
- * Of one node at once: most of what a move takes is waiting for logs. Not all to the same group, which may not answer:
- * the others wait their turn.
+ * Concurrent moves per node, since a move mostly waits for log appends. The limit per target group keeps an
+ * unresponsive group from blocking all moves.
  */
 const MOVES_MAX = 8
 const MOVES_TO_GROUP_MAX = 4
 /**
- * Nobody serves frozen slots, and nobody finds released ones before the catalog knows of them. When the group that is needed for
- * that has not answered for so long, another node of this one may reach it: it is to lead.
- * Twice as long each time, since that group may be the one that is in trouble.
+ * Frozen slots are not served, and released ones cannot be found until the catalog is updated. If the group
+ * needed to finish has not replied for this long, leadership moves to another replica that may be able to
+ * reach it. The timeout doubles each time, since that group may be the one that has failed.
  */
 const HAND_OVER_MS = 2_000
 const COMMAND_BYTES = 64
-/** A later leader's are higher. Each attempt takes one, and each FLUSHALL amid a move. */
+/**
+ * Makes a later leader's epochs higher. Each attempt uses one epoch, and so does each FLUSHALL during a move.
+ */
 const EPOCHS_PER_TERM = 2 ** 20
 
 export type MoveServiceOptions = {
@@ -47,9 +49,9 @@ export type MoveServiceOptions = {
 export class MoveService {
   readonly #options: MoveServiceOptions
   readonly #movers = new Map<number, SlotMover>()
-  /** By number of the move: when it may be tried again. */
+  /** By move number, the earliest time of the next attempt. */
   readonly #pausedUntilMs = new Map<number, number>()
-  /** By number of the move: how often this node let another one lead for its sake. */
+  /** By move number, how many times this node has transferred leadership for that move. */
   readonly #handOvers = new Map<number, number>()
   readonly #progress: MoveProgressTracker
   readonly #timer: Timer
@@ -59,10 +61,10 @@ export class MoveService {
   constructor(options: MoveServiceOptions) {
     this.#options = options
     this.#progress = new MoveProgressTracker(options.clock)
-    this.#timer = startPeriodicTask(options.clock, POLL_MS, () => this.#look())
+    this.#timer = startPeriodicTask(options.clock, POLL_MS, () => this.#poll())
   }
 
-  /** Those that this node drives. */
+  /** The moves that this node is driving. */
   get movers(): readonly SlotMover[] {
     return [...this.#movers.values()]
   }
@@ -77,7 +79,7 @@ export class MoveService {
     this.#timer.cancel()
   }
 
-  #look(): void {
+  #poll(): void {
     const catalog = this.#options.catalog()
     if (catalog === null) return
     this.#progress.retain((number) =>
@@ -92,13 +94,14 @@ export class MoveService {
       if ((this.#pausedUntilMs.get(move.number) ?? 0) > nowMs || this.#movers.has(move.number)) continue
       const source = this.#options.groupHere(move.from)
       if (source?.isLeader !== true || source.health.kind !== 'healthy') continue
-      // Slots that an earlier attempt froze wait for no turn: clients wait for them, and little is left to send.
-      if (this.#hasRoom(move) || isPastFreeze(source, move)) void this.#drive(move, source)
+      // Slots that an earlier attempt froze skip the queue: clients are waiting for them, and little is left
+      // to send.
+      if (this.#hasCapacity(move) || isPastFreeze(source, move)) void this.#drive(move, source)
       else this.#progress.onQueued(move.number)
     }
   }
 
-  #hasRoom({ to }: SlotMove): boolean {
+  #hasCapacity({ to }: SlotMove): boolean {
     if (this.#movers.size >= MOVES_MAX) return false
     return this.movers.filter(({ move }) => move.to === to).length < MOVES_TO_GROUP_MAX
   }
@@ -114,7 +117,9 @@ export class MoveService {
         ask: (group, command, bytes) => {
           const answer = this.#ask(group, command, bytes, lanes)
           if (group !== to) return answer
-          return this.#orLetAnotherLead(number, source, answer, () => isFrozen(source.store.scope, first))
+          return this.#transferLeadershipIfStalled(number, source, answer, () =>
+            isFrozen(source.store.scope, first),
+          )
         },
         slotsOf: (group) => this.#options.catalog()?.groups.find((one) => one.group === group)?.slots ?? [],
         isCancelled: () => this.#isCancelled(number),
@@ -132,7 +137,7 @@ export class MoveService {
       if (outcome === 'not yet') this.#pause(number)
       else {
         await this.#end(move, source, outcome === 'done')
-        // The catalog here may not know of it yet.
+        // The local catalog may still list the move.
         this.#pause(number)
         logger.info(outcome === 'done' ? 'slots moved to another group' : 'slot migration aborted', {
           move: number,
@@ -147,11 +152,11 @@ export class MoveService {
       if (!this.#isStopped) logger.info('retrying a slot migration', { move: number, error })
     } finally {
       this.#movers.delete(number)
-      if (!this.#isStopped) this.#look()
+      if (!this.#isStopped) this.#poll()
     }
   }
 
-  #orLetAnotherLead<Answer>(
+  #transferLeadershipIfStalled<Answer>(
     number: number,
     source: MoveSource,
     answer: Promise<Answer>,
@@ -160,30 +165,31 @@ export class MoveService {
     const { clock, logger } = this.#options
     const handOvers = this.#handOvers.get(number) ?? 0
     const { term } = source.raft
-    // An offer lapses after an election timeout. Under load, with disks that are slower than that, nobody catches up in time.
-    const insist = (): void => {
+    // A transfer times out after an election timeout. Under load on slow disks no follower catches up that
+    // fast, so resign instead.
+    const resignIfStillLeader = (): void => {
       if (this.#isStopped || !keepsClientsWaiting() || !source.isLeader || source.raft.term !== term) return
       if (source.raft.isTransferring || !source.resign()) {
-        timer = clock.setTimer(POLL_MS, insist)
+        timer = clock.setTimer(POLL_MS, resignIfStillLeader)
         return
       }
       logger.info('slot migration is stalled and the leadership transfer failed; stepping down', {
         move: number,
       })
     }
-    const offer = (): void => {
+    const startTransfer = (): void => {
       if (this.#isStopped || !keepsClientsWaiting() || !source.isLeader) return
       if (!source.handOver()) {
-        timer = clock.setTimer(POLL_MS, offer)
+        timer = clock.setTimer(POLL_MS, startTransfer)
         return
       }
       this.#handOvers.set(number, handOvers + 1)
       logger.info('slot migration is waiting for an unreachable group; transferring leadership', {
         move: number,
       })
-      timer = clock.setTimer(POLL_MS, insist)
+      timer = clock.setTimer(POLL_MS, resignIfStillLeader)
     }
-    let timer = clock.setTimer(HAND_OVER_MS * 2 ** handOvers, offer)
+    let timer = clock.setTimer(HAND_OVER_MS * 2 ** handOvers, startTransfer)
     return answer.finally(() => timer.cancel())
   }
 
@@ -197,10 +203,13 @@ export class MoveService {
     this.#pausedUntilMs.set(move, this.#options.clock.monotonicMs() + PAUSE_MS)
   }
 
-  /** Everybody has to know before the groups forget it: a driver that slept could begin it again. */
+  /**
+   * The catalog must record the outcome before the groups forget the move, or a stalled driver could restart
+   * it.
+   */
   async #end({ number, from, to }: SlotMove, source: MoveSource, isDone: boolean): Promise<void> {
     const told = this.#tellCluster({ kind: 'endMove', move: number, isDone })
-    const reply = await this.#orLetAnotherLead(number, source, told, () => isDone)
+    const reply = await this.#transferLeadershipIfStalled(number, source, told, () => isDone)
     const open = reply.kind === 'catalog' ? reply.catalog.moves.map((move) => move.number) : []
     const floor = Math.min(...open, reply.kind === 'catalog' ? reply.catalog.nextMove : number)
     for (const group of [from, to])

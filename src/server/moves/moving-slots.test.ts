@@ -1,25 +1,28 @@
-/** Slots that move between the groups of simulated nodes, one story each; npm run sim has all of it at once. */
+/**
+ * Directed scenarios of slots moving between the groups of simulated nodes. `npm run sim` combines them with
+ * faults.
+ */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { ClientReply, RedisClient } from '../../../sim/cluster/redis-client.ts'
-import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 import { beginStory, type Story } from '../../../sim/cluster/story.ts'
+import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 import { companionRangesOfSlots } from '../../kv/record-keys.ts'
 import { slotOf } from '../../kv/slot.ts'
 
 const KEY = 'bar'
 const SLOT = slotOf(KEY)
 
-type MoveStory = Story & {
-  /** Slots go to the other group, and all nodes know it. */
+type MoveScenario = Story & {
+  /** Moves the slots and waits until all nodes know it. */
   move(client: RedisClient, first: number, last: number, to: number): Promise<void>
 }
 
-async function tell(nodes: number): Promise<MoveStory> {
-  const story = await beginStory({ seed: 17, nodes, node: { dataGroups: 2 } })
-  const { cluster, settle } = story
+async function beginScenario(nodes: number): Promise<MoveScenario> {
+  const scenario = await beginStory({ seed: 17, nodes, node: { dataGroups: 2 } })
+  const { cluster, settle } = scenario
   return {
-    ...story,
+    ...scenario,
     move: async (client, first, last, to) => {
       const words = ['HOLDFAST.PLACEMENT', 'MOVE', first, last, to].map(String)
       assert.equal((await settle('MOVE', client.call(...words))).kind, 'bulk')
@@ -31,11 +34,11 @@ async function tell(nodes: number): Promise<MoveStory> {
 
 const text = (value: string): ClientReply => ({ kind: 'bulk', text: value })
 
-test('a client that counts waits for a moment, and counts on', async () => {
-  const story = await tell(3)
-  const [first, second] = story.cluster.nodes as [SimNode, SimNode, SimNode]
-  const [client, operator] = [await story.client(first), await story.client(second)]
-  const { scheduler } = story.cluster
+test('a client that increments a counter during moves pauses only briefly and loses no increment', async () => {
+  const scenario = await beginScenario(3)
+  const [first, second] = scenario.cluster.nodes as [SimNode, SimNode, SimNode]
+  const [client, operator] = [await scenario.client(first), await scenario.client(second)]
+  const { scheduler } = scenario.cluster
   let isOver = false
   let longestMs = 0
   let count = 0
@@ -48,67 +51,67 @@ test('a client that counts waits for a moment, and counts on', async () => {
     }
   })()
   counting.catch(() => {})
-  for (const to of [2, 1, 2]) await story.move(operator, SLOT, SLOT + 100, to)
+  for (const to of [2, 1, 2]) await scenario.move(operator, SLOT, SLOT + 100, to)
   isOver = true
-  await story.settle('the client ends', counting)
+  await scenario.settle('the client ends', counting)
   assert.ok(count > 50, `${count}`)
   assert.ok(longestMs <= 100, `one answer took ${longestMs} ms`)
-  assert.deepEqual(await story.settle('GET', operator.call('GET', KEY)), text(String(count)))
+  assert.deepEqual(await scenario.settle('GET', operator.call('GET', KEY)), text(String(count)))
 })
 
-test('FLUSHALL amid a move leaves nothing anywhere, and takes nothing that came after it', async () => {
-  const story = await tell(1)
-  const [node] = story.cluster.nodes as [SimNode]
-  const [client, operator] = [await story.client(node), await story.client(node)]
+test('FLUSHALL during a move removes all earlier keys and no later ones', async () => {
+  const scenario = await beginScenario(1)
+  const [node] = scenario.cluster.nodes as [SimNode]
+  const [client, operator] = [await scenario.client(node), await scenario.client(node)]
   const ask = (...words: readonly string[]): Promise<ClientReply> =>
-    story.settle(words.join(' '), client.call(...words))
+    scenario.settle(words.join(' '), client.call(...words))
   for (let at = 0; at < 200; at++) await ask('SET', `{${KEY}}${at}`, 'x'.repeat(2_000))
   await ask('SET', 'foo', 'elsewhere')
   const answers = Promise.all([client.call('FLUSHALL'), client.call('SET', `{${KEY}}new`, 'v')])
-  await story.move(operator, SLOT, SLOT, 2)
+  await scenario.move(operator, SLOT, SLOT, 2)
   const done = { kind: 'status', text: 'OK' }
-  assert.deepEqual(await story.settle('FLUSHALL and SET', answers), [done, done])
+  assert.deepEqual(await scenario.settle('FLUSHALL and SET', answers), [done, done])
   assert.deepEqual(await ask('DBSIZE'), { kind: 'integer', value: 1 })
   assert.deepEqual(await ask('GET', `{${KEY}}new`), text('v'))
 })
 
-test('who has sent a write that may have been carried out is known where the slots go, though nothing else of them is left', async () => {
-  const story = await tell(4)
-  const { nodes } = story.cluster
+test('deduplication sessions move with their slots, even if the slots hold no keys', async () => {
+  const scenario = await beginScenario(4)
+  const { nodes } = scenario.cluster
   const hasReplicas = (node: SimNode): boolean =>
     node.running?.status().groups.some(({ gid, local }) => gid === 1 && local !== null) === true
-  // One that has none sends writes under a session.
-  const client = await story.client(nodes.find((node) => !hasReplicas(node)) ?? assert.fail())
+  // A node without a replica sends its writes under a session.
+  const client = await scenario.client(nodes.find((node) => !hasReplicas(node)) ?? assert.fail())
   for (const words of [
     ['SET', KEY, 'v'],
     ['DEL', KEY],
   ])
-    await story.settle(words.join(' '), client.call(...words))
-  await story.move(client, SLOT, SLOT, 2)
-  await story.cluster.run(1_000)
+    await scenario.settle(words.join(' '), client.call(...words))
+  await scenario.move(client, SLOT, SLOT, 2)
+  await scenario.cluster.run(1_000)
   const target = nodes.find(hasReplicas) ?? assert.fail()
-  await story.settle('the node stops', target.running?.stop() ?? assert.fail())
+  await scenario.settle('the node stops', target.running?.stop() ?? assert.fail())
   const engine = await target.engines.open('group-2')
   const records = await engine.range({ from: 'M', to: 'N', limit: 1_000 })
   const [session] = companionRangesOfSlots(SLOT, SLOT, 1)
   assert.ok(records.some(({ key }) => key.includes(session?.from ?? assert.fail())))
 })
 
-test('a move that is cancelled ends, with the slots at one of the two', async () => {
-  const story = await tell(3)
-  const [node] = story.cluster.nodes as [SimNode]
-  const client = await story.client(node)
+test('a cancelled move ends with the slots at one of the two groups', async () => {
+  const scenario = await beginScenario(3)
+  const [node] = scenario.cluster.nodes as [SimNode]
+  const client = await scenario.client(node)
   const ask = (...words: readonly string[]): Promise<ClientReply> =>
-    story.settle(words.join(' '), client.call(...words))
+    scenario.settle(words.join(' '), client.call(...words))
   for (let move = 1; move <= 12; move++) {
     await ask('SET', KEY, String(move))
     const asked = Promise.all([
       client.call('HOLDFAST.PLACEMENT', 'MOVE', String(SLOT), String(SLOT), String((move % 2) + 1)),
-      story.cluster.run(move * 7).then(() => null),
+      scenario.cluster.run(move * 7).then(() => null),
     ])
     await asked
     await ask('HOLDFAST.PLACEMENT', 'CANCEL', String(move))
-    await story.cluster.runUntil('it ends', () => node.running?.status().moves === 0, 30_000)
+    await scenario.cluster.runUntil('it ends', () => node.running?.status().moves === 0, 30_000)
     assert.deepEqual(await ask('GET', KEY), text(String(move)))
   }
 })

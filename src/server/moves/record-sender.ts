@@ -1,6 +1,6 @@
 /**
- * Sends records of moving slots to the group that will have them: a few imports at once, in their order. One that is not
- * taken as it is lets those behind it be sent again, one by one.
+ * Sends the records of moving slots to the target group, pipelining a few imports in order. If one is
+ * rejected, it and the later ones are resent one at a time.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import type { Found, KeyRange, KeyValue } from '../../base/machine.ts'
@@ -9,13 +9,13 @@ import type { Reply } from '../../kv/reply.ts'
 import { type ImportRecords, Refusal } from '../../kv/slots/slot-command.ts'
 import type { FrozenState } from '../../replica/state/frozen-state.ts'
 
-/** What the target has in memory of a move at once is bounded by these. */
+/** These bound the memory that a move uses on the target. */
 const IMPORTS_OPEN_MAX = 4
 const IMPORT_BYTES = 256 * 1024
 const IMPORT_RECORDS_MAX = 512
 const FIRST_PAGE_RECORDS = 32
 
-/** The epoch is over: what has come must be compared again. */
+/** The epoch has ended, and the imported slots must be compared again. */
 export class EpochOver extends Error {
   override readonly name = 'EpochOver'
 }
@@ -30,7 +30,7 @@ export class RecordSender {
   readonly #open: Open[] = []
   #sequence = 0
   #pageRecords = FIRST_PAGE_RECORDS
-  /** Of keys and values. */
+  /** Key and value bytes. */
   sentBytes = 0
 
   constructor(ask: (command: KvCommand, bytes: number) => Promise<Reply>, move: number, epoch: number) {
@@ -39,7 +39,7 @@ export class RecordSender {
     this.#epoch = epoch
   }
 
-  /** All that the state has there; what else the target has goes. */
+  /** Sends all records in the ranges. The target deletes any others that it has there. */
   async sendRanges(state: FrozenState, ranges: readonly Pick<KeyRange, 'from' | 'to'>[]): Promise<void> {
     for (const { from, to } of ranges) {
       let begin = from
@@ -54,7 +54,7 @@ export class RecordSender {
     }
   }
 
-  /** The records as the state has them; those that it does not have go. */
+  /** Sends the current records of `keys`. The target deletes those that no longer exist. */
   async sendKeys(state: FrozenState, keys: readonly ByteString[]): Promise<void> {
     for (let at = 0; at < keys.length; ) {
       const found = await state.values(keys.slice(at, at + this.#pageRecords))
@@ -64,12 +64,12 @@ export class RecordSender {
     }
   }
 
-  /** Resolves when everything that was sent is durable there. */
+  /** Resolves when all sent records are durable on the target. */
   async settle(): Promise<void> {
     while (this.#open.length > 0) await this.#settleFirst()
   }
 
-  /** As many as an import takes, one at least; the next page has about as many. */
+  /** Returns the records that fit in one import (at least one), and sizes the next page to match. */
   #fitting<Record extends Found | KeyValue>(records: readonly Record[]): readonly Record[] {
     let bytes = 0
     let count = 0
@@ -119,7 +119,7 @@ export class RecordSender {
     let bytes = 0
     for (const { key, value } of command.records) bytes += key.length + (value?.length ?? 0) + 8
     const reply = this.#ask(command, bytes)
-    // Met when it is awaited.
+    // Avoid an unhandled rejection. The error is thrown when the reply is awaited.
     reply.catch(() => undefined)
     return reply
   }

@@ -1,8 +1,9 @@
 /**
- * Drives one move of slots, on the node that leads the group which has them (docs/internals/formats/moving-slots.md).
+ * Drives one slot move, on the node that leads the source group (docs/internals/formats/moving-slots.md).
  *
- * Failure model: whatever fails, the move is begun again by whoever leads then; what was copied counts. From `freeze` on
- * there is no way back without the other group, so it is taken only when that group answers, and little is left to send.
+ * Failure model: after any failure, the current leader restarts the move and keeps the data already copied.
+ * After `freeze` the move cannot be undone without the target group, so the source freezes only when the
+ * target is responding and little is left to send.
  */
 
 import type { ByteString } from '../../base/bytes.ts'
@@ -31,7 +32,7 @@ import type { Group } from '../../replica/group.ts'
 import { ChangedRecords } from './changed-records.ts'
 import { EpochOver, RecordSender } from './record-sender.ts'
 
-/** The replica here of the group that has the slots. */
+/** The local replica of the source group. */
 export type MoveSource = Pick<
   Group<KvCommand, Reply>,
   'store' | 'isLeader' | 'health' | 'handOver' | 'resign'
@@ -42,29 +43,29 @@ export type MoveSource = Pick<
 export type MoverWorld = {
   readonly clock: Clock
   readonly source: MoveSource
-  /** An entry of the group's log; rejects when nobody knows whether it will be one. */
+  /** Proposes a command to the group. Rejects if its outcome is unknown. */
   readonly ask: (group: GroupId, command: KvCommand, bytes: number) => Promise<Reply>
-  /** The slots of a group, for one that has never given or taken any. */
+  /** A group's slots in the catalog, needed if it has never sent or received any. */
   readonly slotsOf: (group: GroupId) => readonly (readonly [number, number])[]
   readonly isCancelled: () => boolean
-  /** Higher than any that was used for this move before, by whoever drove it. */
+  /** Returns an epoch higher than any that an earlier driver used for this move. */
   readonly nextEpoch: (term: Term) => number
 }
 
 export type MoveOutcome =
-  /** The other group has the slots. */
+  /** The target has the slots. */
   | 'done'
-  /** The slots stay here, and never go by this move. */
+  /** The move was aborted, and the source keeps the slots. */
   | 'given up'
-  /** One of the groups is not ready for it yet. */
+  /** One of the groups is not ready yet. */
   | 'not yet'
 
-/** Changed records with which the group may freeze: sending them takes a few milliseconds. */
+/** The source may freeze with this many changed records left, which take a few milliseconds to send. */
 const CHANGES_LEFT_MAX = 200
-/** After so many rounds it freezes with whatever is left: more comes as fast as it goes. */
+/** After this many rounds the source freezes regardless, because records change as fast as they are sent. */
 const ROUNDS_MAX = 12
-/** Hashes that differ although nothing changes any more: what came wrong is sent again so often, then all begins anew. */
-const MENDS_MAX = 3
+/** How often slots whose hashes differ after the freeze are resent before the move restarts. */
+const RESENDS_MAX = 3
 const STEP_BYTES = 64
 const BYTES_PER_HASH = 8
 
@@ -96,7 +97,7 @@ export class SlotMover {
         await this.#step(from, { kind: 'abandonSlots', move: number })
         return 'given up'
       }
-      // It has taken over already.
+      // The target has already taken over, so finish the move.
     }
     if (!(await this.#raiseTarget())) return 'not yet'
     const received = await this.#begin('receiveSlots', to, from)
@@ -104,7 +105,7 @@ export class SlotMover {
     const state = await this.#begin('sendSlots', from, to)
     if (state === 'leaving' || state === 'gone') return 'done'
     if (state !== 'sending' && state !== 'frozen') return 'not yet'
-    await this.#hand()
+    await this.#transfer()
     return 'done'
   }
 
@@ -114,7 +115,9 @@ export class SlotMover {
     return typeof reached === 'number' && reached >= this.#version
   }
 
-  /** Then the other group is not needed, and may be out of reach here: only the catalog has yet to hear of it. */
+  /**
+   * Released slots need only a catalog update, and not the target group, which may be unreachable from here.
+   */
   async #isReleased(): Promise<boolean> {
     const stored = await this.#read(moveProgressKey(this.move.number))
     return stored !== null && parseProgress(stored).state === 'taken'
@@ -126,8 +129,8 @@ export class SlotMover {
     return store.get(key) ?? values.get(key) ?? null
   }
 
-  /** Also of slots that are frozen already: another leader has come as far. */
-  async #hand(): Promise<void> {
+  /** Also resumes slots that an earlier leader has already frozen. */
+  async #transfer(): Promise<void> {
     const { source } = this.#world
     const { first, last, from, number } = this.move
     const changed = new ChangedRecords(source.store, first, last)
@@ -183,7 +186,7 @@ export class SlotMover {
     })
   }
 
-  /** The other group takes in nothing: it has the slots already, if it ever did. */
+  /** The target rejects imports, which is valid only if it has already taken over the slots. */
   async #askTaken(): Promise<KeyCounts> {
     const { to, number } = this.move
     const reply = await this.#ask(to, this.#takeOverCommand(0), this.#hashBytes)
@@ -204,11 +207,11 @@ export class SlotMover {
   async #takeOver(sender: RecordSender): Promise<KeyCounts> {
     const stored = await this.#read(VERSION_COUNTER_KEY)
     const revision = stored === null ? 0 : readU64(stored, 0)
-    for (let mends = 0; ; mends++) {
+    for (let resends = 0; ; resends++) {
       const reply = await this.#ask(this.move.to, this.#takeOverCommand(revision), this.#hashBytes)
       if (Array.isArray(reply) && reply[0] === 'taken') return reply.slice(1) as KeyCounts
       const differing = rangesOf(reply, 'differs')
-      if (mends === MENDS_MAX)
+      if (resends === RESENDS_MAX)
         throw new Error(`hash mismatch after copying slots ${JSON.stringify(differing)}`)
       await this.#sendRanges(sender, dataOf(differing, databasesAt(this.#version)))
     }
@@ -258,7 +261,9 @@ export class SlotMover {
     return this.#ask(group, command, STEP_BYTES)
   }
 
-  /** Throws when another leader drives the move, since this state is not the newest, and when nobody wants it any more. */
+  /**
+   * Throws if leadership has changed, since the local state may then be stale, or if the move was cancelled.
+   */
   #ask(group: GroupId, command: KvCommand, bytes: number): Promise<Reply> {
     const { source, isCancelled, ask } = this.#world
     if (!source.isLeader || source.raft.term !== this.#term)
@@ -271,8 +276,8 @@ export class SlotMover {
 }
 
 /**
- * From then on clients depend on the end of the move. First nobody serves the slots. Later the catalog still names this group,
- * which forgets who has them as soon as their records are removed.
+ * After the freeze, clients depend on the move finishing. At first no group serves the slots. Later the
+ * catalog still names this group, which forgets their new owner once it has removed their records.
  */
 export function isPastFreeze({ store }: MoveSource, { first }: SlotMove): boolean {
   const scope = scopeOf(store.scope)
@@ -280,8 +285,8 @@ export function isPastFreeze({ store }: MoveSource, { first }: SlotMove): boolea
 }
 
 /**
- * Slots in which neither group has anything go with those beside them: each range costs some requests, and where keys are few
- * every tenth slot may be empty. `hashes`: of all slots from `first` on.
+ * Merges ranges that are separated only by slots that are empty in both groups. Each range costs a few
+ * requests, and with few keys every tenth slot may be empty. `hashes` covers all slots from `first` onwards.
  */
 function joinOverEmpty(
   ranges: readonly (readonly [number, number])[],
@@ -295,14 +300,14 @@ function joinOverEmpty(
       before === undefined
         ? null
         : hashes.slice((before[1] + 1 - first) * BYTES_PER_HASH, (begin - first) * BYTES_PER_HASH)
-    if (before !== undefined && gap !== null && NOTHING.test(gap)) before[1] = end
+    if (before !== undefined && gap !== null && EMPTY_HASHES.test(gap)) before[1] = end
     else joined.push([begin, end])
   }
   return joined
 }
 
-/** Hashes of slots without records. */
-const NOTHING = /^\0*$/
+/** Matches the hashes of empty slots. */
+const EMPTY_HASHES = /^\0*$/
 
 function dataOf(
   slots: readonly (readonly [number, number])[],

@@ -1,22 +1,25 @@
 /**
- * Sets the pace of reading everything again: so many bytes a second on average, and never long at a stretch, since
- * everybody's requests wait for the same thread.
+ * Throttles a scrub to an average byte rate and to short time slices, because client requests share the event
+ * loop.
  */
 import { storageError } from '../../base/errors.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 
-/** Work between two pauses; a piece may take as long again. */
+/** The work between two pauses. The last chunk of a slice may take as long again. */
 const SLICE_MS = 2
-/** Nine times as long as a slice, unless somebody waits: many small frames cost more time than bytes. */
+/**
+ * Nine times a slice, unless a caller is waiting. This limits CPU time, which many small frames use more than
+ * bytes.
+ */
 const REST_MS = 18
-/** Shorter pauses are saved up: each costs a timer. */
+/** Shorter pauses are accumulated, because each costs a timer. */
 const PAUSE_MS_MIN = 4
 
 export class ScrubPace {
   readonly #clock: Clock
   readonly #bytesPerSecond: number
   #sliceStartMs = Number.NEGATIVE_INFINITY
-  /** When as much was to be read as has been. */
+  /** The time at which the bytes read so far are due at the configured rate. */
   #dueMs = Number.NEGATIVE_INFINITY
   #bytes = 0
   #isHurried = false
@@ -27,17 +30,17 @@ export class ScrubPace {
     this.#bytesPerSecond = bytesPerSecond
   }
 
-  /** Since it was made. */
+  /** The total bytes read. */
   get bytes(): number {
     return this.#bytes
   }
 
-  /** As fast as others can bear from here on, or as before. */
+  /** If hurried, ignores the byte rate and only yields between slices. */
   hurry(isHurried: boolean): void {
     this.#isHurried = isHurried
   }
 
-  /** Whoever reads is thrown out at the next step. */
+  /** Makes the next `step` throw. */
   stop(): void {
     this.#isStopped = true
   }

@@ -1,4 +1,4 @@
-/** What a node depends on, part by part, and what becomes of damage in each. */
+/** The parts of a node's storage that are scrubbed, and how corruption in each is handled. */
 import { storageError } from '../../base/errors.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
@@ -12,7 +12,7 @@ export type FoundDamage = Pick<ScrubFinding, 'what' | 'fate'>
 
 export type ScrubPart = {
   readonly name: string
-  /** Fails while it can't be read, and says why. */
+  /** Rejects with the reason if the part cannot be read at present. */
   readonly check: (pace: Pace) => Promise<readonly FoundDamage[]>
 }
 
@@ -29,7 +29,7 @@ export function scrubParts({ disk, log, host, identity }: ScrubSources): readonl
     { name: 'log', check: (pace) => checkLog(log, host, pace) },
     ...[...host.groups.keys()].map((id) => ({
       name: `engine ${id}`,
-      // The replica that is there then: one that began anew has another engine.
+      // Look the replica up at check time, because a restarted one has a different engine.
       check: async (pace: Pace) => {
         const replica = host.groups.get(id)
         // The group was removed meanwhile.
@@ -51,7 +51,7 @@ async function checkLog(log: SharedLog, host: GroupHost, pace: Pace): Promise<re
   return corrupt.map(({ path, offset, detail }) => ({ what: `${path} at ${offset}: ${detail}`, fate }))
 }
 
-/** A damaged one has become its replica's trouble when this returns: the leader's state takes its place. */
+/** By the time this returns, corruption has been reported to the replica, which rebuilds from the leader. */
 async function checkEngine(replica: AnyGroup, pace: Pace): Promise<readonly FoundDamage[]> {
   const { health } = replica
   if (health.kind === 'unfit') throw health.trouble.error

@@ -1,13 +1,13 @@
 /**
- * When each part of a node's storage was read last: `scrub.json` in the data directory, so that a node that is started
- * often still comes round. Without it nothing was read yet.
+ * `scrub.json` in the data directory records when each part was last scrubbed, so that a node that restarts
+ * often still completes its passes. If it is missing, all parts are due.
  */
 import type { Disk } from '../../env/disk.ts'
 import { readAdvice, writeAdvice } from '../../storage/advice-file.ts'
 
 export const SCRUB_FILE = 'scrub.json'
 
-/** Wall clock, by part. */
+/** Wall clock times, by part. */
 export type ScrubTimes = ReadonlyMap<string, number>
 
 export async function readScrubTimes(disk: Disk): Promise<ScrubTimes> {

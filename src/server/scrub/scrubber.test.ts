@@ -1,4 +1,4 @@
-/** When storage is read again, how fast, and what is told of it. */
+/** The scrubber's schedule, rate and reports. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimDisk } from '../../../sim/disk/disk.ts'
@@ -16,7 +16,7 @@ const MIB = 1024 * 1024
 const HOUR_MS = 3_600_000
 const OPTIONS = { intervalMs: 24 * HOUR_MS, bytesPerSecond: 32 * MIB }
 
-/** Parts of so many MiB, and what the next reading finds in them. */
+/** Runs with parts of the given sizes in MiB. `damage` sets what the next scrub finds in each. */
 async function withNode(
   sizes: Readonly<Record<string, number>>,
   run: (node: {
@@ -56,7 +56,7 @@ async function withNode(
   })
 }
 
-test('each part is read some minutes after the first start, then once a day, also across restarts', () =>
+test('each part is scrubbed a few minutes after the first start, then daily, even across restarts', () =>
   withNode({ log: 64, engine: 320 }, async ({ clock, read, start }) => {
     let scrubber = start()
     await sleep(clock, 299_000)
@@ -67,7 +67,7 @@ test('each part is read some minutes after the first start, then once a day, als
     await scrubber.stop()
     scrubber = start()
     await sleep(clock, 320_000)
-    assert.deepEqual(read, ['log', 'engine'], 'what was read is not read again')
+    assert.deepEqual(read, ['log', 'engine'], 'a scrubbed part is not read again after the restart')
     assert(scrubber.status.lastPassMs !== null)
     await sleep(clock, 23 * HOUR_MS)
     assert.equal(read.length, 2)
@@ -76,25 +76,25 @@ test('each part is read some minutes after the first start, then once a day, als
     await scrubber.stop()
   }))
 
-test('asked for it, all is read at once; what was found is told with its fate', () =>
+test('runNow scrubs everything immediately, and reports each finding with its outcome', () =>
   withNode({ identity: 0, log: 3_200 }, async ({ clock, read, damage, start }) => {
     const scrubber = start()
     assert.equal(await scrubber.runNow(), null)
     assert.deepEqual(read, ['identity', 'log'])
-    assert(clock.monotonicMs() < 10_000, 'not at the usual pace')
-    damage.set('log', { what: 'log/7 at 512: rotten', fate: 'repaired' })
+    assert(clock.monotonicMs() < 10_000, 'the rate limit does not apply')
+    damage.set('log', { what: 'log/7 at 512: bad checksum', fate: 'repaired' })
     const error = await scrubber.runNow()
-    assert.match(error?.message ?? '', /^corruption in log: log\/7 at 512: rotten \(rewritten\)$/)
+    assert.match(error?.message ?? '', /^corruption in log: log\/7 at 512: bad checksum \(rewritten\)$/)
     assert.equal(error?.healsByItself, true)
     assert.equal(scrubber.status.found, 1)
     assert.deepEqual(scrubber.status.findings[0]?.part, 'log')
     damage.set('identity', new Error('EMFILE'))
     assert.match((await scrubber.runNow())?.message ?? '', /EMFILE/)
-    assert.equal(read.at(-1), 'log', 'the others are read all the same')
+    assert.equal(read.at(-1), 'log', 'the other parts are still scrubbed')
     await scrubber.stop()
   }))
 
-test('asked for it while a part is read slowly, that goes on fast, and all is read again', () =>
+test('runNow speeds up a scrub in progress, then scrubs everything again', () =>
   withNode({ log: 32 * 600, engine: 1 }, async ({ clock, read, start }) => {
     const scrubber = start()
     await sleep(clock, 310_000)
@@ -105,7 +105,7 @@ test('asked for it while a part is read slowly, that goes on fast, and all is re
     await scrubber.stop()
   }))
 
-test('a record that makes no sense means that everything is due', () =>
+test('an invalid scrub record makes every part due', () =>
   withNode({ log: 1 }, async ({ clock, disk, read, start }) => {
     for (const text of ['', '{"log":', '[1]', 'null', `{"log":${Number.MAX_SAFE_INTEGER}}`]) {
       const file = await disk.disk().open(SCRUB_FILE, disk.paths().includes(SCRUB_FILE) ? 'write' : 'create')

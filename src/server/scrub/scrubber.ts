@@ -1,11 +1,11 @@
 /**
- * Reads everything again that a node depends on, now and then, so that damage is found and repaired before it is needed
- * (docs/internals/design/0014-scrubbing.md).
+ * Periodically rereads all of a node's storage, so that corruption is found and repaired before the data is
+ * needed (docs/internals/design/0014-scrubbing.md).
  *
- * Each part (identity, log, each engine) is due so long after it was read last, also across restarts. One is read at a
- * time.
+ * Each part (the identity, the WAL, each engine) is due one interval after its last scrub, even across
+ * restarts. Parts are scrubbed one at a time.
  *
- * Failure model: a part that can't be read at the moment stays due, and is tried at the next look.
+ * Failure model: a part that cannot be read at present stays due, and is retried at the next poll.
  */
 import { type StorageError, storageError, toStorageError } from '../../base/errors.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
@@ -16,16 +16,16 @@ import { ScrubPace } from './scrub-pace.ts'
 import type { ScrubPart } from './scrub-parts.ts'
 import { readScrubTimes, writeScrubTimes } from './scrub-record.ts'
 
-/** After a start there is enough else to read. */
-const FIRST_LOOK_MS = 300_000
-const LOOK_MS = 60_000
-/** The last ones are shown. */
+/** Delayed, because startup already causes many reads. */
+const FIRST_POLL_MS = 300_000
+const POLL_MS = 60_000
+/** Only the most recent findings are kept. */
 const FINDINGS_MAX = 16
 
 export type ScrubberWorld = { readonly clock: Clock; readonly disk: Disk; readonly logger: Logger }
 export type ScrubberOptions = { readonly intervalMs: number; readonly bytesPerSecond: number }
 
-/** What one reading of some parts came to. */
+/** The result of scrubbing some parts. */
 type Outcome = { readonly findings: readonly ScrubFinding[]; readonly failures: readonly StorageError[] }
 
 export class Scrubber {
@@ -61,10 +61,10 @@ export class Scrubber {
   }
 
   start(): void {
-    this.#lookIn(Math.min(FIRST_LOOK_MS, this.#options.intervalMs))
+    this.#schedulePoll(Math.min(FIRST_POLL_MS, this.#options.intervalMs))
   }
 
-  /** Everything, as fast as the node can bear beside its work; null: it is all as it was written. */
+  /** Scrubs everything as fast as the node's other work allows. Returns null if no problem was found. */
   async runNow(): Promise<StorageError | null> {
     this.#pace.hurry(true)
     try {
@@ -79,7 +79,7 @@ export class Scrubber {
     }
   }
 
-  /** What is being read is let go of: nothing waits for it. */
+  /** Cancels the scrub in progress at its next step. */
   async stop(): Promise<void> {
     this.#isStopped = true
     this.#timer?.cancel()
@@ -87,21 +87,21 @@ export class Scrubber {
     await this.#running
   }
 
-  #lookIn(delayMs: number): void {
-    this.#timer = this.#world.clock.setTimer(delayMs, () => void this.#look())
+  #schedulePoll(delayMs: number): void {
+    this.#timer = this.#world.clock.setTimer(delayMs, () => void this.#poll())
   }
 
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const times = await this.#loadTimes()
     const nowMs = this.#world.clock.wallMs()
     const isDue = ({ name }: ScrubPart): boolean => {
       const readMs = times.get(name) ?? 0
-      // A clock that was set back must not keep it from being read.
+      // A clock that was set back must not postpone the scrub.
       return readMs > nowMs || nowMs - readMs >= this.#options.intervalMs
     }
     const due = this.#parts().filter(isDue)
     if (this.#running === null && due.length > 0 && !this.#isStopped) await this.#run(due)
-    if (!this.#isStopped) this.#lookIn(Math.min(LOOK_MS, this.#options.intervalMs))
+    if (!this.#isStopped) this.#schedulePoll(Math.min(POLL_MS, this.#options.intervalMs))
   }
 
   /** Never rejects. */
@@ -152,7 +152,7 @@ export class Scrubber {
 
   async #saveTimes(times: ReadonlyMap<string, number>): Promise<void> {
     const { disk, logger } = this.#world
-    // Without it more is read again after a restart than has to be.
+    // A failure only causes some parts to be scrubbed again after a restart.
     await writeScrubTimes(disk, times).catch((error: unknown) =>
       logger.info('saving the scrub progress failed', { error }),
     )
