@@ -12,6 +12,7 @@ export type OverloadCase = {
 }
 
 const MIB = 1024 * 1024
+const CONNECTIONS = 50
 const LARGE_KEYS = 100
 const SCRIPT = "redis.call('set', KEYS[2], ARGV[1])\nreturn redis.call('incr', KEYS[1])"
 const WORKER_CONCURRENCY = 100
@@ -22,6 +23,7 @@ export const CASES: Readonly<Record<string, OverloadCase>> = {
     count: 100_000,
     run: (to, count) => countUp(to, count, (key) => ['EVAL', SCRIPT, '2', key, `${key}:last`, 'x']),
   },
+  connections: { count: 1_000_000, run: countUpInParallel },
   'large-gets': { count: 2_000, flags: ['--max-client-memory=128MiB'], run: getLargeValues },
   'write-first': { count: 40_000, run: writeBeforeReading },
   'add-bulk': { count: 100_000, run: processJobs },
@@ -32,6 +34,13 @@ export const CASES: Readonly<Record<string, OverloadCase>> = {
 function countUp(to: Endpoint, count: number, commandOf: (key: string) => string[]): Promise<string[]> {
   const command = commandOf(`{counter}${performance.now()}`)
   return runPipeline(to, { count, command: () => command, expected: (index) => `:${index + 1}` })
+}
+
+async function countUpInParallel(to: Endpoint, count: number): Promise<string[]> {
+  const pipelines = Array.from({ length: CONNECTIONS }, (_, number) =>
+    countUp(to, Math.ceil(count / CONNECTIONS), (key) => ['INCR', `${key}:${number}`]),
+  )
+  return (await Promise.all(pipelines)).flat()
 }
 
 /** Small replies come first, so the node cannot predict the large ones. */

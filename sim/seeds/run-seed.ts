@@ -27,6 +27,7 @@ import type { FaultKind } from '../faults/fault-plan.ts'
 import { Nemesis, type NemesisCounts } from '../faults/nemesis.ts'
 import { createSimObjectStore, type SimObjectStore } from '../object-store/object-store.ts'
 import { AccessClients } from '../workloads/access-clients.ts'
+import { BULK_KEY, BULK_SHARE, BulkClient } from '../workloads/bulk-client.ts'
 import { CollectionUsers } from '../workloads/collection-users.ts'
 import {
   KEYS_PER_GROUP,
@@ -190,6 +191,7 @@ class SeedRun {
   readonly #serials: SerialClient[] = []
   readonly #limitClients: ValueLimitClient[] = []
   #scripts: ScriptClients | null = null
+  #bulk: BulkClient | null = null
   #access: AccessClients | null = null
   readonly #queues: QueueUsers[] = []
   #operator: SlotOperator | null = null
@@ -379,6 +381,10 @@ class SeedRun {
       this.#scripts = new ScriptClients(this.#cluster)
       this.#movedKeys.push(SCRIPT_COUNTER)
     }
+    if (random.fork('bulk').chance(BULK_SHARE)) {
+      this.#bulk = new BulkClient(this.#cluster, this.#plan.serials.keepsOrder)
+      this.#movedKeys.push(BULK_KEY)
+    }
     if (this.#plan.hasUsers) this.#access = new AccessClients(this.#cluster)
     if (this.#plan.hasQueue) {
       this.#queues.push(new QueueUsers(world, random.fork('queue')))
@@ -434,6 +440,7 @@ class SeedRun {
     const scripts = this.#scripts === null ? [] : [this.#scripts]
     const clients = [
       ...scripts,
+      ...(this.#bulk === null ? [] : [this.#bulk]),
       ...(this.#access === null ? [] : [this.#access]),
       ...this.#clients,
       ...this.#serials,

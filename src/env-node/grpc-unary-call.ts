@@ -58,7 +58,7 @@ class UnaryCall extends ServerInterceptingCall {
         const proceed = (refusal: Refusal | null): void => {
           if (state.signal.aborted) return
           if (refusal !== null) this.#end(refusal)
-          else if (this.#limits.admit()) listener.onReceiveMetadata(metadata)
+          else this.#limits.admit(() => listener.onReceiveMetadata(metadata))
         }
         const admission = this.#refuse(metadata, state.peer)
         if (admission instanceof Promise) void admission.then(proceed)

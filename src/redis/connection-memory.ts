@@ -7,6 +7,8 @@
 import type { ReplyQueue } from './reply-queue.ts'
 import type { RespParser } from './resp-parser.ts'
 
+/** A connection stops reading when its requests without a reply exceed this. */
+const EXECUTING_BYTES_MAX = 16 * 1024 * 1024
 /** Under memory pressure, a connection stops reading above these. */
 const PRESSURE_EXECUTING_BYTES_MAX = 256 * 1024
 /** Above the socket's high-water mark, so that a drain event follows. */
@@ -47,11 +49,17 @@ export class ConnectionMemory {
   }
 
   get mustPause(): boolean {
-    if (this.#limits?.isUnderMemoryPressure !== true) return false
+    if (this.#limits?.isUnderMemoryPressure !== true)
+      return this.#batchBytes > EXECUTING_BYTES_MAX && this.#executingBytes() > EXECUTING_BYTES_MAX
     return (
       this.#executingBytes() > PRESSURE_EXECUTING_BYTES_MAX ||
       this.#replies.waitingBytes > PRESSURE_OUTPUT_BYTES_MAX
     )
+  }
+
+  /** See `ReplyQueue.isBacklogged`. */
+  isBacklogged(bytesMax: number, expectsReplies: boolean): boolean {
+    return this.#replies.isBacklogged(bytesMax, expectsReplies)
   }
 
   /** `inputBytes`: what the parser held before it was last run. */

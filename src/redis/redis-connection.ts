@@ -19,20 +19,16 @@ import type { CommandInfo } from '../kv/command-info.ts'
 import { type ErrorReply, error, isError, NIL_ARRAY, OK, type Reply } from '../kv/reply.ts'
 import { authorize, authorizeQueue, reauthorize, withCaller } from './acl/authorization.ts'
 import { needsAuthentication } from './authentication.ts'
-import {
-  type BlockedCommand,
-  type BlockingRequest,
-  blockingRequestOf,
-  isEmptyReply,
-} from './blocking-request.ts'
+import { type BlockingRequest, blockingRequestOf, isEmptyReply } from './blocking-request.ts'
 import type { ExecutedCommand } from './command-statistics.ts'
-import type { CommandTable, TableEntry } from './command-table.ts'
+import type { TableEntry } from './command-table.ts'
 import { ONCE_PREFIX_WORDS, parseOnce } from './commands/holdfast-once.ts'
 import { isRefusedWhileSubscribed } from './commands/subscribe.ts'
-import { ConnectionMemory, type MemoryLimits } from './connection-memory.ts'
+import type { RedisConnection, RedisConnectionOptions } from './connection-contract.ts'
+import { ConnectionMemory } from './connection-memory.ts'
 import type { DataRequest } from './data-request.ts'
 import { commandOf, dataCommandsOf, joinReplies } from './exec-queue.ts'
-import { ImmediateAnswers, type ImmediateReads } from './immediate-answers.ts'
+import { ImmediateAnswers } from './immediate-answers.ts'
 import { lowerCase } from './lower-case.ts'
 import { isDelayedByPause } from './paused-request.ts'
 import { isDeferred, type LateReply, type Pushes, settle } from './redis-command-spec.ts'
@@ -47,7 +43,6 @@ import type { RedisSession } from './redis-session.ts'
 import { type ReplyForm, ReplyQueue } from './reply-queue.ts'
 import { encodePush } from './resp-encoder.ts'
 import { createRespParser, isSizeFailure, type RespParser } from './resp-parser.ts'
-import type { ServerFacts } from './server-facts.ts'
 import { watchKeys } from './watch-keys.ts'
 
 export const MAX_PIPELINED = 10_000
@@ -60,63 +55,10 @@ export const REQUESTS_PER_TURN = 512
 const REQUESTS_PER_TURN_RESTRICTED = 16
 /** A subscriber with more unsent output than this is disconnected, as in Redis. */
 export const SUBSCRIBER_OUTPUT_BYTES_MAX = 32 * 1024 * 1024
+/** With more unsent output, reads go through `execute`, which holds back those with large replies. */
+const IMMEDIATE_OUTPUT_BYTES_MAX = 2 * 1024 * 1024
 /** A blocked connection keeps reading, to notice a disconnect, until this much input is waiting. */
 const BLOCKED_INPUT_BYTES_MAX = 1024 * 1024
-
-export type RedisConnectionOptions = {
-  readonly session: RedisSession<TableEntry>
-  readonly server: ServerFacts
-  readonly table: CommandTable
-  /** Carries out what is asked of the key machine; calls `respond` exactly once, now or later. */
-  readonly execute: (request: DataRequest, respond: (reply: Reply) => void) => void
-  /** Repeats a blocking command until it finds data. Calls `respond` exactly once, after returning. */
-  readonly block: (request: BlockingRequest, respond: (reply: Reply) => void) => BlockedCommand
-  /**
-   * Answers reads inside the call, where that is possible at the moment; good until the connection executes
-   * something else, or returns.
-   */
-  readonly immediateReads?: () => ImmediateReads | null
-  /** Once per `receive` or turn, unless the replies are very large. */
-  readonly write: (bytes: ByteString) => void
-  /** What was written and is not yet with the operating system. */
-  readonly bufferedBytes: () => number
-  /** Runs once, when the events of this turn have been handled. */
-  readonly endOfTurn: (run: () => void) => void
-  /** Runs once, when others had their turn. */
-  readonly laterTurn: (run: () => void) => void
-  /** Stop reading from the client, or go on. */
-  readonly pauseChanged: (isPaused: boolean) => void
-  /** Send what was written, then close. Called once. */
-  readonly end: () => void
-  /** Close now. Called once. */
-  readonly destroy: () => void
-  readonly limits?: MemoryLimits | undefined
-  readonly maxPipelined?: number
-  /** Not below the socket's high-water mark, or `drained` might never be called. */
-  readonly maxOutputBytes?: number
-}
-
-export interface RedisConnection {
-  readonly session: RedisSession<TableEntry>
-  readonly memory: ConnectionMemory
-  receive(chunk: Buffer): void
-  /** The socket has sent what it held back. */
-  drained(): void
-  /** The client sends nothing more, but may still read. */
-  inputEnded(): void
-  /** From now on a blocking command that finds no data closes the connection, so that the client retries elsewhere. */
-  stopBlocking(): void
-  /** Call when the users have changed. Closes the connection, after the replies it is owed, if it lost its access. */
-  reauthorize(): void
-  /** The socket is gone: answers that still come are dropped. */
-  closed(): void
-  /** True while the owner must not read from the client. */
-  readonly wantsPause: boolean
-  /** Requests without a reply yet. */
-  readonly owedReplies: number
-  /** All that it could carry out is answered. */
-  readonly isAtRest: boolean
-}
 
 /** Names that browsers send when a web page makes them speak HTTP to a Redis port. */
 const CROSS_PROTOCOL_NAMES: ReadonlySet<string> = new Set(['post', 'host:'])
@@ -193,6 +135,10 @@ class Connection implements RedisConnection {
     return this.#replies.owed
   }
 
+  get answeredRequests(): number {
+    return this.#replies.answered
+  }
+
   get isAtRest(): boolean {
     return this.owedReplies === 0 && !this.#hadItsTurn && this.session.blocked === null
   }
@@ -249,6 +195,7 @@ class Connection implements RedisConnection {
     this.#parse()
     this.#flush()
     this.memory.update(inputBytes)
+    this.#options.onOutput?.()
   }
 
   #parse(): void {
@@ -419,6 +366,7 @@ class Connection implements RedisConnection {
       return
     }
     const startedMs = this.#startMs()
+    if (this.#replies.waitingBytes > IMMEDIATE_OUTPUT_BYTES_MAX) this.#immediate.stop()
     const known = entry.isRead ? this.#immediate.answer(command, startedMs) : undefined
     if (known !== undefined) {
       this.#answer(request, form, known)

@@ -75,6 +75,16 @@ export class ReplyQueue {
     return this.#output.length + this.#options.bufferedBytes() + this.#heldBytes + largeBytes
   }
 
+  /**
+   * Whether more than `bytesMax` of replies are waiting, and that will change without a further command starting.
+   * `expectsReplies`: commands are in flight. Replies can also wait for an earlier request that has not started; it must not wait for them.
+   */
+  isBacklogged(bytesMax: number, expectsReplies: boolean): boolean {
+    if (this.#isClosed || this.memoryBytes <= bytesMax) return false
+    if (expectsReplies || this.#large !== null || this.#held.has(this.#head)) return true
+    return this.#output.length + this.#options.bufferedBytes() > bytesMax
+  }
+
   /** A place in the order, for a request that was read. */
   take(): number {
     return this.#next++

@@ -29,9 +29,6 @@ export const MAX_BULK_BYTES = 64 * 1024 * 1024
 /** All arguments of one request together. Redis has 1 GB (client-query-buffer-limit); a string here can't be so long. */
 export const MAX_REQUEST_BYTES = 256 * 1024 * 1024
 
-/** Chunks that arrived while no request was taken: what was under way when the socket was paused. */
-export const MAX_WAITING_BYTES = 64 * 1024 * 1024
-
 /** Until AUTH, so that strangers can't make the server hold much for them. */
 export const MAX_ARGUMENTS_RESTRICTED = 10
 export const MAX_BULK_BYTES_RESTRICTED = 16 * 1024
@@ -121,7 +118,6 @@ class Parser implements RespParser {
     } else {
       this.#waiting.push(chunk)
       this.#waitingBytes += chunk.length
-      assert(this.#waitingBytes <= MAX_WAITING_BYTES, 'more bytes came although reading was to pause')
     }
   }
 

@@ -54,3 +54,13 @@ test('the search thread abandons a running read and a queued one, and answers th
   const reusingFlags = [0, 1].map(() => views.ask(SHARD, count(''), 0))
   for (const reply of [other, ...reusingFlags]) assert.deepEqual(await reply, { kind: 'count', count: ROWS })
 })
+
+test('reads beyond those that the search thread takes at a time wait for their turn', async (t) => {
+  const views = new ThreadViews(await temporaryDirectory(t), createSimLog(createScheduler()).logger('node'))
+  const keepAlive = setInterval(() => {}, 1_000)
+  t.after(() => clearInterval(keepAlive))
+  t.after(() => views.end())
+  views.open(SHARD, { schema: { fields: [KEY] }, graphs: [], lifeSeconds: null })
+  const replies = await Promise.all(Array.from({ length: 5_000 }, () => views.ask(SHARD, count(''), 0)))
+  assert.deepEqual(replies.at(-1), replies[0])
+})

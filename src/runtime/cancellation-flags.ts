@@ -4,6 +4,8 @@ export class CancellationFlags {
   readonly buffer: SharedArrayBuffer
   readonly #flags: Uint8Array
   readonly #free: number[]
+  /** In arrival order. */
+  readonly #waiting = new Set<(flag: number) => void>()
 
   constructor(count: number) {
     this.buffer = new SharedArrayBuffer(count)
@@ -14,6 +16,11 @@ export class CancellationFlags {
   /** Null: all flags are in use. */
   acquire(): number | null {
     return this.#free.pop() ?? null
+  }
+
+  /** Resolves with a flag once one is released. Call it when `acquire` has returned null. */
+  nextFree(): Promise<number> {
+    return new Promise((resolve) => this.#waiting.add(resolve))
   }
 
   cancel(flag: number): void {
@@ -27,7 +34,12 @@ export class CancellationFlags {
   /** The worker must have finished the work that used the flag. */
   release(flag: number): void {
     Atomics.store(this.#flags, flag, 0)
-    this.#free.push(flag)
+    const [next] = this.#waiting
+    if (next === undefined) this.#free.push(flag)
+    else {
+      this.#waiting.delete(next)
+      next(flag)
+    }
   }
 }
 

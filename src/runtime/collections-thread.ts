@@ -23,7 +23,7 @@ import type { ShardDefinition, ViewReply, ViewRequest } from '../server/collecti
 import { CancellationFlags } from './cancellation-flags.ts'
 import { type PackedReply, type PackedRequest, packRequest, unpackReply } from './packed-searches.ts'
 
-/** On their way to the thread or in it; more would only wait longer. */
+/** Reads that the worker has at a time. Further ones wait; the limits on connections and calls bound their number. */
 const QUESTIONS_MAX = 4_096
 
 export type CollectionsThreadData = {
@@ -119,11 +119,7 @@ export class ThreadViews implements CollectionViews {
     signal?: AbortSignal,
   ): Promise<ViewReply> {
     signal?.throwIfAborted()
-    const flag = this.#flags.acquire()
-    if (flag === null)
-      throw storageError('overloaded', {
-        message: `${QUESTIONS_MAX} searches and queries are already queued`,
-      })
+    const flag = this.#flags.acquire() ?? (await this.#flags.nextFree())
     const cancel = (): void => this.#flags.cancel(flag)
     signal?.addEventListener('abort', cancel)
     const askOnce = (one: ViewRequest): Promise<ViewReply> =>
@@ -136,6 +132,8 @@ export class ThreadViews implements CollectionViews {
         flag,
       }).then(unpackReply)
     try {
+      signal?.throwIfAborted()
+      if (this.#isClosing) throw storageError('nodeDraining')
       return await (isLongSearch(request) ? searchInSlices(request, askOnce) : askOnce(request))
     } catch (error) {
       signal?.throwIfAborted()

@@ -14,13 +14,10 @@ import { isEmptyReply } from '../../src/redis/blocking-request.ts'
 import { ClientPause } from '../../src/redis/client-pause.ts'
 import { CommandStatistics } from '../../src/redis/command-statistics.ts'
 import type { CommandTable, TableEntry } from '../../src/redis/command-table.ts'
+import type { RedisConnection, RedisConnectionOptions } from '../../src/redis/connection-contract.ts'
 import type { ParsedCommand, ParsedTransaction } from '../../src/redis/data-request.ts'
 import { createRedisConfiguration } from '../../src/redis/redis-configuration.ts'
-import {
-  createRedisConnection,
-  type RedisConnection,
-  type RedisConnectionOptions,
-} from '../../src/redis/redis-connection.ts'
+import { createRedisConnection } from '../../src/redis/redis-connection.ts'
 import { createRedisSession, type RedisSession } from '../../src/redis/redis-session.ts'
 import { createRedisCounters, type ServerFacts } from '../../src/redis/server-facts.ts'
 import { Subscriptions } from '../../src/redis/subscriptions.ts'

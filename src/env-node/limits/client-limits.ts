@@ -15,6 +15,7 @@ import {
   UNAUTHENTICATED_SHARE,
 } from './limit-settings.ts'
 import { MemoryBudget, type MemoryHolder } from './memory-budget.ts'
+import { UploadQueue } from './upload-queue.ts'
 
 /** TLS and HTTP/2 read their sockets in native code, without an event, so received bytes are also polled. */
 const SWEEP_INTERVAL_MS = 250
@@ -33,6 +34,7 @@ export class ClientLimits {
   readonly settings: LimitSettings
   readonly hooks: LimitHooks
   readonly budget: MemoryBudget
+  readonly uploads: UploadQueue
   readonly ports: PortLimiter[] = []
   readonly #unauthenticated: MemoryHolder = {
     heldBytes: () => this.#sum(bytesOf),
@@ -45,6 +47,7 @@ export class ClientLimits {
     this.settings = settings
     this.hooks = hooks
     this.budget = new MemoryBudget(settings.memoryBytesMax)
+    this.uploads = new UploadQueue(settings.memoryBytesMax)
   }
 
   /** `connectionsMax`: authenticated ones. */
@@ -108,6 +111,7 @@ export class PortLimiter {
     this.#connectionsMax = connectionsMax
     this.#owner = {
       budget: limits.budget,
+      uploads: limits.uploads,
       nowMs: limits.hooks.nowMs ?? (() => performance.now()),
       report: (limit, remoteAddress) => this.#report(limit, remoteAddress),
       weigh: (slot, bytes) => this.#weigh(slot, bytes),

@@ -8,10 +8,12 @@ import type { Socket } from 'node:net'
 import type { LimitName } from '../../env/network.ts'
 import { OVERHEAD_BYTES, UNAUTHENTICATED_BYTES_MAX } from './limit-settings.ts'
 import type { MemoryBudget, MemoryHolder } from './memory-budget.ts'
+import type { Upload, UploadQueue } from './upload-queue.ts'
 
 /** The slot's port. */
 export type SlotOwner = {
   readonly budget: MemoryBudget
+  readonly uploads: UploadQueue
   readonly nowMs: () => number
   /** Counts a refusal and returns its message. */
   readonly report: (limit: LimitName, remoteAddress?: string) => string
@@ -56,6 +58,10 @@ export class ConnectionSlot {
 
   get isClosed(): boolean {
     return this.#state === 'closed'
+  }
+
+  get uploads(): UploadQueue {
+    return this.#owner.uploads
   }
 
   get isUnderMemoryPressure(): boolean {
@@ -157,6 +163,7 @@ export class ConnectionSlot {
 export class RequestCharge implements MemoryHolder {
   readonly slot: ConnectionSlot
   #bytes = 0
+  #upload: Upload | null = null
   #onReclaim: ((message: string) => void) | null = null
 
   constructor(slot: ConnectionSlot) {
@@ -171,13 +178,38 @@ export class RequestCharge implements MemoryHolder {
     this.slot.update(this)
   }
 
+  /** Calls `start`, now or later, when a body of this size may be read. */
+  queueBody(bytes: number, start: () => void): void {
+    this.#upload = { connection: this.slot, bytes, start, idlePolls: 0 }
+    this.slot.uploads.add(this.#upload)
+  }
+
+  /** A part of the body has arrived. */
+  onData(): void {
+    if (this.#upload?.idlePolls) this.#upload.idlePolls = 0
+  }
+
   /** The request starts to execute. */
   pin(): void {
     this.#onReclaim = null
+    if (this.#upload !== null) this.#upload.idlePolls = null
+  }
+
+  /** Replaces the request with its response. */
+  respond(bytes: number, onReclaim: () => void): void {
+    this.set(bytes, onReclaim)
+    this.#leaveQueue()
+  }
+
+  #leaveQueue(): void {
+    const upload = this.#upload
+    this.#upload = null
+    if (upload !== null) this.slot.uploads.remove(upload)
   }
 
   release(): void {
     this.slot.drop(this)
+    this.#leaveQueue()
   }
 
   heldBytes(): number {

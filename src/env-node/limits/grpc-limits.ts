@@ -1,6 +1,9 @@
 /**
  * Applies the limits to the HTTP/2 sessions and the calls of a gRPC server.
  *
+ * A connection runs `RUNNING_CALLS_MAX` calls at a time, so that another client waits behind no more of them. Further calls, and large
+ * requests without memory (upload-queue.ts), stay unread.
+ *
  * Failure model: a call that is refused for memory or connections fails with UNAVAILABLE before it executes, so clients may retry.
  */
 import assert from 'node:assert/strict'
@@ -22,8 +25,12 @@ type LimitedSession = {
   readonly streamsMax: number
   openStreams: number
   hasReachedMax: boolean
+  runningCalls: number
+  /** Starts each call that waits for its turn, in arrival order. */
+  readonly waitingCalls: Set<() => void>
 }
 
+const RUNNING_CALLS_MAX = 128
 /** A compression flag and a length. */
 const PREFIX_BYTES = 5
 const DECOMPRESSORS = new Map([
@@ -45,7 +52,14 @@ export function limitSessions(server: Server, limiter: PortLimiter): void {
   http2.on('session', (session) => {
     const slot = limiter.slotOf(session.socket)
     if (slot === null) return session.destroy()
-    sessions.set(session, { slot, streamsMax, openStreams: 0, hasReachedMax: false })
+    sessions.set(session, {
+      slot,
+      streamsMax,
+      openStreams: 0,
+      hasReachedMax: false,
+      runningCalls: 0,
+      waitingCalls: new Set(),
+    })
     slot.attach({
       close: (message) => {
         // Clients reconnect after NO_ERROR. They would fail their calls after ENHANCE_YOUR_CALM.
@@ -82,6 +96,8 @@ export class CallLimits {
   #decompressedBytes = 0
   #isExecuting = false
   #isOver = false
+  #isRunning = false
+  #startReading: (() => void) | null = null
 
   constructor(call: ServerInterceptingCallInterface) {
     const base = baseCallOf(call)
@@ -101,21 +117,42 @@ export class CallLimits {
       session.openStreams--
       this.#isOver = true
       this.#charge.release()
+      this.#passTurn()
     })
     this.#charge.set(OVERHEAD_BYTES.request, null)
   }
 
-  /** The credentials are valid. False: the call has been refused, or has ended. */
-  admit(): boolean {
+  /** The credentials are valid. Calls `read` when it is the call's turn, unless it has been refused or has ended. */
+  admit(read: () => void): void {
     const { slot, streamsMax } = this.#session
-    if (this.#isOver || slot.isClosed) return false
+    if (this.#isOver || slot.isClosed) return
     if (!slot.isAuthenticated) {
       if (slot.authenticate()) this.#stream.session?.settings({ maxConcurrentStreams: streamsMax })
       else this.#refuse(slot.report('max-connections'))
     }
-    if (this.#isOver) return false
-    this.#stream.prependListener('data', (chunk: Buffer) => this.#onData(chunk))
-    return true
+    if (this.#isOver) return
+    this.#startReading = () => {
+      this.#isRunning = true
+      this.#session.runningCalls++
+      if (this.#isOver) return
+      this.#stream.prependListener('data', (chunk: Buffer) => this.#onData(chunk))
+      read()
+    }
+    if (this.#session.runningCalls < RUNNING_CALLS_MAX) this.#startReading()
+    else this.#session.waitingCalls.add(this.#startReading)
+  }
+
+  #passTurn(): void {
+    const { waitingCalls } = this.#session
+    if (!this.#isRunning) {
+      if (this.#startReading !== null) waitingCalls.delete(this.#startReading)
+      return
+    }
+    this.#session.runningCalls--
+    const [next] = waitingCalls
+    if (next === undefined) return
+    waitingCalls.delete(next)
+    next()
   }
 
   /** The request is complete. False: it has been refused. */
@@ -127,7 +164,7 @@ export class CallLimits {
 
   /** The reply has been written to the stream. */
   onReply(): void {
-    this.#charge.set(this.#stream.writableLength, () => this.#reset())
+    this.#charge.respond(this.#stream.writableLength, () => this.#reset())
   }
 
   /** The status has been sent. Tells a client that is still sending to stop. */
@@ -139,12 +176,21 @@ export class CallLimits {
 
   #onData(chunk: Buffer): void {
     if (this.#isOver) return
-    if (this.#receivedBytes === 0 && chunk.length >= PREFIX_BYTES) {
-      this.#declaredBytes = chunk.readUInt32BE(1)
-      if (this.#declaredBytes > REQUEST_BYTES_MAX) return this.#refuseSize()
-    }
+    const hasLength = this.#receivedBytes === 0 && chunk.length >= PREFIX_BYTES
+    if (hasLength) this.#declaredBytes = chunk.readUInt32BE(1)
+    if (this.#declaredBytes > REQUEST_BYTES_MAX) return this.#refuseSize()
     this.#receivedBytes += chunk.length
-    this.#chargeRequest()
+    this.#charge.onData()
+    if (hasLength && this.#declaredBytes > chunk.length) this.#queueBody()
+    else this.#chargeRequest()
+  }
+
+  #queueBody(): void {
+    this.#stream.pause()
+    this.#charge.queueBody(OVERHEAD_BYTES.request + this.#declaredBytes, () => {
+      if (!this.#isOver) this.#chargeRequest()
+      this.#stream.resume()
+    })
   }
 
   /** The declared length counts at once, so that a request that does not fit is refused before it is buffered. */

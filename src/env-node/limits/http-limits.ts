@@ -6,7 +6,8 @@ import type { LimitName } from '../../env/network.ts'
 import { type ConnectionSlot, RequestCharge } from './connection-slot.ts'
 import { OVERHEAD_BYTES, UNAUTHENTICATED_PIPELINE_MAX } from './limit-settings.ts'
 
-type HttpConnection = { readonly slot: ConnectionSlot; openRequests: number }
+/** `charges`: one for each open request. */
+type HttpConnection = { readonly slot: ConnectionSlot; readonly charges: Set<RequestCharge> }
 
 const connections = new WeakMap<Socket, HttpConnection>()
 const charges = new WeakMap<IncomingMessage, RequestCharge>()
@@ -18,12 +19,16 @@ const PARSER_LIMITS: Readonly<Record<string, readonly [status: number, limit: Li
 
 /** Call before the server gets the socket. */
 export function limitHttpConnection(socket: Socket, slot: ConnectionSlot): void {
-  const connection = { slot, openRequests: 0 }
+  const connection = { slot, charges: new Set<RequestCharge>() }
   connections.set(socket, connection)
+  // The response to a pipelined request emits no event if the connection closes before its turn.
+  socket.once('close', () => {
+    for (const charge of connection.charges) charge.release()
+  })
   slot.attach({
     close: (message) => {
       // Otherwise the client would take it for the response to a request that may have been executed.
-      if (connection.openRequests === 0 && socket.writable) socket.write(rawResponse(503, message))
+      if (connection.charges.size === 0 && socket.writable) socket.write(rawResponse(503, message))
       socket.destroy()
     },
   })
@@ -35,15 +40,15 @@ export function limitHttpRequests(listener: RequestListener): RequestListener {
   return (incoming, outgoing) => {
     const connection = connections.get(incoming.socket) ?? assert.fail('every connection has a slot')
     const { slot } = connection
-    if (!slot.isAuthenticated && connection.openRequests >= UNAUTHENTICATED_PIPELINE_MAX)
+    if (!slot.isAuthenticated && connection.charges.size >= UNAUTHENTICATED_PIPELINE_MAX)
       slot.refuse('unauthenticated-pipeline')
     // The parser finishes the chunk that it has begun.
     if (slot.isClosed) return
     const charge = new RequestCharge(slot)
     charges.set(incoming, charge)
-    connection.openRequests++
+    connection.charges.add(charge)
     outgoing.once('close', () => {
-      connection.openRequests--
+      connection.charges.delete(charge)
       charge.release()
     })
     charge.set(OVERHEAD_BYTES.request, null)
@@ -57,7 +62,7 @@ export function chargeOf(incoming: IncomingMessage): RequestCharge {
 
 /** Counts a response until the client has read it. */
 export function chargeResponse(incoming: IncomingMessage, bytes: number): void {
-  chargeOf(incoming).set(bytes, () => incoming.socket.destroy())
+  chargeOf(incoming).respond(bytes, () => incoming.socket.destroy())
 }
 
 /** The server's `clientError` listener. */

@@ -288,7 +288,7 @@ export const OPTIONS = {
   'request-timeout': option({
     kind: durationKind(100, REQUEST_TIMEOUT_MS_MAX),
     default: DEFAULT_RETRY_POLICY.requestTimeoutMs,
-    summary: 'How long a node retries a request to a group, for example during an election, before it fails',
+    summary: 'How long a request waits for a group that makes no progress, for example during an election',
     section: 'Timing',
   }),
   'retry-timeout': option({

@@ -30,14 +30,13 @@ export function readBody(incoming: IncomingMessage): Promise<Uint8Array<ArrayBuf
     if (!charge.slot.authenticate()) return refuseForNow(charge.slot.report('max-connections'))
     if (COMPRESSED.test(incoming.headers['content-encoding'] ?? ''))
       return refuse(RestCode.badFormat, 'compressed bodies (Content-Encoding) are not supported', 415)
-    reserve(declaredBytes)
-    if (isRefused) return
-    incoming.on('data', (chunk: Buffer) => {
+    const onData = (chunk: Buffer): void => {
       if (isRefused) return
+      charge.onData()
       length += chunk.length
       chunks.push(chunk)
       if (length > declaredBytes) reserve(length)
-    })
+    }
     incoming.on('error', () => refuse(RestCode.badFormat, INCOMPLETE, 400))
     incoming.on('end', () => {
       if (isRefused) return
@@ -46,6 +45,11 @@ export function readBody(incoming: IncomingMessage): Promise<Uint8Array<ArrayBuf
       let at = 0
       for (const chunk of chunks.splice(0)) at += chunk.copy(body, at)
       resolve(body)
+    })
+    if (declaredBytes > REQUEST_BYTES_MAX) return reserve(declaredBytes)
+    charge.queueBody(OVERHEAD_BYTES.request + declaredBytes, () => {
+      reserve(declaredBytes)
+      if (!isRefused) incoming.on('data', onData)
     })
   })
 }

@@ -19,6 +19,7 @@ import type { ShardRouter } from './shard-router.ts'
 
 /** Attempts of a read-modify-write before it queues for a reservation. */
 const OPTIMISTIC_ATTEMPTS = 2
+/** Counted from the write's turn, so a long queue that advances fails no write. */
 const CONFLICT_TIMEOUT_MS = 30_000
 /** A lease lasts this many times as long as the previous attempt took. */
 const LEASE_FACTOR = 4
@@ -68,7 +69,6 @@ export class ShardWriter {
   /** Applies `first`. If its rows changed after they were read, calls `replan` to read them again. */
   async modify(first: ShardWrite, replan: () => Promise<ShardWrite>): Promise<ShardResult> {
     const { clock } = this.#sources
-    const deadlineMs = clock.monotonicMs() + CONFLICT_TIMEOUT_MS
     let attemptMs = 0
     for (let attempt = 0; attempt < OPTIMISTIC_ATTEMPTS; attempt++) {
       const startedMs = clock.monotonicMs()
@@ -81,7 +81,7 @@ export class ShardWriter {
     this.#queues.set(first.shard, turn.promise)
     try {
       await previous
-      return await this.#modifyWithReservation(replan, attemptMs, deadlineMs)
+      return await this.#modifyWithReservation(replan, attemptMs)
     } finally {
       if (this.#queues.get(first.shard) === turn.promise) this.#queues.delete(first.shard)
       turn.resolve()
@@ -91,11 +91,11 @@ export class ShardWriter {
   async #modifyWithReservation(
     replan: () => Promise<ShardWrite>,
     firstAttemptMs: number,
-    deadlineMs: number,
   ): Promise<ShardResult> {
     const { clock, random } = this.#sources
     const owner = random.u32()
     const startedMs = clock.monotonicMs()
+    const deadlineMs = startedMs + CONFLICT_TIMEOUT_MS
     let attemptMs = firstAttemptMs
     for (let nowMs = startedMs; nowMs < deadlineMs; nowMs = clock.monotonicMs()) {
       const leaseMs = Math.min(LEASE_MS_MAX, LEASE_MS_MIN + Math.ceil(LEASE_FACTOR * attemptMs))

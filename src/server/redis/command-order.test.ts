@@ -22,9 +22,14 @@ class Harness {
   readonly #open = new Map<string, OrderedCommand>()
   readonly #scheduler = createScheduler()
   configuration = 1
+  isCrowded = false
+  isBacklogged = false
   readonly order = new CommandOrder({
     submit: (command) => this.#submit(command),
     refusal,
+    clock: createSimClock(this.#scheduler),
+    isCrowded: () => this.isCrowded,
+    isBacklogged: () => this.isBacklogged,
     moved: new MovedCommands({
       clock: createSimClock(this.#scheduler),
       submit: (command, { peer }) => this.#submit(command, peer),
@@ -102,6 +107,9 @@ test('thousands of held commands that are refused at once do not exhaust the sta
   const order = new CommandOrder({
     submit,
     refusal: ({ kind }) => kind,
+    clock: createSimClock(createScheduler()),
+    isCrowded: () => false,
+    isBacklogged: () => false,
     moved: new MovedCommands({ clock: createSimClock(createScheduler()), submit, giveUp: () => {} }),
     configuration: () => 1,
   })
@@ -169,4 +177,29 @@ test('when slots have another owner, nothing overtakes what was sent to the old 
   harness.answer('w1')
   harness.send('w3')
   assert.deepEqual(harness.started, ['w1', 'w2', 'w3'])
+})
+
+test('a read whose large reply does not fit is repeated with the later reads, before any later write', () => {
+  const harness = new Harness()
+  const large = 'v'.repeat(100_000)
+  for (const name of ['r1', 'r2', 'r3', 'w4']) harness.send(name)
+  harness.isBacklogged = true
+  harness.answer('r2', large)
+  harness.answer('r3', 'old')
+  harness.answer('r1', 'small')
+  assert.deepEqual([harness.started.length, harness.answered], [3, ['r1']])
+  harness.isBacklogged = false
+  harness.order.release()
+  harness.answer('r2', large)
+  harness.answer('r3', 'new')
+  assert.deepEqual(harness.started, ['r1', 'r2', 'r3', 'r2', 'r3', 'w4'])
+  assert.deepEqual([harness.answered, harness.replies.get('r3')], [['r1', 'r2', 'r3'], 'new'])
+})
+
+test('on a crowded node a connection has one command in flight', () => {
+  const harness = new Harness()
+  harness.isCrowded = true
+  for (const name of ['w1', 'w2', 'w3']) harness.send(name)
+  harness.answer('w1')
+  assert.deepEqual(harness.started, ['w1', 'w2'])
 })

@@ -2,6 +2,9 @@
  * Preserves the order of one connection's commands, although only writes go through the log: a read waits for
  * earlier writes, and a write for earlier reads. Consecutive commands of the same kind run concurrently, so a
  * pipeline costs one quorum round. The router orders writes among themselves (routing/write-lane.ts).
+ *
+ * Commands also wait here for flow control (command-flow.ts). When it discards the reply of a read, that read and all later
+ * ones in flight are repeated, so that the connection never sees an older state after a newer one.
  */
 import assert from 'node:assert/strict'
 import type { KvCommand } from '../../kv/command.ts'
@@ -10,6 +13,10 @@ import { isAboutAllKeys } from '../../kv/slots/command-slots.ts'
 import { isOutOfScope } from '../../kv/slots/out-of-scope.ts'
 import type { DataRequest } from '../../redis/data-request.ts'
 import type { OperationFailure, OperationResponder } from '../routing/operation.ts'
+import { CommandFlow, type FlowCommand, type FlowSources, type ReplyForecast } from './command-flow.ts'
+
+/** Started commands leave the queue's array in batches of this size. */
+const COMPACT_AT = 1_024
 
 /** Resubmits the commands that a group refused because their slots had moved (moved-commands.ts). */
 export interface RedirectQueue {
@@ -20,13 +27,15 @@ export interface RedirectQueue {
 }
 
 /** One command of a connection, from when it was read until it is answered: one object for all of its way. */
-export class OrderedCommand implements OperationResponder<Reply> {
+export class OrderedCommand implements OperationResponder<Reply>, FlowCommand {
   readonly request: DataRequest
   readonly isWrite: boolean
   /** Counts up in the order of the connection. */
   readonly serial: number
   /** Of a write that several groups carry out: those that have, each with its slots. Null: none can have. */
   doneBy: Set<string> | null = null
+  readonly forecast: ReplyForecast
+  units = 0
   readonly #order: CommandOrder
   readonly #respond: (reply: Reply) => void
 
@@ -40,21 +49,24 @@ export class OrderedCommand implements OperationResponder<Reply> {
     this.request = request
     this.isWrite = isWrite
     this.serial = serial
+    this.forecast = order.flow.forecastOf(request)
     this.#order = order
     this.#respond = respond
   }
 
   reply(reply: Reply, marked?: unknown): void {
     if (isOutOfScope(reply)) this.#order.refused(this, reply, marked)
-    else this.end(reply)
+    else if (this.#order.accept(this, reply)) this.end(reply)
   }
 
   fail(failure: OperationFailure): void {
+    this.#order.flow.failed()
     this.end(this.#order.refusal(this.doneBy === null ? failure : { kind: 'unknown' }))
   }
 
   /** `refusal` says that nothing was changed: the answer, unless some group may have done its part. */
   refuse(refusal: ErrorReply): void {
+    this.#order.flow.failed()
     if (this.doneBy === null) this.end(refusal)
     else this.fail({ kind: 'unknown' })
   }
@@ -67,7 +79,7 @@ export class OrderedCommand implements OperationResponder<Reply> {
   }
 }
 
-export type CommandOrderOptions = {
+export type CommandOrderOptions = FlowSources & {
   readonly submit: (command: OrderedCommand) => void
   readonly refusal: (failure: OperationFailure) => Reply
   readonly moved: RedirectQueue
@@ -77,11 +89,15 @@ export type CommandOrderOptions = {
 
 export class CommandOrder {
   readonly refusal: (failure: OperationFailure) => Reply
+  readonly flow: CommandFlow
   readonly #moved: RedirectQueue
   readonly #configuration: () => number
   readonly #submit: (command: OrderedCommand) => void
   #held: OrderedCommand[] = []
   #heldHead = 0
+  /** Reads to repeat once no read is in flight, and the lowest serial among them. */
+  #discarded: OrderedCommand[] = []
+  #discardedFrom = Number.POSITIVE_INFINITY
   #lastSerial = 0
   #openWrites = 0
   #openReads = 0
@@ -94,6 +110,7 @@ export class CommandOrder {
   /** `submit` may answer before it returns; `refusal` is what the client of a failed command is told. */
   constructor(options: CommandOrderOptions) {
     this.refusal = options.refusal
+    this.flow = new CommandFlow(options)
     this.#moved = options.moved
     this.#configuration = options.configuration
     this.#submit = options.submit
@@ -102,13 +119,25 @@ export class CommandOrder {
   add(request: DataRequest, isWrite: boolean, respond: (reply: Reply) => void): void {
     this.#lastSerial += 1
     const command = new OrderedCommand(request, isWrite, this.#lastSerial, this, respond)
-    if (this.#heldHead < this.#held.length || this.#mustWait(isWrite)) this.#held.push(command)
+    if (this.#heldHead < this.#held.length || this.#mustWait(command)) this.#held.push(command)
     else this.#start(command)
   }
 
   /** Every command is answered: nothing must be waited for. */
   get isIdle(): boolean {
     return this.#openWrites === 0 && this.#openReads === 0 && this.#heldHead === this.#held.length
+  }
+
+  /** False: the reply is discarded, and the read will be submitted again. */
+  accept(command: OrderedCommand, reply: Reply): boolean {
+    const hasOthers = this.#openWrites + this.#openReads > 1
+    if (this.flow.accept(command, reply, hasOthers) && command.serial < this.#discardedFrom) return true
+    assert(!command.isWrite, 'only reads are repeated')
+    this.#discarded.push(command)
+    this.#discardedFrom = Math.min(this.#discardedFrom, command.serial)
+    this.close(command)
+    this.release()
+    return false
   }
 
   /** A command is answered. `release` follows, once its reply has its place. */
@@ -118,6 +147,8 @@ export class CommandOrder {
     if (command.isWrite) this.#openWrites -= 1
     else this.#openReads -= 1
     assert(this.#openWrites >= 0 && this.#openReads >= 0, 'a command was answered twice')
+    this.flow.finish(command)
+    if (this.#openReads === 0 && this.#discarded.length > 0) this.#requeueDiscarded()
     if (this.#moved.isBusy) this.#moved.begin(this.#openWrites + this.#openReads)
   }
 
@@ -127,19 +158,29 @@ export class CommandOrder {
     this.#moved.begin(this.#openWrites + this.#openReads)
   }
 
+  /** Starts the commands that need not wait any longer. Also call it when the client has read replies. */
   release(): void {
     if (this.#heldHead < this.#held.length && !this.#isReleasing) this.#releaseHeld()
   }
 
-  #mustWait(isWrite: boolean): boolean {
+  #requeueDiscarded(): void {
+    const discarded = this.#discarded.toSorted((left, right) => left.serial - right.serial)
+    this.#held = [...discarded, ...this.#held.slice(this.#heldHead)]
+    this.#heldHead = 0
+    this.#discarded = []
+    this.#discardedFrom = Number.POSITIVE_INFINITY
+  }
+
+  #mustWait(command: OrderedCommand): boolean {
     // What was sent to one group must not be overtaken by what goes to another for the same slots.
     const configuration = this.#configuration()
-    if (this.#moved.isBusy || this.#alone !== null) return true
+    if (this.#moved.isBusy || this.#alone !== null || this.#discarded.length > 0) return true
     if (configuration !== this.#sentBy) {
       if (this.#openWrites + this.#openReads > 0) return true
       this.#sentBy = configuration
     }
-    return isWrite ? this.#openReads > 0 : this.#openWrites > 0
+    if (command.isWrite ? this.#openReads > 0 : this.#openWrites > 0) return true
+    return this.flow.mustWait(command, this.#openWrites + this.#openReads > 0)
   }
 
   #start(command: OrderedCommand): void {
@@ -147,6 +188,7 @@ export class CommandOrder {
     if (request.kind === 'command' && isAboutAllKeys(request.info)) this.#alone = command
     if (command.isWrite) this.#openWrites += 1
     else this.#openReads += 1
+    this.flow.start(command)
     this.#submit(command)
   }
 
@@ -155,7 +197,7 @@ export class CommandOrder {
     this.#isReleasing = true
     try {
       let next = this.#held[this.#heldHead]
-      while (next !== undefined && !this.#mustWait(next.isWrite)) {
+      while (next !== undefined && !this.#mustWait(next)) {
         this.#heldHead += 1
         this.#start(next)
         next = this.#held[this.#heldHead]
@@ -163,8 +205,8 @@ export class CommandOrder {
     } finally {
       this.#isReleasing = false
     }
-    if (this.#heldHead < this.#held.length) return
-    this.#held = []
+    if (this.#heldHead < Math.min(this.#held.length, Math.max(COMPACT_AT, this.#held.length / 2))) return
+    this.#held = this.#held.slice(this.#heldHead)
     this.#heldHead = 0
   }
 }

@@ -17,9 +17,10 @@ import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
 import { isLoggedScriptCommand } from '../../kv/script/script-names.ts'
 import { needsAuthentication } from '../../redis/authentication.ts'
 import type { CommandTable, TableEntry } from '../../redis/command-table.ts'
+import type { RedisConnection } from '../../redis/connection-contract.ts'
 import { clientCommandOf, type DataRequest, isPublish, type ParsedCommand } from '../../redis/data-request.ts'
 import type { ImmediateReads } from '../../redis/immediate-answers.ts'
-import { createRedisConnection, type RedisConnection } from '../../redis/redis-connection.ts'
+import { createRedisConnection } from '../../redis/redis-connection.ts'
 import { createRedisSession, type RedisSession } from '../../redis/redis-session.ts'
 import type { ServerFacts } from '../../redis/server-facts.ts'
 import { failureError } from '../routing/failure-error.ts'
@@ -27,11 +28,13 @@ import type { GroupRouter } from '../routing/group-router.ts'
 import type { OperationRequest } from '../routing/operation.ts'
 import { WriteLanes } from '../routing/write-lane.ts'
 import type { BlockedClients } from './blocking/blocked-clients.ts'
+import type { FlowSources } from './command-flow.ts'
 import { CommandOrder, type OrderedCommand } from './command-order.ts'
 import { flushDatabase } from './flush-database.ts'
 import { GatheredReplies } from './gathered-replies.ts'
 import { ANYWHERE, type Destination, MovedCommands } from './moved-commands.ts'
 import type { MessageBus } from './pubsub/message-bus.ts'
+import { ReadAhead } from './read-ahead.ts'
 import { mergeReplies, type RequestRoute, routeOf } from './request-route.ts'
 
 export type RedisServiceOptions = {
@@ -60,6 +63,12 @@ type Client = {
   readonly session: RedisSession<TableEntry>
   readonly connection: Connection
   readonly protocol: RedisConnection
+  readonly input: ReadAhead
+}
+
+type OrderOptions = Partial<Pick<FlowSources, 'isBacklogged'>> & {
+  /** For the steps of a command that the gateway executes itself. */
+  readonly isInternal?: boolean
 }
 
 type Parked = {
@@ -127,8 +136,8 @@ export class RedisService {
     this.#isDraining = true
     this.#idleTimer?.cancel()
     await this.#listener?.close()
-    for (const { connection, protocol } of this.#clients.values()) {
-      connection.pause()
+    for (const { input, protocol } of this.#clients.values()) {
+      input.stop()
       protocol.stopBlocking()
     }
     const { clock } = this.#options
@@ -188,20 +197,40 @@ export class RedisService {
       nowMs: clock.monotonicMs(),
       principal: facts.access.anonymous,
     })
-    const protocol = this.#makeProtocol(connection, session)
-    this.#clients.set(session.id, { session, connection, protocol })
-    let patience: Timer | null = null
+    this.#serve(connection, session)
+  }
+
+  #serve(connection: Connection, session: RedisSession<TableEntry>): void {
+    const { facts, clock } = this.#options
+    const input = new ReadAhead(connection, clock)
+    const order = this.#makeOrder({
+      isBacklogged: (bytes, expects) => protocol.memory.isBacklogged(bytes, expects),
+    })
+    const protocol: RedisConnection = this.#makeProtocol(connection, session, order, input)
+    this.#clients.set(session.id, { session, connection, protocol, input })
+    let lastRepliesTimer: Timer | null = null
+    const closeWhenStalled = (): void => {
+      const { answeredRequests } = protocol
+      lastRepliesTimer = clock.setTimer(LAST_REPLIES_MS_MAX, () =>
+        protocol.answeredRequests > answeredRequests ? closeWhenStalled() : connection.destroy(),
+      )
+    }
     connection.handle({
-      onData: (chunk) => protocol.receive(chunk),
+      onData: (chunk) => {
+        protocol.receive(chunk)
+        input.onData()
+      },
       onDrain: () => protocol.drained(),
       onEnd: () => {
-        patience = clock.setTimer(LAST_REPLIES_MS_MAX, () => connection.destroy())
+        closeWhenStalled()
         protocol.inputEnded()
       },
       onClose: () => {
-        patience?.cancel()
+        lastRepliesTimer?.cancel()
+        input.stop()
         this.#clients.delete(session.id)
         protocol.closed()
+        order.release()
       },
     })
     connection.limits?.attach({
@@ -223,11 +252,13 @@ export class RedisService {
     return false
   }
 
-  /** `isInternal`: for the steps of a command that the gateway executes itself. */
-  #makeOrder(isInternal = false): CommandOrder {
+  #makeOrder({ isInternal = false, isBacklogged = () => false }: OrderOptions = {}): CommandOrder {
     const { clock } = this.#options
     const lanes = new WriteLanes()
     return new CommandOrder({
+      clock,
+      isBacklogged,
+      isCrowded: () => this.#options.router()?.isCrowded === true,
       submit: (command) => {
         if (isInternal || !this.#executesHere(command)) this.#submit(command, lanes)
       },
@@ -256,13 +287,19 @@ export class RedisService {
       return true
     }
     if (info.name !== 'flushdb') return false
-    void flushDatabase(request, executorOf(this.#makeOrder(true))).then((reply) => command.end(reply))
+    void flushDatabase(request, executorOf(this.#makeOrder({ isInternal: true }))).then((reply) =>
+      command.end(reply),
+    )
     return true
   }
 
-  #makeProtocol(connection: Connection, session: RedisSession<TableEntry>): RedisConnection {
+  #makeProtocol(
+    connection: Connection,
+    session: RedisSession<TableEntry>,
+    order: CommandOrder,
+    input: ReadAhead,
+  ): RedisConnection {
     const { facts, table, clock } = this.#options
-    const order = this.#makeOrder()
     return createRedisConnection({
       session,
       server: facts,
@@ -274,7 +311,8 @@ export class RedisService {
       bufferedBytes: () => connection.bufferedBytes,
       endOfTurn: (run) => clock.endOfTurn(run),
       laterTurn: (run) => clock.setTimer(0, run),
-      pauseChanged: (isPaused) => (isPaused || this.#isDraining ? connection.pause() : connection.resume()),
+      pauseChanged: (isPaused) => input.setPaused(isPaused),
+      onOutput: () => order.release(),
       end: () => connection.end(),
       destroy: () => connection.destroy(),
       limits: connection.limits,
@@ -427,7 +465,7 @@ function bytesOf(args: readonly ByteString[]): number {
 
 const DRAIN_POLL_MS = 2
 const IDLE_POLL_MS = 1_000
-/** How long a client that sends nothing more is kept for the replies it is owed. */
+/** How long a client that sends nothing more is kept while none of its requests is answered. */
 const LAST_REPLIES_MS_MAX = 30_000
 /** Commands that wait until the node serves, and for how long. */
 const PARKED_MAX = 10_000

@@ -19,6 +19,6 @@ export function extendCompactionWaits<Command, Reply>(
     const { lane, awaitsCompaction, deadlineMs } = operation
     if (!awaitsCompaction && (lane === null || !lanes.has(lane))) continue
     lanes.add(lane)
-    operation.extendedUntilMs = Math.min(nowMs + timeoutMs, deadlineMs + COMPACTION_WAIT_MS_MAX)
+    operation.extendTo(Math.min(nowMs + timeoutMs, deadlineMs + COMPACTION_WAIT_MS_MAX))
   }
 }

@@ -1,6 +1,6 @@
 /**
  * Routes each command to a replica that can execute it, and retries through elections, lost connections and
- * slow nodes until the caller's deadline.
+ * slow nodes until the group has made no progress for a whole timeout (slow-progress.ts).
  *
  * Writes run locally on the leader, and reads on any healthy replica. Stale reads use the local state without
  * a leader. Other commands are forwarded to the leader, or wait until one is known.
@@ -36,6 +36,7 @@ import {
   type OperationResponder,
 } from './operation.ts'
 import type { ProposalSender } from './proposal-sender.ts'
+import { SlowProgress } from './slow-progress.ts'
 import { transferAllowanceMs } from './transfer-allowance.ts'
 import type { WriteLane } from './write-lane.ts'
 
@@ -72,6 +73,9 @@ export type RouterOptions<Command, Reply> = {
 /** Operations that are not answered yet; more are refused. */
 export const OPEN_OPERATIONS_MAX = 100_000
 export const OPEN_BYTES_MAX = 512 * 1024 * 1024
+/** Callers that can wait do so above these, so that the limits are not reached. */
+const CROWDED_OPERATIONS = 32_768
+const CROWDED_BYTES = 64 * 1024 * 1024
 /** Pauses between attempts that failed at once; doubled per attempt, with full jitter. */
 const RETRY_MS_MIN = 4
 const RETRY_MS_MAX = 64
@@ -98,6 +102,7 @@ export class GroupRouter<Command, Reply> {
   readonly #options: RouterOptions<Command, Reply>
   /** In order of deadline, since all have the same timeout. */
   readonly #open = new OpenOperations<Operation<Command, Reply>>()
+  readonly #progress: SlowProgress<Command, Reply>
   #lastSerial = 0
   #waiting: Operation<Command, Reply>[] = []
   #sent: Sent<Command, Reply>[] = []
@@ -109,6 +114,14 @@ export class GroupRouter<Command, Reply> {
 
   constructor(options: RouterOptions<Command, Reply>) {
     this.#options = options
+    this.#progress = new SlowProgress(
+      options.operationTimeoutMs,
+      (id) => options.localGroup(id)?.raft.appliedIndex ?? null,
+    )
+  }
+
+  get isCrowded(): boolean {
+    return this.#open.count >= CROWDED_OPERATIONS || this.#open.bytes >= CROWDED_BYTES
   }
 
   get openOperations(): number {
@@ -198,6 +211,7 @@ export class GroupRouter<Command, Reply> {
 
   onDone(operation: Operation<Command, Reply>, reply: Reply | null): void {
     this.#open.remove(operation)
+    if (reply !== null) this.#progress.answered(operation)
     const isOver = reply === null || !this.#options.isElsewhere(reply)
     if (operation.isTagged && isOver) this.#options.releaseTag(operation.command, reply)
     const { lane } = operation
@@ -499,6 +513,7 @@ export class GroupRouter<Command, Reply> {
     for (const entry of sent) {
       if (isOver(entry) && isPresent(entry)) this.#onUnknown(entry.operation)
     }
+    this.#progress.sweep(this.#open.first, nowMs)
     const due = this.#openUntil(({ deadlineMs }) => deadlineMs <= nowMs)
     extendCompactionWaits(due, nowMs, this.#options.operationTimeoutMs)
     this.#expire(

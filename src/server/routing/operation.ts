@@ -89,7 +89,7 @@ export class Operation<Command, Reply> implements Responder<Reply> {
   isLong = false
   /** The last attempt was refused until a compaction has freed space. */
   awaitsCompaction = false
-  /** Replaces the deadline when later (compaction-wait.ts). */
+  /** Replaces the deadline when later (compaction-wait.ts, slow-progress.ts). */
   extendedUntilMs = 0
   isDone = false
 
@@ -113,6 +113,10 @@ export class Operation<Command, Reply> implements Responder<Reply> {
     this.serial = serial
     this.#owner = owner
     this.#responder = responder
+  }
+
+  extendTo(untilMs: number): void {
+    this.extendedUntilMs = Math.max(this.extendedUntilMs, untilMs)
   }
 
   begun(): void {

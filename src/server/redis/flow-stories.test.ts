@@ -1,0 +1,83 @@
+/** Bulk clients on simulated nodes whose WAL takes only a few commands per sync. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import type { ClientReply } from '../../../sim/cluster/redis-client.ts'
+import { leaderOf } from '../../../sim/cluster/redis-story.ts'
+import { beginStory, type Story } from '../../../sim/cluster/story.ts'
+import { DEFAULT_GROUP_OPTIONS } from '../../replica/group-options.ts'
+
+const TIMEOUT_MS = 10_000
+const INCR = ['INCR', 'n']
+const EVAL = ['EVAL', "return redis.call('incr', KEYS[1])", '1', 'n']
+
+function beginSlowStory(nodes: number): Promise<Story> {
+  const proposer = { ...DEFAULT_GROUP_OPTIONS.proposer, entryCommandsMax: 16 }
+  return beginStory({
+    seed: 1,
+    nodes,
+    node: { groupOptions: { proposer, maxUncommittedBytes: 64 } },
+    diskLatencyMs: (_random, operation) => (operation === 'datasync' ? 25 : 0.1),
+  })
+}
+
+const valueOf = (reply: ClientReply): number | string =>
+  reply.kind === 'integer' ? reply.value : JSON.stringify(reply)
+
+for (const role of ['leader', 'follower', 'node without a replica']) {
+  test(`a pipeline that outlasts the timeout succeeds through a ${role}, and another client passes it`, async () => {
+    const story = await beginSlowStory(4)
+    const { nodes, scheduler } = story.cluster
+    const leader = leaderOf(story)
+    const others = nodes.filter((node) => node !== leader)
+    const hasReplica = role === 'follower'
+    const other = others.find(({ replicas }) => replicas.some(({ group }) => group === 1) === hasReplica)
+    const gateway = role === 'leader' ? leader : (other ?? assert.fail(`no ${role}`))
+    const [bulk, ordinary] = [await story.client(gateway), await story.client(gateway)]
+    const startedMs = scheduler.nowMs
+    const replies = Promise.all(Array.from({ length: 10_000 }, () => bulk.call(...INCR)))
+    await story.cluster.run(3_000)
+    const askedMs = scheduler.nowMs
+    assert.equal(valueOf(await story.settle('the other write', ordinary.call('INCR', 'other'))), 1)
+    assert.ok(scheduler.nowMs - askedMs < 1_000, `the other client waited ${scheduler.nowMs - askedMs} ms`)
+    const values = (await story.settle('the pipeline', replies, 120_000)).map(valueOf)
+    assert.equal(
+      values.find((value, at) => value !== at + 1),
+      undefined,
+    )
+    assert.ok(scheduler.nowMs - startedMs > TIMEOUT_MS)
+  })
+}
+
+test('only a window of pipelined scripts runs before the write of another client', async () => {
+  const story = await beginStory({ seed: 2, nodes: 3 })
+  const [bulk, ordinary] = [await story.client(leaderOf(story)), await story.client(leaderOf(story))]
+  const replies = Array.from({ length: 2_000 }, () => bulk.call(...EVAL))
+  await story.settle('the first scripts', replies[200] ?? assert.fail())
+  const position = valueOf(await story.settle('the other write', ordinary.call(...INCR)))
+  assert.ok(Number(position) < 1_000, `the write ran at position ${position}`)
+  assert.equal(valueOf(await story.settle('the last script', replies.at(-1) ?? assert.fail())), 2_001)
+})
+
+test('writes queued behind many clients on other nodes do not time out while the log advances', async () => {
+  const story = await beginSlowStory(3)
+  const leader = leaderOf(story)
+  const clients = []
+  for (let count = 0; count < 600; count++) clients.push(await story.client(leader))
+  const late = await story.client(story.cluster.nodes.find((node) => node !== leader) ?? assert.fail())
+  const replies = clients.flatMap((client) => Array.from({ length: 15 }, () => client.call(...INCR)))
+  await story.cluster.run(100)
+  const askedMs = story.cluster.scheduler.nowMs
+  assert.equal(valueOf(await story.settle('the late write', late.call(...INCR), 60_000)), replies.length + 1)
+  assert.ok(story.cluster.scheduler.nowMs - askedMs > TIMEOUT_MS)
+  assert.ok((await story.settle('all', Promise.all(replies))).every(({ kind }) => kind === 'integer'))
+})
+
+test('without a quorum, a long pipeline fails within two timeouts', async () => {
+  const story = await beginStory({ seed: 3, nodes: 3 })
+  const leader = leaderOf(story)
+  const client = await story.client(leader)
+  for (const node of story.cluster.nodes) if (node !== leader) node.crash('reset', false)
+  const replies = Promise.all(Array.from({ length: 2_000 }, () => client.call(...INCR)))
+  const failed = await story.settle('the pipeline', replies, 2 * TIMEOUT_MS + 1_000)
+  assert.ok(failed.every(({ kind }) => kind === 'error'))
+})
