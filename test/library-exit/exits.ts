@@ -64,11 +64,12 @@ console.log(
 process.exitCode = exitTimesMs.length === count ? 0 : 1
 
 async function createTemplate(): Promise<void> {
-  await using db = await open({ dataDir: template })
+  const db = await open({ dataDir: template })
   await (await db.collections.create('rows', { dimension: DIMENSION })).insert(rowsFrom(0, LOADED_ROWS))
   const indexes = join(template, 'indexes')
   while (!existsSync(indexes) || !readdirSync(indexes).some((name) => name.endsWith('.index')))
     await sleep(50)
+  await db.close()
 }
 
 async function runAll(numbers: number[], cores: string): Promise<void> {
@@ -131,9 +132,12 @@ async function run(plan: Plan): Promise<number> {
 }
 
 async function verify(dataDir: string, rows: number): Promise<void> {
-  await using db = await open({ dataDir })
+  const db = await open({ dataDir })
   const collection = db.collections.get('rows')
-  assert.equal(await collection.count({ filter: `id < ${rows}` }), rows, 'acknowledged rows are missing')
-  const [last] = await collection.query({ filter: `id == ${rows - 1}`, fields: ['vector'] })
+  const [found, [last]] = await Promise.all([
+    collection.count({ filter: `id < ${rows}` }),
+    collection.query({ filter: `id == ${rows - 1}`, fields: ['vector'] }),
+  ]).finally(() => db.close())
+  assert.equal(found, rows, 'acknowledged rows are missing')
   assert.deepEqual(Float32Array.from(last?.['vector'] as number[]), vectorOf(rows - 1))
 }
