@@ -1,9 +1,9 @@
 /**
- * One file's bytes on the simulated disk, and per 512-byte sector what a crash may make of them.
+ * One file on the simulated disk: its bytes, and the possible contents of each 512-byte sector after a crash.
  *
- * `#bytes` is what a reader sees. A sector that was written since its last sync has a list of
- * versions, the synced one first; `crash` picks one of them. They are byte strings, which cost a
- * fraction of buffers to make.
+ * `#bytes` is what a reader sees. A sector written since its last sync has a list of versions, the synced one
+ * first, and `crash` picks one of them. Versions are byte strings, which are much cheaper to create than
+ * buffers.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -12,20 +12,23 @@ import type { SimRandom } from '../world/random.ts'
 
 export const SECTOR_BYTES = 512
 const ZERO_SECTOR = '\0'.repeat(SECTOR_BYTES)
-/** A read of this much is no copy; the file makes one before it changes, which most files never do again. */
+/**
+ * Reads of at least this size share the file's buffer. The file copies it before its next change, which most
+ * files never have.
+ */
 const SHARED_READ_BYTES_MIN = 4096
 
 type Version = {
   readonly sequence: number
   readonly bytes: ByteString
-  /** A datasync that covered it failed: no later sync makes it durable. */
+  /** A datasync that covered this version failed, so no later sync makes it durable. */
   isLost: boolean
 }
 
 export class SimInode {
   #bytes = Buffer.alloc(0)
   #size = 0
-  /** Somebody read a part of `#bytes` and may still look at it. */
+  /** A reader may still hold a view of `#bytes`. */
   #isShared = false
   #sequence = 0
   #syncedSize = 0
@@ -42,7 +45,7 @@ export class SimInode {
     return this.#bytes.subarray(0, this.#size)
   }
 
-  /** What the bytes are now, whatever happens to the file later. */
+  /** Returns the current bytes, unaffected by later changes to the file. */
   read(offset: number, length: number): Buffer {
     const view = this.#bytes.subarray(Math.min(offset, this.#size), Math.min(offset + length, this.#size))
     if (view.length < SHARED_READ_BYTES_MIN) return Buffer.from(view)
@@ -63,13 +66,13 @@ export class SimInode {
     for (let sector = first; sector <= last; sector++) this.#version(sector)
   }
 
-  /** A write that failed: any of its sectors may have been written. */
+  /** Simulates a failed write, in which any subset of the sectors is written. */
   writePart(bytes: Uint8Array, offset: number, random: SimRandom): void {
     let at = 0
     while (at < bytes.length) {
-      const piece = Math.min(SECTOR_BYTES - ((offset + at) % SECTOR_BYTES), bytes.length - at)
-      if (random.chance(0.5)) this.write(bytes.subarray(at, at + piece), offset + at)
-      at += piece
+      const length = Math.min(SECTOR_BYTES - ((offset + at) % SECTOR_BYTES), bytes.length - at)
+      if (random.chance(0.5)) this.write(bytes.subarray(at, at + length), offset + at)
+      at += length
     }
   }
 
@@ -80,7 +83,7 @@ export class SimInode {
     this.#sequence++
   }
 
-  /** What a datasync that begins now covers. */
+  /** The sequence number up to which a datasync that starts now makes writes durable. */
   syncPoint(): number {
     return this.#sequence
   }
@@ -112,14 +115,14 @@ export class SimInode {
     this.#unshare()
     const choice = random.below(this.#sizes.length + 1)
     const size = choice === 0 ? this.#syncedSize : (this.#sizes[choice - 1]?.size as number)
-    // Some crashes keep nearly all, some nearly nothing: each ordering has its turn.
+    // Vary the share of surviving writes from none to all, so that every ordering is covered.
     const keep = random.pick([0, 0.1, 0.5, 0.9, 1])
     for (const [sector, versions] of this.#dirty) {
       const version = random.chance(keep) ? (versions.at(-1) as Version) : random.pick(versions)
       const survivor = keep === 0 ? (versions[0] as Version) : version
       const at = sector * SECTOR_BYTES
-      const room = Math.min(SECTOR_BYTES, this.#bytes.length - at)
-      this.#bytes.latin1Write(survivor.bytes, at, room)
+      const length = Math.min(SECTOR_BYTES, this.#bytes.length - at)
+      this.#bytes.latin1Write(survivor.bytes, at, length)
     }
     this.#dirty.clear()
     this.#resize(size)
@@ -190,7 +193,7 @@ export class SimInode {
     const at = sector * SECTOR_BYTES
     const end = Math.min(at + SECTOR_BYTES, this.#bytes.length)
     const copy = this.#bytes.latin1Slice(at, end).padEnd(SECTOR_BYTES, '\0')
-    // New segments are all zeros: they share one.
+    // New segments are all zeros, so share one string for such sectors.
     return copy === ZERO_SECTOR ? ZERO_SECTOR : copy
   }
 }

@@ -1,7 +1,7 @@
 /**
- * Names on the simulated disk. Every creation, rename and removal is one atomic change; until
- * `syncDirectory` of each folder it touches, a crash may undo it. Undone changes are chosen freely,
- * except that changes to one name are undone from the last backwards, as every journal does.
+ * The names on the simulated disk. Every creation, rename and removal is one atomic change, which a crash may
+ * undo until `syncDirectory` of each directory that it touches. A crash undoes any subset of changes, except
+ * that changes to one name are undone from the latest backwards, as in any journaling file system.
  */
 import assert from 'node:assert/strict'
 import { DiskFault } from '../../src/env/disk.ts'
@@ -11,9 +11,9 @@ import { SimInode } from './disk-inode.ts'
 type Node = SimInode | 'directory'
 type Change = {
   readonly sequence: number
-  /** Name → what it is afterwards. */
+  /** What each affected name refers to after the change. */
   readonly after: ReadonlyMap<string, Node | null>
-  /** Folders that still have to be synced. */
+  /** Directories that still have to be synced. */
   readonly unsynced: Set<string>
 }
 
@@ -32,7 +32,7 @@ export class SimNamespace {
     return inode
   }
 
-  /** A durable name for a new file. */
+  /** Creates a file whose name is durable immediately. */
   put(path: string): SimInode {
     const name = normal(path)
     this.#mustHaveParent(name, 'open')
@@ -138,7 +138,7 @@ export class SimNamespace {
     return bytes
   }
 
-  /** What a syncDirectory that begins now covers. */
+  /** The sequence number up to which a syncDirectory that starts now makes changes durable. */
   directorySyncPoint(path: string): number {
     const name = normal(path)
     if (name !== '' && this.#current.get(name) !== 'directory') {
@@ -150,7 +150,7 @@ export class SimNamespace {
   syncDirectory(path: string, last: number): void {
     const folder = normal(path)
     for (const change of this.#changes) if (change.sequence <= last) change.unsynced.delete(folder)
-    // A durable change carries the earlier changes to its names with it.
+    // A durable change also makes the earlier changes to its names durable.
     const kept: Change[] = []
     const pinned = new Set<string>()
     for (const change of this.#changes.toReversed()) {
@@ -189,11 +189,12 @@ export class SimNamespace {
 
   lose(path: string): void {
     const name = normal(path)
-    // Who died before the folder was synced: what it did there may have become durable all the same.
+    // A process may have crashed before syncing the directory, and its changes may have become durable
+    // anyway.
     this.syncDirectory(parentOf(name), this.#sequence)
     assert(
       this.#changes.every((change) => !change.after.has(name)),
-      `${path} is not at rest`,
+      `${path} has unsynced changes`,
     )
     this.#current.delete(name)
     this.#durable.delete(name)
@@ -250,7 +251,7 @@ function applyTo(names: Map<string, Node>, change: Change): void {
   }
 }
 
-/** Paths as callers write them, normalised: a run has few, and uses them over and over. */
+/** Caches normalised paths, because a run uses the same few repeatedly. */
 const normalPaths = new Map<string, string>()
 const NORMAL_PATHS_MAX = 10_000
 

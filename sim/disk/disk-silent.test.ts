@@ -29,7 +29,7 @@ function letters(sim: SimDisk): string {
   return [0, 1, 2].map((at) => String.fromCharCode(bytes[at * SECTOR_BYTES] ?? 0)).join('')
 }
 
-test('a write is lost for good once a later one of the file is durable', async () => {
+test('a lost write takes effect once a later write of the file is durable', async () => {
   const { sim, file } = await withThreeSectors()
   nextWrite(sim, { kind: 'lose', elsewhere: null })
   await file.writeAndSync([sector('a')], 0)
@@ -41,7 +41,7 @@ test('a write is lost for good once a later one of the file is durable', async (
   assert.equal(letters(sim), '-b-')
 })
 
-test('the last write before a crash is not lost: nobody could know', async () => {
+test('the last write before a crash is never lost, since that would be undetectable', async () => {
   const { sim, file } = await withThreeSectors()
   nextWrite(sim, { kind: 'lose', elsewhere: null })
   await file.writeAndSync([sector('a')], 0)
@@ -50,7 +50,7 @@ test('the last write before a crash is not lost: nobody could know', async () =>
   assert.equal(sim.silentLosses, 0)
 })
 
-test('a write that goes elsewhere is over what was there', async () => {
+test('a misdirected write overwrites another location', async () => {
   const { sim, file } = await withThreeSectors()
   nextWrite(sim, { kind: 'lose', elsewhere: 2 * SECTOR_BYTES })
   await file.writeAndSync([sector('a')], 0)
@@ -58,14 +58,14 @@ test('a write that goes elsewhere is over what was there', async () => {
   assert.equal(letters(sim), '-ba')
 })
 
-test('a read may be of another place', async () => {
+test('a misdirected read returns bytes from another location', async () => {
   const { sim, file } = await withThreeSectors()
   await file.writeAndSync([sector('a')], 0)
   sim.setFaults((call) => (call.operation === 'read' ? { kind: 'misread', elsewhere: SECTOR_BYTES } : null))
   assert.equal((await file.read(0, 1)).toString(), '-')
 })
 
-test('files that end too early and names that are back, at rest', async () => {
+test('a file can be truncated and a rename undone at rest', async () => {
   const { sim } = await withThreeSectors()
   sim.cutFile('file', SECTOR_BYTES)
   sim.crash()
@@ -75,7 +75,7 @@ test('files that end too early and names that are back, at rest', async () => {
   assert.deepEqual(sim.paths(), ['before'])
 })
 
-test('a name is lost also while its folder is being synced by somebody who died', async () => {
+test('a name can be lost even if its process crashed before syncing the directory', async () => {
   for (const lose of [
     (sim: SimDisk) => sim.undoRename('new', 'file'),
     (sim: SimDisk) => sim.loseFile('file'),

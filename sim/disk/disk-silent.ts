@@ -1,11 +1,11 @@
 /**
- * Writes that the disk says it did and did not, or did elsewhere.
+ * Lost and misdirected writes, which the disk reports as successful.
  *
- * A lost write is found by what came after it: the log's next frame does not follow. A machine that
- * loses the very last write and then dies can't find anything, and neither can anybody else: its disk is
- * as it was before the write. That is beyond what the store promises (docs/internals/formats/log.md,
- * "Ambiguous cases"). So the loss becomes real only when a later write of the file is durable; if the
- * machine dies before, the write happens after all.
+ * A lost write is detected through later ones: the WAL's next frame does not follow. If a host loses its very
+ * last write and then crashes, its disk is as it was before that write and the loss is undetectable. That
+ * case is outside the store's guarantees (docs/internals/formats/log.md, "Ambiguous cases"). So a loss takes
+ * effect only once a later write of the file is durable; if the host crashes first, the write is applied
+ * after all.
  */
 import type { Buffer } from 'node:buffer'
 import type { SimInode } from './disk-inode.ts'
@@ -14,25 +14,25 @@ type Lost = {
   readonly inode: SimInode
   readonly bytes: Buffer
   readonly offset: number
-  /** The sequence of the write behind it; null: there is none yet. */
+  /** The sequence number of the next write to the file, or null if there is none yet. */
   followedAt: number | null
 }
 
 export class SilentLosses {
   #lost: Lost[] = []
-  /** Losses that became real. */
+  /** The number of losses that took effect. */
   count = 0
 
   add(inode: SimInode, bytes: Buffer, offset: number): void {
     this.#lost.push({ inode, bytes, offset, followedAt: null })
   }
 
-  /** Another write of this file has taken place. */
+  /** Records a later write to this file. */
   written(inode: SimInode): void {
     for (const lost of this.#lost) if (lost.inode === inode) lost.followedAt ??= inode.syncPoint()
   }
 
-  /** A datasync that began at `point` is done. */
+  /** Records that a datasync that began at `point` has completed. */
   synced(inode: SimInode, point: number): void {
     const stillOpen = this.#lost.filter(
       (lost) => lost.inode !== inode || lost.followedAt === null || lost.followedAt > point,
@@ -41,7 +41,7 @@ export class SilentLosses {
     this.#lost = stillOpen
   }
 
-  /** The machine dies. */
+  /** On a crash, applies the lost writes that have not taken effect. */
   settle(): void {
     for (const { inode, bytes, offset } of this.#lost) {
       inode.write(bytes, offset)

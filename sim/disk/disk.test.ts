@@ -20,7 +20,7 @@ async function synced(disk: Disk, path: string, bytes: Buffer): Promise<void> {
   await disk.syncDirectory('.')
 }
 
-/** Runs `act` on fresh disks and collects what `see` says after a crash. */
+/** Runs `act` on fresh disks, and collects the results of `see` after a crash. */
 async function outcomes(
   act: (disk: Disk) => Promise<void>,
   see: (bytes: Buffer | null) => string,
@@ -40,7 +40,7 @@ const firstBytes = (bytes: Buffer | null): string =>
   bytes === null ? 'no file' : [0, 512, 1024].map((at) => bytes[at] ?? '-').join(' ')
 
 describe('a crash', () => {
-  test('keeps what was synced, exactly', async () => {
+  test('keeps exactly the synced data', async () => {
     const seen = await outcomes((disk) => synced(disk, 'a', Buffer.alloc(1536, 7)), firstBytes)
     assert.deepEqual([...seen], ['7 7 7'])
   })
@@ -73,14 +73,14 @@ describe('a crash', () => {
     assert.deepEqual([...seen].sort(), ['0 - -', '1 - -', '2 - -', '3 - -'])
   })
 
-  test('may lose a file whose folder was not synced, even if its bytes were', async () => {
+  test('may lose a file whose directory was not synced, even if its data was', async () => {
     const seen = await outcomes(async (disk) => {
       await (await disk.open('a', 'create')).writeAndSync([Buffer.alloc(1536, 7)], 0)
     }, firstBytes)
     assert.deepEqual([...seen].sort(), ['7 7 7', 'no file'])
   })
 
-  test('undoes a rename as a whole, and may bring a removed file back', async () => {
+  test('undoes a rename atomically, and may restore a removed file', async () => {
     const seen = await outcomes(async (disk) => {
       await synced(disk, 'a', Buffer.alloc(1536, 1))
       await synced(disk, 'b', Buffer.alloc(1536, 2))
@@ -94,7 +94,7 @@ describe('a crash', () => {
     assert.deepEqual([...removed].sort(), ['1 1 1', 'no file'])
   })
 
-  test('loses the folder of a file with the file, unless the parent was synced', async () => {
+  test('may lose a new directory with its files, unless its parent was synced', async () => {
     for (let seed = 0; seed < 50; seed++) {
       const sim = createSimDisk({ random: createSimRandom(seed) })
       const disk = sim.disk()
@@ -108,7 +108,7 @@ describe('a crash', () => {
     }
   })
 
-  test('a truncate that was synced stays', async () => {
+  test('keeps a synced truncation', async () => {
     const seen = await outcomes(
       async (disk) => {
         await synced(disk, 'a', Buffer.alloc(1536, 1))
@@ -121,7 +121,7 @@ describe('a crash', () => {
     assert.deepEqual([...seen], ['600'])
   })
 
-  test('the dead incarnation hears nothing and changes nothing', async () => {
+  test('leaves the calls of the old process pending and without effect', async () => {
     const sim = createSimDisk({ random: createSimRandom(5) })
     const old = sim.disk()
     await synced(old, 'a', Buffer.from('one'))
@@ -139,7 +139,7 @@ describe('a crash', () => {
     assert.deepEqual(await sim.disk().list('.'), ['a'])
   })
 
-  test('is the same for the same seed', async () => {
+  test('is deterministic for a seed', async () => {
     const run = async (seed: number): Promise<string> => {
       const sim = createSimDisk({ random: createSimRandom(seed) })
       const file = await sim.disk().open('a', 'create')
@@ -163,8 +163,8 @@ describe('faults', () => {
     }
   }
 
-  test('a failed datasync is not made good by one that works', async () => {
-    const seen = await outcomes2(async (sim) => {
+  test('a successful datasync does not make up for a failed one', async () => {
+    const seen = await syncOutcomes(async (sim) => {
       const file = await sim.disk().open('a', 'write')
       await file.write([Buffer.alloc(512, 2)], 0)
       sim.setFaults(failing('datasync', 'EIO'))
@@ -176,7 +176,7 @@ describe('faults', () => {
   })
 
   test('a lying datasync makes nothing durable', async () => {
-    const seen = await outcomes2(async (sim) => {
+    const seen = await syncOutcomes(async (sim) => {
       const file = await sim.disk().open('a', 'write')
       sim.setFaults((call) => (call.operation === 'datasync' ? { kind: 'lie' } : null))
       await file.writeAndSync([Buffer.alloc(512, 2)], 0)
@@ -184,7 +184,7 @@ describe('faults', () => {
     assert.deepEqual([...seen].sort(), ['1', '2'])
   })
 
-  async function outcomes2(
+  async function syncOutcomes(
     act: (sim: ReturnType<typeof createSimDisk>) => Promise<void>,
   ): Promise<Set<string>> {
     const seen = new Set<string>()
@@ -207,7 +207,7 @@ describe('faults', () => {
     })
   })
 
-  test('a full disk refuses to grow and still overwrites', async () => {
+  test('a full disk rejects growth but still allows overwrites', async () => {
     const sim = createSimDisk({ random: createSimRandom(1), capacityBytes: 1000 })
     const file = await sim.disk().open('a', 'create')
     await file.write([Buffer.alloc(800, 1)], 0)
@@ -229,7 +229,7 @@ describe('faults', () => {
     assert.equal((await file.read(0, 2048)).length, 2048)
   })
 
-  test('a stalled call waits for its release; the bytes are those of the call', async () => {
+  test('a stalled write waits to be released, and uses the bytes from the time of the call', async () => {
     const sim = createSimDisk({ random: createSimRandom(1) })
     const file = await sim.disk().open('a', 'create')
     sim.setFaults((call) => (call.operation === 'write' ? { kind: 'stall' } : null))
@@ -271,7 +271,7 @@ describe('faults', () => {
   })
 })
 
-test('rot at rest changes what is read and survives crashes; a lost file is gone; a fork is independent', async () => {
+test('corruption at rest survives crashes, a lost file is gone, and a fork is independent', async () => {
   const sim = createSimDisk({ random: createSimRandom(1) })
   await synced(sim.disk(), 'a', Buffer.alloc(1024, 1))
   const copy = sim.fork(createSimRandom(2))

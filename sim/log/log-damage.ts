@@ -1,7 +1,7 @@
 /**
- * Rot in a small log: whatever byte, sector or file goes bad, each group is found exactly as it was
- * or reported as damaged, a damaged one shows nothing that was never written, and a second start
- * finds the same as the first.
+ * Corrupts bytes, sectors or files of a small WAL. Every group must be recovered exactly or reported as
+ * corrupt, a corrupt group must contain only records that were written, and a second startup must find the
+ * same.
  */
 import assert from 'node:assert/strict'
 import { SECTOR_BYTES } from '../../src/storage/log/log-format.ts'
@@ -24,7 +24,7 @@ import { segmentsOf, usedBytes } from './segment-files.ts'
 
 export const DAMAGE_SEGMENT_BYTES = 4096
 const APPENDS_MAX = 20
-/** To one log, one after the other, each to a copy. */
+/** The corruptions per seed, each applied to its own copy of the WAL. */
 const DAMAGES = 20
 
 export type Built = {
@@ -34,7 +34,7 @@ export type Built = {
   readonly written: ReadonlySet<string>
 }
 
-/** A few segments, all acknowledged; then the process is killed, or stops in order. */
+/** Writes a few segments of acknowledged records, then kills the process or closes the WAL cleanly. */
 export async function buildLog(seed: number, appends: number, isClosed: boolean): Promise<Built> {
   const random = createSimRandom(`damage ${seed}`)
   const sim = createSimDisk({ random: random.fork('disk') })
@@ -75,7 +75,7 @@ export function append(log: SharedLog, records: readonly LogRecord[]): Promise<v
   return new Promise((resolve, reject) => log.append(records, (error) => (error ? reject(error) : resolve())))
 }
 
-/** Equal, but for a lost base record: then entries that could have been dropped are still there. */
+/** Asserts equality, except that a lost base record may leave entries that were already compacted. */
 export function assertSame(
   recovered: RecoveredGroup,
   group: number,
@@ -97,13 +97,13 @@ export function assertSame(
   assert.equal(modelText(recoveredModel([found])), modelText(new Map([[group, expected]])))
 }
 
-/** Throws unless each group is as it was or reported; returns how many are reported. */
+/** Asserts that each group is intact or reported as corrupt, and returns the number reported. */
 export function judge(built: Built, log: SharedLog, found: readonly RecoveredGroup[]): number {
   let damaged = 0
   for (const [group, expected] of built.model) {
     const recovered = found.find((one) => one.group === group)
     if (recovered === undefined) {
-      assert(log.losses.length > 0, `group ${group} is gone and nothing is said`)
+      assert(log.losses.length > 0, `group ${group} is missing and no loss was reported`)
       damaged++
       continue
     }
@@ -126,7 +126,7 @@ export function judge(built: Built, log: SharedLog, found: readonly RecoveredGro
   return damaged
 }
 
-/** Spoils a copy, opens it, judges; then again after a restart: damage must stay. */
+/** Corrupts a copy, opens it and checks the result, then checks that a restart finds the same. */
 export async function spoil(
   built: Built,
   what: string,
@@ -153,7 +153,9 @@ export async function spoil(
   }
 }
 
-/** A log drawn from the seed, and damage of all kinds at random places of it. Throws what was not noticed. */
+/**
+ * Builds a WAL from the seed and corrupts it in every way at random places. Throws on undetected corruption.
+ */
 export async function runLogDamage(seed: number): Promise<void> {
   const random = createSimRandom(`rot ${seed}`)
   const isClosed = random.chance(0.5)
@@ -164,7 +166,8 @@ export async function runLogDamage(seed: number): Promise<void> {
     const used = usedBytes(built.sim, path)
     const offset = random.below(used)
     const sector = Math.floor(offset / SECTOR_BYTES)
-    // Zeros in the last frame look torn unless a later one proves it: the one gap that the format knows of.
+    // Zeros in the last frame look torn unless a later frame proves it synced: the format's one known blind
+    // spot.
     const kind = random.pick(
       isClosed ? (['flip', 'break', 'zero', 'lose'] as const) : (['flip', 'break'] as const),
     )
@@ -180,6 +183,6 @@ export async function runLogDamage(seed: number): Promise<void> {
         else copy.loseFile(path)
       },
     )
-    assert(kind !== 'lose' || damaged + losses > 0, `seed ${seed}: ${path} lost without a word`)
+    assert(kind !== 'lose' || damaged + losses > 0, `seed ${seed}: the loss of ${path} was not reported`)
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Random schedules of appends, rotations, garbage collection, crashes and disk faults: what is
- * found afterwards is always one of the states that a log which keeps its word may have.
+ * Random schedules of appends, rotations, garbage collection, crashes and disk faults. The recovered state
+ * must always be one that a correct WAL could have.
  */
 import assert from 'node:assert/strict'
 import type { SimDiskCall, SimDiskFault } from '../disk/disk.ts'
@@ -16,7 +16,7 @@ export type LogSchedule = {
   readonly lives: number
   readonly stepsMax: number
   readonly callsMax: number
-  /** Chance of each call to fail while faults are on. */
+  /** The probability that each disk call fails while faults are enabled. */
   readonly faultChance: number
 }
 
@@ -86,7 +86,7 @@ async function reopen(run: LogRun, heal: () => void): Promise<'running' | 'faile
   return 'failed'
 }
 
-/** A crashed disk never answers: then the turn ends with nothing left to run. */
+/** A crashed disk never completes its calls, so this waits for either the result or the crash. */
 export async function raceCrash(run: LogRun, work: Promise<void>): Promise<'done' | 'failed' | 'crashed'> {
   let outcome: 'done' | 'failed' | 'crashed' = 'crashed'
   let problem: unknown = null
@@ -116,12 +116,12 @@ function fault(random: SimRandom, call: SimDiskCall): SimDiskFault | null {
     case 'makeDirectory':
       return { kind: 'error', errno: 'EIO' }
     default:
-      // An unreadable sector is damage, not a failure: other tests.
+      // An unreadable sector is corruption rather than a failure, and is covered by other tests.
       return null
   }
 }
 
-/** What a seed of the judge may be; the tests run each by itself. */
+/** The judge picks one of these by seed, and the tests run each separately. */
 export const LOG_SCHEDULES = {
   appending: { segmentBytes: 64 * 1024, lives: 4, stepsMax: 25, callsMax: 120, faultChance: 0 },
   rotating: { segmentBytes: 4096, lives: 5, stepsMax: 40, callsMax: 400, faultChance: 0 },

@@ -1,7 +1,7 @@
 /**
- * Rot under a log that is in use: a bit of any file flips, a sector turns to zeros or can't be read. Either `verify` finds
- * it, and after the repair from memory everything is whole; or nothing depended on it. Both are proved by a start
- * on the same disk, which has to find exactly what was acknowledged.
+ * Corrupts a running WAL: a bit of any file flips, or a sector is zeroed or becomes unreadable. Either
+ * `verify` detects it and the repair from memory restores everything, or nothing depended on those bytes. A
+ * restart on the same disk checks both cases: it must recover exactly what was acknowledged.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -18,12 +18,15 @@ import { LogRun } from './log-workload.ts'
 
 const SEGMENT_BYTES = 8 * 1024
 const STEPS_MAX = 12
-/** Of the disk, within which a process dies while it repairs. */
+/** A process that crashes during a repair does so within this many disk calls. */
 const CRASH_CALLS_MAX = 60
 
 export type ScrubCounts = { found: number; harmless: number; crashedAmid: number }
 
-/** So much damage, one after the other, or until a crash amid a repair. Throws when any of it is neither found nor harmless, or comes back. */
+/**
+ * Injects `damages` corruptions in turn, stopping early after a crash during a repair. Throws if one is
+ * neither detected nor harmless, or reappears.
+ */
 export async function runLogScrub(seed: number, damages: number): Promise<ScrubCounts> {
   const random = createSimRandom(`scrub ${seed}`)
   const sim = createSimDisk({
@@ -45,10 +48,10 @@ export async function runLogScrub(seed: number, damages: number): Promise<ScrubC
   for (let at = 0; at < damages; at++) {
     assert.equal(await run.work(random.between(1, STEPS_MAX)), 'running')
     const dies = random.chance(0.05)
-    const what = spoilAnything(run, random, dies)
+    const what = corruptRandomly(run, random, dies)
     try {
       if (dies) {
-        await crashAmid(run, random)
+        await crashDuringRepair(run, random)
         counts.crashedAmid++
         return counts
       }
@@ -65,8 +68,11 @@ export async function runLogScrub(seed: number, damages: number): Promise<ScrubC
   return counts
 }
 
-/** `isBeforeStart`: a start may come before it is found. Zeros in the last frame it would take for a torn write: the known gap. */
-function spoilAnything({ sim }: LogRun, random: SimRandom, isBeforeStart: boolean): string {
+/**
+ * `isBeforeStart` means that a restart may precede detection. Startup would mistake zeros in the last frame
+ * for a torn write (the known blind spot), so none are injected.
+ */
+function corruptRandomly({ sim }: LogRun, random: SimRandom, isBeforeStart: boolean): string {
   const path = random.pick(sim.paths().filter((one) => /^log\/\d+\.segment$/.test(one)))
   const size = sim.bytes(path).length
   const used = sim.bytes(path).findLastIndex((byte) => byte !== 0) + 1
@@ -79,7 +85,7 @@ function spoilAnything({ sim }: LogRun, random: SimRandom, isBeforeStart: boolea
   return `${kind} at ${offset} of ${path}, of which ${used} bytes are used`
 }
 
-/** As a node does it: what the groups hold in memory is written again. True: there was damage. */
+/** Scrubs as a node does, rewriting the affected groups from memory. Returns true if there was corruption. */
 async function scrub(run: LogRun): Promise<boolean> {
   const { log } = run
   assert(log !== null)
@@ -87,12 +93,19 @@ async function scrub(run: LogRun): Promise<boolean> {
   if (corrupt.length === 0) return false
   for (const group of groups) assert(await run.append([wholeOf(run, group)]))
   await log.collectGarbage()
-  assert.deepEqual((await log.verify(() => undefined)).corrupt, [], 'what was repaired is found again')
+  assert.deepEqual(
+    (await log.verify(() => undefined)).corrupt,
+    [],
+    'corruption was found again after the repair',
+  )
   return true
 }
 
-/** Whenever the process dies: what does not count as damaged is what was acknowledged; all of it once the repair was durable. */
-async function crashAmid(run: LogRun, random: SimRandom): Promise<void> {
+/**
+ * At any crash point, groups not reported as corrupt hold exactly what was acknowledged. Once the repair is
+ * durable, all groups do.
+ */
+async function crashDuringRepair(run: LogRun, random: SimRandom): Promise<void> {
   run.crashAfterCalls(random.between(1, CRASH_CALLS_MAX))
   let isRepaired = false
   const repair = scrub(run).then(
@@ -100,7 +113,7 @@ async function crashAmid(run: LogRun, random: SimRandom): Promise<void> {
       isRepaired = true
     },
     (error: unknown) => {
-      // What a dead process still does in its last turn is nobody's business.
+      // Ignore errors from a crashed process's last event loop turn.
       if (!run.isCrashed) throw error
     },
   )
@@ -111,7 +124,10 @@ async function crashAmid(run: LogRun, random: SimRandom): Promise<void> {
   const found = log.takeRecovered()
   for (const [group, expected] of run.model) {
     const recovered = found.find((one) => one.group === group)
-    assert(recovered !== undefined || log.losses.length > 0, `group ${group} is gone and nothing is said`)
+    assert(
+      recovered !== undefined || log.losses.length > 0,
+      `group ${group} is missing and no loss was reported`,
+    )
     if (recovered?.damage === null) assertSame(recovered, group, expected)
     else assert(!isRepaired, `group ${group} is damaged after its repair`)
   }

@@ -1,9 +1,9 @@
 /**
- * Drives a shared log on a simulated disk at random, and knows what it must hold afterwards.
+ * Drives a shared WAL on a simulated disk with random operations, and models what it must hold afterwards.
  *
- * The log is one sequence for all groups, so what is found after a crash must be exactly the state
- * after one of the appends between the last acknowledged and the last made. After a failure and
- * `reopen` it must be the state after the last acknowledged one, neither more nor less.
+ * The WAL is one sequence for all groups, so the state after a crash must be exactly the state after one of
+ * the appends from the last acknowledged to the last issued. After a failure and `reopen`, it must be exactly
+ * the state after the last acknowledged append.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -84,7 +84,7 @@ function applyToGroup(group: GroupModel, record: Exclude<LogRecord, { kind: 'dro
   }
 }
 
-/** A text that is equal for equal states. */
+/** A canonical text form, for comparing states. */
 export function modelText(model: LogModel): string {
   const lines: string[] = []
   for (const [group, { hardState, base, membership, entries }] of [...model].sort(([a], [b]) => a - b)) {
@@ -110,7 +110,7 @@ export function recoveredModel(groups: readonly RecoveredGroup[]): LogModel {
   )
 }
 
-/** What a replica might append next, given the state of its group. */
+/** Random records that a replica could append next, given the state of its group. */
 export function randomRecords(random: SimRandom, model: LogModel, largestPayload: number): LogRecord[] {
   const records: LogRecord[] = []
   let now = model
@@ -183,7 +183,7 @@ function randomEntries(
   const last = state.entries.at(-1) ?? state.base
   const overwrites = state.entries.length > 0 && random.chance(0.15)
   const previous = overwrites ? random.pick([state.base, ...state.entries.slice(0, -1)]) : last
-  // What replaces an entry has a higher term, as in Raft.
+  // Replacement entries have a higher term, as in Raft.
   let term = overwrites ? last.term + 1 : last.term + (random.chance(0.1) ? 1 : 0)
   const entries: Entry[] = []
   const count = random.between(1, 5)
@@ -206,19 +206,19 @@ export type LogRunOptions = {
   readonly segmentBytes: number
   readonly largestPayload: number
   /**
-   * Here a group that is dropped may come back with other entries of the same terms, as no replica does: damage between the
-   * two could not be noticed.
+   * Disables `dropGroup`. This workload can recreate a dropped group with different entries in the same
+   * terms, which no replica does, and corruption between the two would be undetectable.
    */
   readonly dropsNothing?: boolean
 }
 
-/** One log over many lives of its process. */
+/** One WAL across many restarts of its process. */
 export class LogRun {
   readonly #options: LogRunOptions
   readonly #random: SimRandom
   readonly sim: SimDisk
   log: SharedLog | null = null
-  /** States after each append that may still be what is found; the first is acknowledged. */
+  /** The states that recovery may still find, one per append. The first is acknowledged. */
   #states: LogModel[] = [new Map()]
   #openings = 0
   #crashAt: number | null = null
@@ -251,7 +251,7 @@ export class LogRun {
     this.log = log
   }
 
-  /** After a failure. */
+  /** Reopens the WAL after a failure. */
   async reopen(): Promise<void> {
     const log = this.log
     assert(log !== null)
@@ -259,7 +259,7 @@ export class LogRun {
     this.#adopt(log.takeRecovered(), this.#states.slice(0, 1))
   }
 
-  /** Returns the promise of the acknowledgement; null once the append failed. */
+  /** Resolves to true when the append is acknowledged, and to false if it fails. */
   append(records: readonly LogRecord[]): Promise<boolean> {
     assert(this.log !== null)
     const log = this.log
@@ -276,8 +276,8 @@ export class LogRun {
   }
 
   /**
-   * Appends, waits, collects garbage at random until `steps` are done, the log failed, or the crash
-   * came that `crashAfterCalls` set (a number of disk calls). True: still running.
+   * Randomly appends, waits and collects garbage until `steps` are done, the WAL fails, or the crash
+   * scheduled by `crashAfterCalls` happens.
    */
   async work(steps: number): Promise<'running' | 'failed' | 'crashed'> {
     if (this.isCrashed) return 'crashed'
@@ -315,12 +315,12 @@ export class LogRun {
     }
   }
 
-  /** At this many disk calls from now the power fails, or the process is killed. */
+  /** Schedules a power loss or a process kill after this many more disk calls. */
   crashAfterCalls(calls: number): void {
     this.#crashAt = this.sim.calls + calls
   }
 
-  /** To be asked by the disk's `faults`, at every call. */
+  /** The disk's `faults` hook must call this for every disk call. */
   crashIfDue(callNumber: number): void {
     if (this.#crashAt === null || this.#crashAt < 0 || callNumber < this.#crashAt) return
     this.crash()
@@ -348,7 +348,11 @@ export class LogRun {
     const found = modelText(recoveredModel(groups))
     const match = candidates.findLast((state) => modelText(state) === found)
     if (match === undefined) {
-      assert.equal(found, modelText(candidates[0] as LogModel), 'found is none of the states it may be')
+      assert.equal(
+        found,
+        modelText(candidates[0] as LogModel),
+        'the recovered state is not one of the allowed states',
+      )
     }
     this.#states = [match as LogModel]
   }

@@ -1,11 +1,11 @@
-/** Where the log lies on a simulated disk, for those who damage it. */
+/** Locates the WAL's data on a simulated disk, for tests that corrupt it. */
 import { SECTOR_BYTES } from '../../src/storage/log/log-format.ts'
 import { LOG_DIRECTORY } from '../../src/storage/log/open-shared-log.ts'
 import type { SimDisk } from '../disk/disk.ts'
 
 const SEGMENT = new RegExp(`^${LOG_DIRECTORY}/\\d+\\.segment$`)
 
-/** Their paths, the oldest first. Not what was put aside as evidence. */
+/** The segment paths, oldest first, excluding those kept as evidence. */
 export function segmentsOf(disk: SimDisk): string[] {
   return disk
     .paths()
@@ -13,7 +13,7 @@ export function segmentsOf(disk: SimDisk): string[] {
     .sort()
 }
 
-/** Up to the last that is not zero, and at least one: damage behind them would hit what nobody reads. */
+/** The length up to the last non-zero byte, and at least 1. Corruption after that would hit unused bytes. */
 export function usedBytes(disk: SimDisk, path: string): number {
   const bytes = disk.bytes(path)
   let end = bytes.length
@@ -21,7 +21,7 @@ export function usedBytes(disk: SimDisk, path: string): number {
   return Math.max(end, 1)
 }
 
-/** It has more than its header. */
+/** Whether the segment holds more than its header. */
 export function isUsed(disk: SimDisk, path: string): boolean {
   return usedBytes(disk, path) > SECTOR_BYTES
 }

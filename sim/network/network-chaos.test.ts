@@ -1,7 +1,7 @@
 /**
- * Whatever the faults and whenever they come: what arrives on a connection is what was sent on it, from the
- * start and without a gap; nothing is called after `onClose`, nor in a killed or frozen process; and
- * once all is well again every connection that both ends still have is complete.
+ * Under any faults: a connection delivers a gapless prefix of what was sent; no handler is called after
+ * `onClose` or in a killed or frozen process; and after healing, every connection that is open at both ends
+ * has delivered everything.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -75,14 +75,14 @@ class End {
     this.connection[how]()
   }
 
-  /** Its process runs, and it was told of no close. */
+  /** Its process is running, and `onClose` has not been called. */
   get isOpen(): boolean {
     return this.closes === 0 && this.#clock.state === 'running'
   }
 
   #check(): void {
     assert.equal(this.closes, 0, 'called after onClose')
-    assert.equal(this.#clock.state, 'running', 'called in a process that does not run')
+    assert.equal(this.#clock.state, 'running', 'called in a process that is not running')
   }
 
   #receive(chunk: Buffer): void {
@@ -201,7 +201,7 @@ class Chaos {
 }
 
 describe('simulated connections under every fault at once', () => {
-  test('keep TCP’s promises', async () => {
+  test('keep the guarantees of TCP', async () => {
     let complete = 0
     let bytes = 0
     for (let seed = 0; seed < 100; seed++) {

@@ -3,10 +3,9 @@
  *
  *   write → queued (this turn) → unsent (window full, or not open yet) → in transit → inbox (paused) → onData
  *
- * Packets of one direction arrive in the order they were sent, each as one event; where the bytes are
- * cut, and which neighbours arrive as one piece, is random. A piece counts against the sender's window
- * until the receiver's handler has it and the way back is free: a paused, frozen or one-way partitioned
- * reader makes `bufferedBytes` grow.
+ * Packets in one direction arrive in order, each as one event, and are split and merged at random. A packet
+ * counts against the sender's window until the receiver's handler has it and the return link is unblocked, so
+ * a paused, frozen or one-way partitioned reader makes `bufferedBytes` grow.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -24,11 +23,11 @@ import type { Gate } from '../world/clock.ts'
 import { eventTag, type Scheduled, type Scheduler } from '../world/scheduler.ts'
 import type { Link } from './network-link.ts'
 
-/** What the operating systems of both sides hold of one direction. */
+/** The combined kernel buffers of both hosts for one direction. */
 export const WINDOW_BYTES = 256 * 1024
-/** As the real adapter: how long an ended connection waits for the other side. */
+/** How long an ended connection waits for the other side, as in the real adapter. */
 const END_TIMEOUT_MS = 10_000
-/** Between attempts to reach a machine that is gone. */
+/** The retransmission interval towards a host that is down. */
 const RETRY_MS = 400
 const CUT_PROBABILITY = 0.2
 const JOIN_PROBABILITY = 0.3
@@ -51,11 +50,14 @@ export type ConnectionWorld = {
   readonly gate: Gate
   readonly out: Link
   readonly back: Link
-  /** Whether the machine at the other end runs, whatever became of its processes. */
+  /** Whether the peer's host is up, regardless of its processes. */
   readonly isPeerMachineUp: () => boolean
-  /** The first packet of a connecting end arrived at the other machine: whether somebody accepted it. */
+  /**
+   * Called when a connecting end's first packet reaches the other host. Returns whether a listener accepted
+   * it.
+   */
   readonly onOpenArrived: (connection: SimConnection) => boolean
-  /** The connection is over at this end; nothing refers to it any more. */
+  /** Called when this end is closed and can be released. */
   readonly onGone: (connection: SimConnection) => void
 }
 
@@ -66,11 +68,11 @@ export class SimConnection implements Connection {
   readonly #world: ConnectionWorld
   #handler: ConnectionHandler | null = null
   #state: 'connecting' | 'open' | 'closed' = 'connecting'
-  /** Nobody is behind this end any more, and the other end was not told. */
+  /** This end no longer exists, although the other end may not know it. */
   #isVanished = false
   #isEnded = false
   #isFinSent = false
-  /** The other side sends nothing more, and the handler goes on writing. */
+  /** The other side has stopped sending, and the handler may keep writing. */
   #isInputEnded = false
   #isFinWaiting = false
   #isPaused = false
@@ -83,7 +85,7 @@ export class SimConnection implements Connection {
   #unsentBytes = 0
   #windowUsedBytes = 0
   #inTransit: Packet[] = []
-  /** Packets at the head of `#inTransit` whose time has come, held by a blocked link. */
+  /** The number of packets at the head of `#inTransit` that are due but held by a blocked link. */
   #dueCount = 0
   #isStalled = false
   #isRetrying = false
@@ -96,10 +98,10 @@ export class SimConnection implements Connection {
     this.#world = world
   }
 
-  /** Called in the turn in which the program gets the connection. */
+  /** Called in the event loop turn in which the program receives the connection. */
   expectHandler(): void {
     this.#world.scheduler.endOfTurn(() =>
-      assert(this.#handler !== null || this.#isDeaf(), 'connection left without a handler'),
+      assert(this.#handler !== null || this.#isDead(), 'connection left without a handler'),
     )
   }
 
@@ -121,7 +123,7 @@ export class SimConnection implements Connection {
   }
 
   write(bytes: Uint8Array | ByteString): void {
-    if (this.#isDeaf() || this.#isEnded || bytes.length === 0) return
+    if (this.#isDead() || this.#isEnded || bytes.length === 0) return
     this.#queued.push(bytes)
     this.#queuedBytes += bytes.length
     if (this.#isFlushScheduled || this.#isInsideData) return
@@ -146,7 +148,7 @@ export class SimConnection implements Connection {
   }
 
   end(): void {
-    if (this.#isDeaf() || this.#isEnded) return
+    if (this.#isDead() || this.#isEnded) return
     this.#flush()
     this.#isEnded = true
     this.#pump()
@@ -158,14 +160,14 @@ export class SimConnection implements Connection {
   }
 
   destroy(): void {
-    if (this.#isDeaf()) return
+    if (this.#isDead()) return
     const hasUnread = this.#inbox.length > 0
     const wasOpen = this.#state === 'open'
     this.#shut(wasOpen ? (hasUnread ? 'reset' : 'fin') : null)
     this.#announceClose(undefined)
   }
 
-  /** The connecting end learns that the other machine answered. */
+  /** Completes the handshake at the connecting end. */
   open(): void {
     assert(this.#state === 'connecting')
     this.#state = 'open'
@@ -184,31 +186,34 @@ export class SimConnection implements Connection {
     this.#state = 'open'
   }
 
-  /** Ends this end with `errno`, without a word to the other. */
+  /** Closes this end with `errno`, without notifying the other. */
   fail(errno: string): void {
-    if (this.#isDeaf()) return
+    if (this.#isDead()) return
     this.#shut(null)
     this.#announceClose(this.#fault(errno))
   }
 
-  /** The process behind this end is gone. Packets on their way still arrive; then the peer hears, or not. */
-  vanish(lastWord: 'fin' | 'reset' | null): void {
+  /**
+   * The process at this end has exited. Packets in flight still arrive, followed by `finalPacket` if there is
+   * one.
+   */
+  vanish(finalPacket: 'fin' | 'reset' | null): void {
     if (this.#isVanished) return
-    this.#shut(this.#state === 'open' ? lastWord : null)
+    this.#shut(this.#state === 'open' ? finalPacket : null)
     this.#world.onGone(this)
   }
 
-  #isDeaf(): boolean {
+  #isDead(): boolean {
     return this.#state === 'closed' || this.#world.gate.state === 'killed'
   }
 
-  // From here on nobody listens at this end: what still arrives is answered with a reset.
-  #shut(lastWord: 'fin' | 'reset' | null): void {
+  // From now on, any packet that arrives at this end is answered with a reset.
+  #shut(finalPacket: 'fin' | 'reset' | null): void {
     assert(!this.#isVanished)
     this.#drop()
     this.#state = 'closed'
     this.#endTimeout?.cancel()
-    if (lastWord !== null && !this.#isFinSent) this.#transmit({ kind: lastWord })
+    if (finalPacket !== null && !this.#isFinSent) this.#transmit({ kind: finalPacket })
     this.#isVanished = true
   }
 
@@ -248,9 +253,9 @@ export class SimConnection implements Connection {
     if (this.#state !== 'open') return
     const { random } = this.#world
     for (let first = this.#unsent[0]; first !== undefined; first = this.#unsent[0]) {
-      const room = WINDOW_BYTES - this.#windowUsedBytes
-      if (room <= 0) return
-      let length = Math.min(first.length, room)
+      const windowFreeBytes = WINDOW_BYTES - this.#windowUsedBytes
+      if (windowFreeBytes <= 0) return
+      let length = Math.min(first.length, windowFreeBytes)
       if (length > 1 && random.next() < CUT_PROBABILITY) length = 1 + (random.u32() % (length - 1))
       if (length === first.length) this.#unsent.shift()
       else this.#unsent[0] = first.subarray(length)
@@ -308,11 +313,11 @@ export class SimConnection implements Connection {
       this.#dueCount--
       const packet = this.#inTransit.shift()
       assert(packet !== undefined)
-      this.#hand(packet)
+      this.#deliverPacket(packet)
     }
   }
 
-  #hand(packet: Packet): void {
+  #deliverPacket(packet: Packet): void {
     const { scheduler, random, out } = this.#world
     scheduler.trace(packet.kind === 'data' ? crc32(packet.bytes) : packet.kind.charCodeAt(0))
     if (packet.kind === 'open') {
@@ -327,8 +332,8 @@ export class SimConnection implements Connection {
     peer.#world.gate.deliver(() => peer.#receive(packet))
   }
 
-  // A living machine answers bytes for a connection it does not know; a dead one says nothing, until it
-  // is back and the sender's system has tried again.
+  // A live host answers packets for an unknown connection with a reset. A host that is down stays silent
+  // until it is back and the sender retransmits.
   #answerReset(packet: Packet): void {
     const { scheduler, random, back, gate } = this.#world
     if (packet.kind === 'reset' || this.#state === 'closed') return
@@ -368,7 +373,7 @@ export class SimConnection implements Connection {
     } finally {
       this.#isInsideData = false
     }
-    if (!this.#isDeaf() && !this.#isEnded) this.#flush()
+    if (!this.#isDead() && !this.#isEnded) this.#flush()
   }
 
   #drainInbox(): void {
@@ -380,7 +385,7 @@ export class SimConnection implements Connection {
     if (this.#isFinWaiting && this.#state === 'open') this.#receiveFin()
   }
 
-  // Without `onEnd` the connection closes with the other side: what waits here has no reader.
+  // Without `onEnd`, the connection closes when the other side does, and unsent data is dropped.
   #receiveFin(): void {
     this.#isFinWaiting = this.#isPaused || this.#inbox.length > 0
     if (this.#isFinWaiting) return
@@ -402,7 +407,7 @@ export class SimConnection implements Connection {
     this.#handler?.onClose(errno === undefined ? undefined : this.#fault(errno))
   }
 
-  // The receiver's handler has the bytes: the sender's window opens, once the way back is free.
+  // The receiver's handler has the bytes, so the sender's window opens once the return link is unblocked.
   #acknowledge(byteCount: number): void {
     const sender = this.peer
     assert(sender !== null)
@@ -417,7 +422,7 @@ export class SimConnection implements Connection {
     else open()
   }
 
-  // The operating system's part goes on while the process is frozen; only `onDrain` waits.
+  // The kernel keeps sending while the process is frozen; only `onDrain` waits.
   #continue(): void {
     this.#pump()
     if (!this.#isAwaitingDrain || this.#unsentBytes * 2 >= HIGH_WATER_BYTES) return
@@ -428,17 +433,17 @@ export class SimConnection implements Connection {
   }
 }
 
-/** Bytes that were written never change: one piece is handed on as it is. */
-function join(pieces: readonly (Uint8Array | ByteString)[], byteCount: number): Buffer {
-  const [only] = pieces
-  if (pieces.length === 1 && Buffer.isBuffer(only)) return only
+/** Written bytes are never modified, so a single buffer is passed on without a copy. */
+function join(chunks: readonly (Uint8Array | ByteString)[], byteCount: number): Buffer {
+  const [only] = chunks
+  if (chunks.length === 1 && Buffer.isBuffer(only)) return only
   return Buffer.concat(
-    pieces.map((bytes) => (typeof bytes === 'string' ? Buffer.from(bytes, 'latin1') : bytes)),
+    chunks.map((bytes) => (typeof bytes === 'string' ? Buffer.from(bytes, 'latin1') : bytes)),
     byteCount,
   )
 }
 
-/** A copy: the sender, and whoever else was sent the same bytes, still has them. */
+/** Works on a copy, because the sender and other recipients share the original. */
 function withFlippedBit(bytes: Buffer, random: Random): Buffer {
   const copy = Buffer.from(bytes)
   const index = random.u32() % copy.length

@@ -1,9 +1,9 @@
 /**
- * One direction between two simulated machines: how long bytes take, and what is wrong with it.
+ * One direction between two simulated hosts, with its latency and faults.
  *
- * TCP hides loss, reordering and duplication of packets from whoever reads the stream; what is left
- * of them is delay. So a blocked link loses nothing of a living connection: its bytes stall, and
- * arrive after the link is unblocked and the sender has tried again.
+ * TCP hides packet loss, reordering and duplication from the reader, who sees only delay. A blocked link
+ * therefore loses no data of an open connection: the bytes stall, and arrive after the link is unblocked and
+ * the sender retransmits.
  */
 import assert from 'node:assert/strict'
 import type { Random } from '../../src/env/random.ts'
@@ -11,13 +11,13 @@ import type { Random } from '../../src/env/random.ts'
 export type LinkConditions = {
   readonly minLatencyMs: number
   readonly maxLatencyMs: number
-  /** How often a packet takes up to `tailLatencyMs` instead. */
+  /** The probability that a packet takes up to `tailLatencyMs` instead. */
   readonly tailProbability: number
   readonly tailLatencyMs: number
   readonly bytesPerMs: number
-  /** How often a piece arrives with one bit changed. */
+  /** The probability that a packet arrives with one bit flipped. */
   readonly corruptProbability: number
-  /** New connections over this link are answered with a refusal. */
+  /** New connections over this link are refused. */
   readonly refusesConnections: boolean
 }
 
@@ -31,7 +31,7 @@ export const DEFAULT_CONDITIONS: LinkConditions = {
   refusesConnections: false,
 }
 
-/** After an unblocked link, senders try again within this. */
+/** Senders retransmit within this time after a link is unblocked. */
 const MAX_RETRANSMIT_MS = 200
 
 export class Link {
@@ -39,7 +39,7 @@ export class Link {
   readonly to: string
   conditions: LinkConditions
   #isBlocked = false
-  /** Called once each when the link is free again, in the order they came. */
+  /** Callbacks to run once each, in order, when the link is unblocked. */
   #stalled: (() => void)[] = []
 
   constructor(from: string, to: string, conditions: LinkConditions) {

@@ -1,4 +1,4 @@
-/** The simulated TCP against the suite for every network, then each fault, and its determinism. */
+/** Runs the shared network test suite on the simulated TCP, then tests each fault and determinism. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { describe, test } from 'node:test'
@@ -27,7 +27,7 @@ for (const seed of [1, 2, 3]) {
   })
 }
 
-type Story = {
+type Recording = {
   readonly connection: Connection
   opened: boolean
   text: string
@@ -39,7 +39,7 @@ class Lab {
   readonly network: SimNetwork
   readonly clocks = new Map<string, SimClock>()
   readonly processes = new Map<string, Network>()
-  readonly accepted: Story[] = []
+  readonly accepted: Recording[] = []
 
   constructor(seed: number, conditions = {}) {
     this.network = createSimNetwork({ scheduler: this.scheduler, random: createSimRandom(seed), conditions })
@@ -51,7 +51,9 @@ class Lab {
     const process = this.network.attach(host, clock)
     this.clocks.set(host, clock)
     this.processes.set(host, process)
-    void process.listen({ host: '0.0.0.0', port: 7400 }, (connection) => this.accepted.push(tell(connection)))
+    void process.listen({ host: '0.0.0.0', port: 7400 }, (connection) =>
+      this.accepted.push(record(connection)),
+    )
   }
 
   kill(host: string, notice: 'close' | 'reset' | 'nothing'): void {
@@ -59,18 +61,18 @@ class Lab {
     this.network.kill(host, notice)
   }
 
-  connect(from: string, to: string, timeoutMs = 1_000): Story {
+  connect(from: string, to: string, timeoutMs = 1_000): Recording {
     const process = this.processes.get(from)
     assert(process !== undefined)
-    return tell(process.connect({ host: to, port: 7400 }, { timeoutMs }))
+    return record(process.connect({ host: to, port: 7400 }, { timeoutMs }))
   }
 
   async until(untilMs: number): Promise<void> {
     await this.scheduler.run({ untilMs })
   }
 
-  /** An open connection from a to b: both ends. */
-  async pair(): Promise<[Story, Story]> {
+  /** Opens a connection from a to b and returns both ends. */
+  async pair(): Promise<[Recording, Recording]> {
     const client = this.connect('a', 'b')
     await this.until(this.scheduler.nowMs + 100)
     const server = this.accepted.at(-1)
@@ -79,22 +81,22 @@ class Lab {
   }
 }
 
-function tell(connection: Connection): Story {
-  const story: Story = { connection, opened: false, text: '', closes: [] }
+function record(connection: Connection): Recording {
+  const recording: Recording = { connection, opened: false, text: '', closes: [] }
   connection.handle({
     onOpen: () => {
-      story.opened = true
+      recording.opened = true
     },
     onData: (chunk) => {
-      story.text += chunk.toString('latin1')
+      recording.text += chunk.toString('latin1')
     },
-    onClose: (fault?: NetworkFault) => story.closes.push(fault?.errno ?? 'orderly'),
+    onClose: (fault?: NetworkFault) => recording.closes.push(fault?.errno ?? 'orderly'),
   })
-  return story
+  return recording
 }
 
 describe('partitions', () => {
-  test('bytes of a living connection stall and arrive after healing, none lost, none twice', async () => {
+  test('data on an open connection stalls, and arrives exactly once after healing', async () => {
     const lab = new Lab(11)
     const [client, server] = await lab.pair()
     lab.network.partition([['a'], ['b', 'c']])
@@ -109,7 +111,7 @@ describe('partitions', () => {
     assert.deepEqual([client.closes, server.closes], [[], []])
   })
 
-  test('one way only: the other direction goes on, and its window still closes', async () => {
+  test('a one-way partition lets the other direction continue until its window fills', async () => {
     const lab = new Lab(12)
     const [client, server] = await lab.pair()
     lab.network.block('b', 'a')
@@ -126,7 +128,7 @@ describe('partitions', () => {
     assert.deepEqual([server.text.length, client.text], [1_000_005, 'unheard'])
   })
 
-  test('a new connection across it times out, or opens if it heals in time', async () => {
+  test('a new connection across a partition times out, or opens if it heals in time', async () => {
     const lab = new Lab(13)
     for (const [from, to] of [
       ['a', 'b'],
@@ -143,7 +145,7 @@ describe('partitions', () => {
     }
   })
 
-  test('machines of the same side still talk', async () => {
+  test('hosts on the same side stay connected', async () => {
     const lab = new Lab(14)
     lab.network.partition([['a', 'b'], ['c']])
     const [client, server] = await lab.pair()
@@ -154,7 +156,7 @@ describe('partitions', () => {
 })
 
 describe('death', () => {
-  test('of a process: what it had sent arrives, then the peer hears a close', async () => {
+  test('of a process: its sent data arrives, then the peer sees a close', async () => {
     for (const [notice, heard] of [
       ['close', 'orderly'],
       ['reset', 'ECONNRESET'],
@@ -170,7 +172,7 @@ describe('death', () => {
     }
   })
 
-  test('bytes written in the turn of the death never leave', async () => {
+  test('of a process: bytes written in its last event loop turn are never sent', async () => {
     const lab = new Lab(16)
     const [client, server] = await lab.pair()
     lab.scheduler.after(1, TEST, () => {
@@ -181,7 +183,7 @@ describe('death', () => {
     assert.deepEqual([server.text, server.closes], ['', ['orderly']])
   })
 
-  test('of a process: new connections are refused until it is back', async () => {
+  test('of a process: new connections are refused until it restarts', async () => {
     const lab = new Lab(17)
     lab.kill('b', 'close')
     const refused = lab.connect('a', 'b')
@@ -191,7 +193,7 @@ describe('death', () => {
     await lab.pair()
   })
 
-  test('of a machine: silence, until the next incarnation answers old bytes with a reset', async () => {
+  test('of a host: peers see nothing until its next incarnation answers with a reset', async () => {
     const lab = new Lab(18)
     const [client] = await lab.pair()
     lab.kill('b', 'nothing')
@@ -215,7 +217,7 @@ describe('other faults', () => {
     assert.deepEqual([client.closes, server.closes], [['ECONNRESET'], ['ECONNRESET']])
   })
 
-  test('half-open: the other end learns of it only when it sends', async () => {
+  test('the peer of a half-open connection notices only when it sends', async () => {
     const lab = new Lab(20)
     const [client, server] = await lab.pair()
     lab.network.halfOpen('b', 'a')
@@ -241,7 +243,7 @@ describe('other faults', () => {
     assert.deepEqual([server.text, lab.accepted.at(-1)?.text], ['one', 'two'])
   })
 
-  test('a slow link is slow, and a refusing one refuses', async () => {
+  test('a slow link delays connections, and a refusing link refuses them', async () => {
     const lab = new Lab(22)
     lab.network.setLink('a', 'b', { minLatencyMs: 500, maxLatencyMs: 600 })
     const slow = lab.connect('a', 'b')
@@ -255,7 +257,7 @@ describe('other faults', () => {
     assert.deepEqual(refused.closes, ['ECONNREFUSED'])
   })
 
-  test('a corrupting link changes bits, never the length or the order', async () => {
+  test('a corrupting link flips bits but preserves length and order', async () => {
     const lab = new Lab(23)
     const [client, server] = await lab.pair()
     lab.network.setLink('a', 'b', { corruptProbability: 0.5 })
@@ -270,7 +272,7 @@ describe('other faults', () => {
     assert(changed > 5 && changed < 100, `${changed} bytes changed`)
   })
 
-  test('bytes are cut and joined at places that framing must survive', async () => {
+  test('writes are split and merged at random boundaries', async () => {
     const lab = new Lab(24)
     const lengths = new Set<number>()
     const process = lab.processes.get('c')
@@ -278,7 +280,7 @@ describe('other faults', () => {
     void process.listen({ host: 'c', port: 9 }, (connection) =>
       connection.handle({ onData: (chunk) => lengths.add(chunk.length), onClose: () => undefined }),
     )
-    const client = tell(
+    const client = record(
       lab.processes.get('a')?.connect({ host: 'c', port: 9 }, { timeoutMs: 100 }) as Connection,
     )
     for (let round = 0; round < 300; round++) {
@@ -305,7 +307,7 @@ describe('determinism', () => {
     return lab.scheduler.traceHash()
   }
 
-  test('one seed is one run, another seed another', async () => {
+  test('the same seed gives the same run, and another seed a different one', async () => {
     const first = await chatter(7)
     assert.equal(await chatter(7), first)
     assert.notEqual(await chatter(8), first)

@@ -1,10 +1,10 @@
 /**
- * The network of the simulated world: machines by name, TCP between them, and everything that goes
- * wrong with it. Deterministic: latency, cuts and faults come from `random`, order from the scheduler.
+ * The simulated network: named hosts, TCP between them, and its faults. It is deterministic: latency, packet
+ * boundaries and faults come from `random`, and ordering from the scheduler.
  *
- * What TCP promises holds here too: the bytes of a living connection arrive in order, once, unless a
- * link is told to corrupt them. What it does not promise fails: connections are refused, reset, stall,
- * hang half-open, and a dead machine says nothing at all.
+ * It keeps TCP's guarantees: the bytes of an open connection arrive once and in order, unless a link is set
+ * to corrupt them. Everything else can fail: connections are refused, reset, stalled or left half-open, and a
+ * dead host is silent.
  */
 import assert from 'node:assert/strict'
 import {
@@ -25,49 +25,51 @@ const SYN = eventTag('network.syn')
 const SYN_ANSWER = eventTag('network.synAnswer')
 const CONNECT_TIMEOUT = eventTag('network.connectTimeout')
 
-/** An unanswered connection request is sent again after this, then after twice as long, and so on. */
+/** The initial SYN retransmission delay, which doubles after each attempt. */
 const SYN_RETRY_MS = 1_000
 const FIRST_EPHEMERAL_PORT = 32_768
 const LAST_PORT = 65_535
 const OWN_NAMES: ReadonlySet<string> = new Set(['127.0.0.1', '::1', 'localhost'])
 const WILDCARDS: ReadonlySet<string> = new Set(['0.0.0.0', '::'])
 
-/** What peers see of a process that was killed. A kernel closes its sockets; a dead machine says nothing. */
+/**
+ * What peers see when a process is killed. A kernel closes or resets its sockets; a dead host sends nothing.
+ */
 export type DeathNotice = 'close' | 'reset' | 'nothing'
 
 export interface SimNetwork {
-  /** The network as the process behind `gate` on the machine `host` sees it. Brings the machine up. */
+  /** Returns the network for the process behind `gate` on `host`, and brings that host up. */
   attach(host: string, gate: Gate): Network
   /**
-   * Ends every socket of the machine's process. With 'nothing' the machine itself is gone until the
-   * next `attach`: connections hang, new ones time out. Kill the process's clock first.
+   * Closes every socket of the host's process. With 'nothing', the host itself is down until the next
+   * `attach`: open connections hang and new ones time out. Kill the process's clock first.
    */
   kill(host: string, notice: DeathNotice): void
-  /** For the link from one machine to the other, this direction only. */
+  /** Sets the conditions of the link in this direction only. */
   setLink(from: string, to: string, conditions: Partial<LinkConditions>): void
-  /** Nothing arrives from `from` at `to` until `unblock`: living connections stall, new ones time out. */
+  /** Blocks traffic from `from` to `to` until `unblock`. Open connections stall and new ones time out. */
   block(from: string, to: string): void
   unblock(from: string, to: string): void
-  /** Blocks both directions between machines of different groups; machines named in none stay connected. */
+  /** Blocks both directions between hosts of different groups. Hosts in no group stay connected. */
   partition(groups: readonly (readonly string[])[]): void
-  /** Gives the link its first conditions. */
+  /** Restores the link's initial conditions. */
   restoreLink(from: string, to: string): void
-  /** Unblocks every link and gives each its first conditions. */
+  /** Unblocks every link and restores its initial conditions. */
   heal(): void
-  /** The same for the links for which this is true. */
+  /** Like `heal`, for the links that `isHealed` selects. */
   healBetween(isHealed: (from: string, to: string) => boolean): void
   /** Both ends of every connection between the two see a reset. */
   reset(left: string, right: string): void
-  /** The ends on `forgetful` are reset; the ends on `other` learn nothing until they send. */
+  /** Resets the ends on `forgetful`. The ends on `other` notice only when they send. */
   halfOpen(forgetful: string, other: string): void
-  /** Living connections that have an end on this machine. */
+  /** The number of open connections with an end on this host. */
   connectionCount(host: string): number
 }
 
 export type SimNetworkOptions = {
   readonly scheduler: Scheduler
   readonly random: Random
-  /** Of every link that `setLink` does not change. */
+  /** The default for links that `setLink` has not changed. */
   readonly conditions?: Partial<LinkConditions>
 }
 
@@ -77,7 +79,7 @@ export function createSimNetwork(options: SimNetworkOptions): SimNetwork {
 
 type Machine = {
   readonly host: string
-  /** Null while the machine is down or its process is dead. */
+  /** Null while the host is down or its process is dead. */
   process: { readonly gate: Gate; readonly listeners: Map<number, SimListener> } | null
   isUp: boolean
   readonly connections: Map<SimConnection, { readonly peerHost: string }>
@@ -103,9 +105,9 @@ class Fabric implements SimNetwork {
   }
 
   attach(host: string, gate: Gate): Network {
-    assert(!OWN_NAMES.has(host) && !WILDCARDS.has(host), `${host} is no name for a simulated machine`)
+    assert(!OWN_NAMES.has(host) && !WILDCARDS.has(host), `${host} is not a valid name for a simulated host`)
     const machine = this.#machine(host)
-    assert(machine.process === null, `${host} has a living process: kill it first`)
+    assert(machine.process === null, `${host} has a running process: kill it first`)
     const process = { gate, listeners: new Map<number, SimListener>() }
     machine.process = process
     machine.isUp = true
@@ -120,8 +122,8 @@ class Fabric implements SimNetwork {
     const machine = this.#machine(host)
     machine.process = null
     machine.isUp = notice !== 'nothing'
-    const lastWord = notice === 'close' ? 'fin' : notice === 'reset' ? 'reset' : null
-    for (const connection of [...machine.connections.keys()]) connection.vanish(lastWord)
+    const finalPacket = notice === 'close' ? 'fin' : notice === 'reset' ? 'reset' : null
+    for (const connection of [...machine.connections.keys()]) connection.vanish(finalPacket)
     machine.connections.clear()
   }
 
@@ -321,7 +323,7 @@ class Fabric implements SimNetwork {
     })
   }
 
-  /** The first packet of `client` arrived; false when nobody listens any more. */
+  /** Handles the first packet of `client`. Returns false if the listener is gone. */
   #accept(client: SimConnection, from: Machine, host: string, port: number, clientPort: number): boolean {
     const machine = this.#machine(host)
     const { process } = machine

@@ -1,7 +1,8 @@
 /**
- * A connection whose writes pass through somebody else's hands; all the rest is the connection's own.
+ * A connection whose writes are intercepted. Everything else is delegated.
  *
- * A class, since V8 makes a dictionary of an object literal that has a getter, and every frame comes this way.
+ * It is a class because V8 puts an object literal with a getter into slow dictionary mode, and every frame
+ * passes through it.
  */
 import type { Address, Connection, ConnectionHandler } from '../../src/env/network.ts'
 

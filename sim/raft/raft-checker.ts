@@ -1,24 +1,24 @@
 /**
- * Watches all replicas of one group and throws as soon as consensus breaks a promise.
+ * Observes all replicas of one group, and throws as soon as a Raft invariant is violated.
  *
- * Pure, and knows nothing of how the replicas are run: whoever runs them (script tests, the random
- * cluster, the simulation of whole nodes) tells it what happens, in the order in which it happens:
+ * It is pure and independent of how the replicas are run. The driver (a directed test, the random cluster or
+ * the simulation of whole nodes) reports these events in order:
  *
  *   started    storage gave this state to a new incarnation
  *   observed   after EVERY call into the replica
- *   readyTaken after takeReady, before anything of it is carried out
- *   persisted  after raft.persisted, before `messagesAfterPersist` leave
- *   sent       a message leaves the replica
- *   applied    the state machine stands at `index` with this digest
+ *   readyTaken after takeReady, before any of it is carried out
+ *   persisted  after raft.persisted, before `messagesAfterPersist` are sent
+ *   sent       a message is sent
+ *   applied    the state machine is at `index` with this digest
  *   readAsked, readGranted
- *   crashed    the incarnation is gone; what was not persisted may be, too
+ *   crashed    the incarnation is gone, and unpersisted writes may be lost
  *
  * It keeps its own record of what each disk must hold, from `readyTaken` and `persisted` alone.
  * Invariants are those of any Raft group: one leader per term; term and vote kept across
  * restarts; log matching; leader completeness; committed entries never change; committed means
  * durable on each joint quorum; nothing is promised before it is durable; a leader only appends; one
- * membership change at a time, and a snapshot brings the members of its position; equal applied
- * index, equal state; a read sees all that was committed before it was asked.
+ * membership change at a time, and a snapshot has the membership of its position; equal applied
+ * index, equal state; a read sees everything committed before it was requested.
  */
 import assert from 'node:assert/strict'
 import { crc32 } from '../../src/base/checksum.ts'
@@ -29,7 +29,7 @@ import type { Membership } from '../../src/raft/membership.ts'
 import type { Message } from '../../src/raft/message.ts'
 import type { Raft, RaftState, ReadGrant, Ready } from '../../src/raft/raft.ts'
 
-/** What the checker needs to see of a replica. */
+/** The part of a replica that the checker observes. */
 export type Observable = Pick<
   Raft,
   'id' | 'role' | 'term' | 'commit' | 'appliedIndex' | 'lastIndex' | 'termAt' | 'membershipAt' | 'status'
@@ -47,7 +47,7 @@ export interface RaftChecker {
   readGranted(id: ReplicaId, grant: ReadGrant): void
   /** The highest index that any replica has committed. */
   readonly commit: number
-  /** Terms that had a leader. */
+  /** The number of terms that had a leader. */
   readonly elections: number
 }
 
@@ -69,7 +69,7 @@ type Write = {
   readonly entries: readonly Entry[]
 }
 
-/** One log as far as terms go: enough, because (index, term) names an entry. */
+/** A log reduced to its terms, which suffices because (index, term) identifies an entry. */
 class TermLog {
   baseIndex: number
   baseTerm: number
@@ -85,12 +85,12 @@ class TermLog {
     return this.baseIndex + this.#terms.length
   }
 
-  /** Undefined: not held. */
+  /** Undefined if the log does not hold the index. */
   termAt(index: number): number | undefined {
     return index === this.baseIndex ? this.baseTerm : this.#terms[index - this.baseIndex - 1]
   }
 
-  /** True also for what a snapshot covers: it held it once, and it was committed. */
+  /** Also true for an index that a snapshot covers: the log once held that entry, and it was committed. */
   holds(index: number, term: number): boolean {
     return index < this.baseIndex || this.termAt(index) === term
   }
@@ -116,9 +116,11 @@ class TermLog {
 class Shadow {
   hardState: HardState
   durable: TermLog
-  /** As far as Readys were taken. */
+  /** The log as of the last Ready taken. */
   handed: TermLog
-  /** What was durable before the disk lost it: acknowledged, and not forgotten by those who counted on it. */
+  /**
+   * Logs that were durable before the disk lost them. Other replicas may still count their acknowledgements.
+   */
   lost: readonly TermLog[] = []
   membershipIndexes: number[]
   writes: Write[] = []
@@ -126,7 +128,7 @@ class Shadow {
   commit = 0
   applied = 0
   term = 0
-  /** The term it led when its latest Ready was taken; 0: it did not lead. */
+  /** The term in which it was leader at its latest Ready, or 0 if it was not. */
   ledTerm = 0
 
   constructor(state: RaftState) {
@@ -140,15 +142,15 @@ class Shadow {
 class Checker implements RaftChecker {
   readonly #shadows = new Map<ReplicaId, Shadow>()
   readonly #leaders = new Map<number, ReplicaId>()
-  /** By replica and term: whom it promised its vote to, for ever. */
+  /** By replica and term, the candidate that received the vote. Kept across restarts. */
   readonly #votes = new Map<string, ReplicaId>()
-  /** By index: what was ever written there, most often in one term only. */
+  /** By index, every entry ever written there. Usually there is only one. */
   readonly #entries = new Map<number, EntryFacts[]>()
   readonly #commits: Commit[] = []
-  /** Of the committed entries that are one. */
+  /** The committed membership entries. */
   readonly #memberships: { readonly index: number; readonly membership: Membership }[] = []
   readonly #digests = new Map<number, number>()
-  /** By replica and context: what was committed when the read was asked for. */
+  /** By replica and context, the commit index when the read was requested. */
   readonly #asked = new Map<ReplicaId, Map<number, number>>()
 
   /** Index 0 counts as committed: `#commits[i - 1]` is entry i. */
@@ -164,7 +166,7 @@ class Checker implements RaftChecker {
     const before = this.#shadows.get(id)
     assert(before === undefined || !before.isRunning, `${id} was started twice`)
     if (before !== undefined) this.#checkRecovery(id, before, state)
-    // A group that was restored from a backup begins behind entries that nobody has.
+    // A group restored from a backup starts after entries that no replica holds.
     if (this.#shadows.size === 0) {
       while (this.commit < state.base.index) this.#commits.push({ term: state.base.term, committedInTerm: 0 })
     }
@@ -184,7 +186,7 @@ class Checker implements RaftChecker {
   observed(raft: Observable): void {
     const shadow = this.#shadow(raft.id)
     const { id, term, commit, appliedIndex } = raft
-    // Called after every step: texts are made only for failures.
+    // This runs after every step, so build messages only on failure.
     if (term < shadow.term) assert.fail(`${id}: the term fell from ${shadow.term} to ${term}`)
     if (commit < shadow.commit) assert.fail(`${id}: commit fell from ${shadow.commit} to ${commit}`)
     if (appliedIndex < shadow.applied)
@@ -221,7 +223,7 @@ class Checker implements RaftChecker {
       shadow.membershipIndexes = [...kept, ...indexesOfMemberships(entries)]
     }
     if (leads) {
-      // A new leader may not know yet that an earlier one is committed.
+      // A new leader may not know yet that an earlier membership change is committed.
       const pending = shadow.membershipIndexes.filter((index) => index > this.commit)
       if (pending.length > 1)
         assert.fail(`leader ${raft.id} has membership changes pending at ${pending.join()}`)
@@ -251,7 +253,7 @@ class Checker implements RaftChecker {
       const { lastIndex } = shadow.durable
       if (message.index > lastIndex)
         assert.fail(`${message.from} acknowledged ${message.index}, durable is ${lastIndex}`)
-      // A leader's log has nothing of later terms than its own: what stands there is not what it is told of.
+      // A leader's log has no entries of later terms, so such an entry cannot be the one being acknowledged.
       const durableTerm = shadow.durable.termAt(message.index) ?? 0
       if (durableTerm > message.term)
         assert.fail(
@@ -290,9 +292,10 @@ class Checker implements RaftChecker {
     return shadow
   }
 
-  /** What was durable is found again, except where a write still in flight may have replaced it. */
+  /** Checks that all durable state is recovered, except where an in-flight write may have replaced it. */
   #checkRecovery(id: ReplicaId, before: Shadow, state: RaftState): void {
-    // Damage that was noticed may have taken anything; `#votes` still holds the replica to its votes.
+    // Detected corruption may have destroyed anything. `#votes` still checks that the replica never votes
+    // twice.
     if (state.mayVoteFrom !== null) return
     assert(state.hardState.term >= before.hardState.term, `${id} forgot its term`)
     if (state.hardState.term === before.hardState.term && before.hardState.vote !== null) {
@@ -303,7 +306,8 @@ class Checker implements RaftChecker {
     )
     const sure = Math.min(before.durable.lastIndex, ...rewrites)
     const found = new TermLog(state.base, state.entries)
-    // The state of a leader took the place of a log that had another entry there, and so nothing committed behind it.
+    // A snapshot replaced a log that conflicted at its base, and that therefore had no committed entries
+    // after it.
     const { baseIndex, baseTerm } = found
     const replaced = before.durable.termAt(baseIndex)
     if (replaced !== undefined && replaced !== baseTerm && this.#commits[baseIndex - 1]?.term === baseTerm)
@@ -404,7 +408,7 @@ class Checker implements RaftChecker {
       assert.fail(`${id} applies entry ${entry.index} before it is durable`)
   }
 
-  /** Log matching, by induction: an entry (index, term) has one content and one predecessor. */
+  /** Checks log matching by induction: each (index, term) has one content and one predecessor. */
   #register(log: TermLog, entries: readonly Entry[]): void {
     for (const entry of entries) {
       const previousTerm = log.termAt(entry.index - 1)
@@ -424,7 +428,7 @@ class Checker implements RaftChecker {
     }
   }
 
-  /** What an entry at that index in that term was when it was written first. */
+  /** The entry at this index and term as it was first written. */
   #factsOf({ index, term }: { readonly index: number; readonly term: number }): EntryFacts | undefined {
     const facts = this.#entries.get(index)
     return facts?.[0]?.term === term ? facts[0] : facts?.find((one) => one.term === term)

@@ -1,9 +1,9 @@
 /**
- * One Raft group under a random network, disks and operators: the consensus core alone, without
- * logs, engines or transports. A run is its seed.
+ * Simulates one Raft group under a random network, disks and operator actions. It tests the consensus core
+ * alone, without the WAL, engines or transports. The seed determines the run.
  *
- * Which faults a run has, and how often, is drawn per run (swarm testing): runs with everything at
- * once hide as much as runs without faults. After the faults come the proofs of life.
+ * Each run draws its own fault types and rates (swarm testing), because runs with every fault at once hide as
+ * many bugs as runs without any. Liveness checks follow the faults.
  */
 import type { ReplicaId } from '../../src/base/ids.ts'
 import { makeReplicaId } from '../../src/base/ids.ts'
@@ -26,11 +26,11 @@ export type RunSummary = {
   readonly membershipChanges: number
   readonly crashes: number
   readonly repairs: number
-  /** Of everything that was applied, in order: equal seeds, equal traces. */
+  /** A hash of all applied entries in order. Equal seeds give equal traces. */
   readonly trace: number
 }
 
-/** Throws, naming the seed, when a promise of consensus breaks. */
+/** Throws, naming the seed, if a Raft invariant is violated. */
 export function runRaftCluster(seed: number, steps: number): RunSummary {
   const run = new RaftRun(seed)
   try {
@@ -46,7 +46,7 @@ class RaftRun {
   readonly #nemesis: RaftNemesis
   readonly #voters: readonly ReplicaId[]
   readonly #mayChangeMembership: boolean
-  /** A host takes its Readys at once, rather than when it is its turn. */
+  /** Hosts take their Readys after every action, rather than only when scheduled. */
   readonly #isEager: boolean
   readonly #electionTicks: number
 
@@ -56,14 +56,14 @@ class RaftRun {
     const mayChangeMembership = random.chance(0.4)
     this.#mayChangeMembership = mayChangeMembership
     const lossChance = random.chance(0.5) ? random.next() * 0.3 : 0
-    const doubleChance = random.chance(0.5) ? random.next() * 0.3 : 0
+    const duplicateChance = random.chance(0.5) ? random.next() * 0.3 : 0
     const reorders = random.chance(0.6)
     this.#isEager = random.chance(0.7)
     const burst = random.pick([2, 10, 30, 100])
-    this.#world = new RaftWorld(random, { lossChance, doubleChance, reorders, burst })
+    this.#world = new RaftWorld(random, { lossChance, duplicateChance, reorders, burst })
     const ids = Array.from({ length: REPLICAS_MAX }, (_, at) => makeReplicaId(at + 1))
     const voters = ids.slice(0, random.pick([1, 2, 3, 3, 3, 5]))
-    // With fewer voters a damaged one is needed for every quorum, and may rightly block for ever.
+    // With fewer voters, every quorum needs the corrupt one, so the group may correctly block forever.
     const mayDamage = !mayChangeMembership && voters.length >= 3 && random.chance(0.7)
     this.#voters = voters
     const flapping = random.pick(voters)

@@ -1,9 +1,9 @@
 /**
- * Runs one replica over a simulated disk and a state machine that is just a digest.
+ * Runs one replica on a simulated disk, with a state machine that is only a digest.
  *
- * The disk keeps what was persisted and nothing else: Readys queue up as writes, and whoever drives
- * the host decides when each becomes durable, or that a crash loses it (whole or in part). The state
- * machine is durable only as of its last checkpoint, and is replayed from the log after a crash.
+ * The disk keeps only what was persisted. Readys queue up as writes, and the driver decides when each becomes
+ * durable, or whether a crash loses all or part of it. The state machine is durable as of its last
+ * checkpoint, and is replayed from the log after a crash.
  */
 import assert from 'node:assert/strict'
 import { crc32 } from 'node:zlib'
@@ -17,22 +17,22 @@ import type { Raft, RaftOptions, RaftState, ReadGrant, Ready, SnapshotRequest } 
 import type { RaftChecker } from './raft-checker.ts'
 
 const READYS_IN_A_ROW_MAX = 10_000
-/** More than a disk loses at once. */
+/** More than a single corruption can lose. */
 const HARD_STATES_KEPT = 8
 
-/** No read has this context. */
-const AT_ONCE = -1
+/** A context that no ordinary read uses. */
+const IMMEDIATE_CONTEXT = -1
 
 export type HostOptions = Omit<RaftOptions, 'id'>
 
-/** The machine's state at a position, and the membership there: all that a snapshot holds. */
+/** The contents of a snapshot: the state machine's digest and the membership at a position. */
 export type Checkpoint = {
   readonly position: LogPosition
   readonly membership: Membership
   readonly digest: number
 }
 
-/** What leaves a host: a message, or a whole snapshot. */
+/** What a host sends: a message or a complete snapshot. */
 export type Packet =
   | { readonly kind: 'message'; readonly message: Message }
   | {
@@ -57,22 +57,22 @@ export class RaftHost {
   readonly #events: HostEvents
   #raft: Raft | null = null
 
-  // The disk.
+  // Durable state.
   #hardState: HardState = { term: TERM_ZERO, vote: null, commit: INDEX_ZERO }
-  /** Those before it, oldest first: what is found when the newest are lost. */
+  /** Earlier hard states, oldest first. Recovery finds one of these if the latest are lost. */
   #olderHardStates: HardState[] = []
   #base: LogPosition
   #baseMembership: Membership
   #log: Entry[] = []
-  /** The log before the newest write that replaced entries: what is found when that write is lost. */
+  /** The log before the latest write that replaced entries. Recovery finds it if that write is lost. */
   #replacedLog: readonly Entry[] | null = null
   #checkpoint: Checkpoint
   #mayVoteFrom: LogIndex | null = null
   #isVoteLost = false
-  /** As the disk was before it was damaged. */
-  #whole: { readonly log: readonly Entry[]; readonly hardState: HardState } | null = null
+  /** The disk contents before the corruption. */
+  #undamaged: { readonly log: readonly Entry[]; readonly hardState: HardState } | null = null
 
-  // Memory.
+  // Volatile state.
   #writes: Ready[] = []
   #state: Checkpoint
   /** Snapshots that were offered and accepted, until their Ready installs them. */
@@ -133,7 +133,10 @@ export class RaftHost {
     this.#observe()
   }
 
-  /** The first `survivingWrites` writes in flight reach the disk, and `survivingEntries` entries of the next. */
+  /**
+   * Crashes after the first `survivingWrites` in-flight writes, and `survivingEntries` entries of the next,
+   * reach the disk.
+   */
   crash(survivingWrites: number, survivingEntries: number): void {
     for (const write of this.#writes.slice(0, survivingWrites)) this.#writeToDisk(write)
     const torn = this.#writes[survivingWrites]
@@ -146,24 +149,27 @@ export class RaftHost {
     this.#checker.crashed(this.id)
   }
 
-  /** While it is down: the durable log from `index` on becomes unreadable; that it reached `known` is still seen. */
+  /**
+   * While the host is down, makes the durable log unreadable from `index` onwards. Recovery still sees that
+   * it reached `known`.
+   */
   damage(index: LogIndex, known: LogIndex): void {
     assert(this.#raft === null && this.#mayVoteFrom === null)
     const { first, last } = this.durableRange
     assert(index >= first && index <= last && known >= index - 1 && known <= last)
-    this.#whole = { log: [...this.#log], hardState: this.#hardState }
+    this.#undamaged = { log: [...this.#log], hardState: this.#hardState }
     this.#mayVoteFrom = Math.max(known, this.#checkpoint.position.index) as LogIndex
     this.#log.length = index - this.#base.index - 1
   }
 
-  /** While it is down: the newest write that replaced entries, and all after it, become unreadable. */
+  /** While the host is down, loses the latest write that replaced entries and all later writes. */
   damageReplacement(): boolean {
     assert(this.#raft === null && this.#mayVoteFrom === null)
     const { index, term } = this.#base
     const older = this.#replacedLog
     this.#replacedLog = null
     if (older === null) return false
-    // What was cut since says where the entries left begin; other entries there than before: nothing is left.
+    // Compaction since then sets the base. If the old log conflicts at the base, none of it survives.
     const known = older.find((entry) => entry.index === index)
     const joins = known === undefined ? older[0]?.index === index + 1 : known.term === term
     this.#mayVoteFrom = Math.max(this.durableRange.last, older.at(-1)?.index ?? 0) as LogIndex
@@ -172,7 +178,7 @@ export class RaftHost {
     return true
   }
 
-  /** As src/replica/open-group.ts does: entries that are not those which were applied are of no use. */
+  /** Like src/replica/open-group.ts, discards a log that does not match the applied state. */
   #startBehindState(): void {
     const { position, membership } = this.#checkpoint
     const applied = this.#log.find((entry) => entry.index === position.index)
@@ -182,18 +188,18 @@ export class RaftHost {
     this.#log = []
   }
 
-  /** While it is down, after `damage`: the newest `count` hard states are gone with it. */
+  /** After `damage`, also loses the latest `count` hard states. */
   forgetVotes(count: number): void {
     assert(this.#raft === null && this.#mayVoteFrom !== null)
     this.#isVoteLost = true
     for (let left = count; left > 0; left--) this.#hardState = this.#olderHardStates.pop() ?? this.#hardState
   }
 
-  /** While it is down: the disk is as it was before the damage. Only if nothing was written since. */
+  /** While the host is down, undoes the corruption. Valid only if nothing was written since. */
   restore(): void {
-    assert(this.#raft === null && this.#whole !== null)
-    this.#log = [...this.#whole.log]
-    this.#hardState = this.#whole.hardState
+    assert(this.#raft === null && this.#undamaged !== null)
+    this.#log = [...this.#undamaged.log]
+    this.#hardState = this.#undamaged.hardState
     this.#mayVoteFrom = null
     this.#isVoteLost = false
   }
@@ -202,7 +208,7 @@ export class RaftHost {
     return { first: this.#base.index + 1, last: this.#base.index + this.#log.length }
   }
 
-  /** Calls into the replica, then looks at it. */
+  /** Calls into the replica, then checks its invariants. */
   call<Result>(act: (raft: Raft) => Result): Result {
     const result = act(this.raft)
     this.#observe()
@@ -222,25 +228,25 @@ export class RaftHost {
   }
 
   askRead(context: number): boolean {
-    this.#readAtOnce()
+    this.#checkSoleRead()
     this.#checker.readAsked(this.id, context)
     return this.call((raft) => raft.readIndex(context))
   }
 
-  /** If it answers without a word to the others, then with all that is committed anywhere. */
-  #readAtOnce(): void {
+  /** A read index granted without contacting any peer must cover everything committed anywhere. */
+  #checkSoleRead(): void {
     const index = this.raft.soleReadIndex()
     if (index === null) return
-    this.#checker.readAsked(this.id, AT_ONCE)
-    this.#checker.readGranted(this.id, { context: AT_ONCE, index })
+    this.#checker.readAsked(this.id, IMMEDIATE_CONTEXT)
+    this.#checker.readGranted(this.id, { context: IMMEDIATE_CONTEXT, index })
   }
 
-  /** Takes one Ready, if there is one, and begins to carry it out; `look` sees it first. */
-  takeReady(look?: (ready: Ready) => void): boolean {
+  /** Takes one Ready, if there is one, and starts to carry it out. `inspect` sees it first. */
+  takeReady(inspect?: (ready: Ready) => void): boolean {
     const { raft } = this
     if (!raft.hasReady()) return false
     const ready = raft.takeReady()
-    look?.(ready)
+    inspect?.(ready)
     this.#checker.readyTaken(raft, ready)
     this.#observe()
     for (const message of ready.messages) this.#send(message)
@@ -260,7 +266,7 @@ export class RaftHost {
     }
   }
 
-  /** The oldest write in flight becomes durable. */
+  /** Makes the oldest in-flight write durable. */
   persistOne(): boolean {
     const write = this.#writes.shift()
     if (write === undefined) return false
@@ -277,7 +283,7 @@ export class RaftHost {
     return true
   }
 
-  /** The state machine becomes durable as it is, and the log before it may go. */
+  /** Makes the state machine durable, and compacts the log up to it. */
   checkpoint(keepBytes: number): void {
     if (this.#writes.some((write) => write.snapshot !== null)) return
     this.#checkpoint = this.#state

@@ -1,4 +1,4 @@
-/** What happens to a random Raft group, one action after the other, as often as the run's weights say. */
+/** Drives a Raft group with a random sequence of actions and faults, drawn by the run's weights. */
 import type { ReplicaId } from '../../src/base/ids.ts'
 import type { LogIndex } from '../../src/base/log-entry.ts'
 import type { SimRandom } from '../world/random.ts'
@@ -9,10 +9,10 @@ import type { RaftWorld } from './raft-world.ts'
 export type NemesisPlan = {
   readonly weights: Weights
   readonly mayDamage: boolean
-  /** One that restarts all the time, if any does. */
+  /** The replica that restarts constantly, if the run has that fault. */
   readonly flapping: ReplicaId
   readonly electionTicks: number
-  /** Clocks run at their own speeds: nothing may depend on how long a tick is elsewhere. */
+  /** Clocks run at different speeds, because nothing may depend on the length of another replica's tick. */
   readonly clockSpeeds: ReadonlyMap<ReplicaId, number>
 }
 
@@ -102,7 +102,9 @@ export class RaftNemesis {
     return 'tick'
   }
 
-  /** A process that stood still knows nothing of it: it serves its clients first, then hears the news. */
+  /**
+   * A paused process is unaware of the pause. It serves its clients before it receives the waiting messages.
+   */
   #resume(): void {
     const world = this.#world
     const host = world.hosts.find((each) => each.id === world.paused)
@@ -133,7 +135,9 @@ export class RaftNemesis {
     if (this.#random.chance(0.5)) host.forgetVotes(this.#random.between(0, 3))
   }
 
-  /** One that reads and restarts all the time: answers to its earlier incarnations are always on the way. */
+  /**
+   * One replica reads and restarts constantly, so replies to its earlier incarnations are always in flight.
+   */
   #flap(): void {
     const world = this.#world
     const host = world.awake.find(({ id }) => id === this.#plan.flapping)
@@ -145,13 +149,15 @@ export class RaftNemesis {
     world.proposeAtLeaders()
   }
 
-  /** The leader goes silent just as one that acknowledged its entries forgets them: the others may lack them. */
+  /**
+   * Isolates the leader just as a follower loses entries that it acknowledged, and that the others may lack.
+   */
   #betray(): void {
     const world = this.#world
     const leader = world.awake.find((host) => host.raft.role === 'leader')
     const follower = world.awake.find((host) => host.raft.leader === leader?.id && host !== leader)
     if (leader === undefined || follower === undefined) return
-    if (this.#random.chance(0.5)) this.#leaveOut(leader, follower)
+    if (this.#random.chance(0.5)) this.#replicateToBareMajority(leader, follower)
     world.crashes++
     follower.crash(follower.pendingWrites, 0)
     this.#damage(follower)
@@ -159,8 +165,8 @@ export class RaftNemesis {
     world.isolate(leader)
   }
 
-  /** No more than it takes to commit hear the leader's latest entries. */
-  #leaveOut(leader: RaftHost, follower: RaftHost): void {
+  /** Replicates the leader's latest entries to a bare majority only. */
+  #replicateToBareMajority(leader: RaftHost, follower: RaftHost): void {
     const world = this.#world
     const others = this.#random.shuffle(world.awake.filter((host) => host !== leader && host !== follower))
     const needed = Math.floor(world.hosts.length / 2) - 1
@@ -168,7 +174,7 @@ export class RaftNemesis {
     world.setSides(new Map(world.hosts.map((host) => [host.id, Number(heard.includes(host))])))
     for (let left = this.#random.between(1, 3); left > 0; left--) {
       world.propose(leader)
-      this.#talk(heard, 4)
+      this.#exchangeMessages(heard, 4)
     }
   }
 
@@ -185,7 +191,7 @@ export class RaftNemesis {
     if (result.kind === 'accepted') this.membershipChanges++
   }
 
-  /** Splits at random, or isolates one: preferably a leader. */
+  /** Partitions at random, or isolates one replica, preferably a leader. */
   #partition(): void {
     const { hosts } = this.#world
     const alone = this.#world.leaderOr(this.#random.pick(hosts))
@@ -194,16 +200,16 @@ export class RaftNemesis {
       return
     }
     this.#world.isolate(alone)
-    if (this.#random.chance(0.7)) this.#burden(alone)
+    if (this.#random.chance(0.7)) this.#appendWhileIsolated(alone)
   }
 
-  /** Time goes on for the others until they may have chosen another leader; then the old one may be back. */
+  /** Isolates the leader until the others may have elected another, then possibly reconnects it. */
   #usurp(): void {
     const world = this.#world
     const leader = world.awake.find((host) => host.raft.role === 'leader')
     if (leader === undefined) return
     world.isolate(leader)
-    this.#burden(leader)
+    this.#appendWhileIsolated(leader)
     for (let ticks = this.#random.below(3 * this.#plan.electionTicks); ticks > 0; ticks--) {
       for (const host of world.awake) if (host !== leader) host.call((raft) => raft.tick())
       for (let left = this.#random.below(30); left > 0; left--) {
@@ -217,7 +223,7 @@ export class RaftNemesis {
   }
 
   /**
-   * A leader and one voter are cut off from the others, who choose another leader, and that voter then hears
+   * Partitions a leader and one voter from the others, which elect another leader. That voter then hears from
    * both at once.
    */
   #rivals(): void {
@@ -231,18 +237,18 @@ export class RaftNemesis {
     const hasRival = (): boolean => others.some((host) => host.raft.role === 'leader')
     for (let ticks = 4 * this.#plan.electionTicks; ticks > 0 && !hasRival(); ticks--) {
       for (const host of others) host.call((raft) => raft.tick())
-      this.#talk(others, this.#random.below(10))
+      this.#exchangeMessages(others, this.#random.below(10))
     }
     const rivals = [leader, ...others.filter((host) => host.raft.role === 'leader')]
-    this.#talk([...rivals, between], this.#random.below(4))
+    this.#exchangeMessages([...rivals, between], this.#random.below(4))
     world.setSides(null)
-    for (const rival of rivals) this.#burden(rival)
+    for (const rival of rivals) this.#appendWhileIsolated(rival)
     if (this.#random.chance(0.8)) world.deliverAllTo(between)
   }
 
   /**
-   * A voter loses the vote that it has just given to another candidate, who stands still before it hears of
-   * it; the leader before goes on meanwhile.
+   * A voter loses the vote that it just gave to a candidate, which pauses before receiving it. The previous
+   * leader continues meanwhile.
    */
   #disown(): void {
     const world = this.#world
@@ -254,12 +260,12 @@ export class RaftNemesis {
     if (leader === undefined || candidate === undefined || voter === undefined || world.paused !== null)
       return
     if (!leader.call((raft) => raft.transferLeadership(candidate.id))) return
-    this.#carryOut(leader)
+    this.#drain(leader)
     world.deliverAllTo(candidate)
-    this.#carryOut(candidate)
+    this.#drain(candidate)
     world.paused = candidate.id
     world.deliverAllTo(voter)
-    this.#carryOut(voter)
+    this.#drain(voter)
     world.isolate(candidate)
     if (candidate.raft.role !== 'candidate' || voter.raft.term !== candidate.raft.term) return
     world.crashes++
@@ -272,28 +278,28 @@ export class RaftNemesis {
         world.meetSome(host)
         host.call((raft) => raft.tick())
       }
-      this.#talk(world.awake, this.#random.below(4))
+      this.#exchangeMessages(world.awake, this.#random.below(4))
     }
     world.setSides(null)
     world.paused = null
     if (this.#random.chance(0.8)) world.deliverAllTo(candidate)
   }
 
-  #carryOut(host: RaftHost): void {
+  #drain(host: RaftHost): void {
     host.takeAllReadys()
     this.#world.persistAll(host)
     host.takeAllReadys()
   }
 
-  #talk(hosts: readonly RaftHost[], rounds: number): void {
+  #exchangeMessages(hosts: readonly RaftHost[], rounds: number): void {
     for (let left = rounds; left > 0; left--) {
       this.#world.deliverSome()
-      for (const host of hosts) this.#carryOut(host)
+      for (const host of hosts) this.#drain(host)
     }
   }
 
-  /** A leader that is cut off goes on logging what will be replaced. */
-  #burden(host: RaftHost): void {
+  /** An isolated leader keeps appending entries that will be replaced. */
+  #appendWhileIsolated(host: RaftHost): void {
     if (!this.#world.awake.includes(host)) return
     for (let left = this.#random.between(1, 5); left > 0; left--) this.#world.propose(host)
     host.takeAllReadys()

@@ -1,7 +1,11 @@
 /**
- * The proofs of life, after the faults, each within a bounded time: a majority goes on alone; once all
- * is healed all reach one state; a leader that does well is left alone; leadership is handed over to
- * whom it is offered, also under load; a leader that hears nobody is replaced.
+ * Liveness checks that run after the faults, each within a bounded time:
+ *
+ * - A majority makes progress on its own.
+ * - Once all faults are healed, all replicas converge.
+ * - A healthy leader is not deposed.
+ * - A leadership transfer reaches its target, even under load.
+ * - A leader that receives no messages is replaced.
  */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../../src/base/ids.ts'
@@ -10,19 +14,19 @@ import { makeLogIndex, makeTerm } from '../../src/base/log-entry.ts'
 import { allMembers, isJoint } from '../../src/raft/membership.ts'
 import type { RaftWorld } from './raft-world.ts'
 
-/** Was removed long ago, does not know it, and knows nothing of pre-votes. */
+/** A replica that was removed long ago, does not know it, and does not use pre-vote. */
 const STRANGER = makeReplicaId(99)
-/** Far more than a hand-over takes: two messages and an election. */
+/** Far more than a leadership transfer needs, which is two messages and an election. */
 const ROUNDS_PER_TICK = 40
 
-/** Who is down comes back, everybody is heard by everybody: in the end all have the same state. */
+/** With every replica restarted and connected, all reach the same state. */
 export function proveHealing(world: RaftWorld): void {
   for (const host of world.hosts) if (!host.isRunning) host.start()
   const before = world.checker.commit
   world.runUntil('everything healed', () => isConverged(world, before))
 }
 
-/** A majority with whole logs needs nobody else, whichever it is. */
+/** Any majority with intact logs makes progress on its own. */
 export function proveMajority(world: RaftWorld, voters: readonly ReplicaId[]): void {
   const damaged = world.hosts.filter((host) => host.isDamaged)
   const others = world.random.shuffle(world.hosts.filter((host) => !host.isDamaged))
@@ -38,7 +42,7 @@ export function proveMajority(world: RaftWorld, voters: readonly ReplicaId[]): v
   world.runUntil('a majority was left alone', () => world.checker.commit > before)
 }
 
-/** Neither who comes back from being cut off nor a stranger with a high term disturbs a leader. */
+/** Neither a replica that returns from a partition nor a non-member with a high term deposes the leader. */
 export function proveStability(world: RaftWorld, electionTicks: number): void {
   const { leader, hosts } = world
   const { term } = leader.raft
@@ -63,8 +67,8 @@ export function proveStability(world: RaftWorld, electionTicks: number): void {
 }
 
 /**
- * Clients go on writing as fast as packets travel; the one that is to lead may have missed the latest.
- * It leads in the next term: nobody else was elected, and nothing was tried twice.
+ * Clients keep writing as fast as the network allows, so the target may lack the latest entries. It must lead
+ * in the very next term, which shows that no other replica was elected and no election was repeated.
  */
 export function proveTransfer(world: RaftWorld, electionTicks: number): void {
   const { leader } = world
@@ -96,7 +100,7 @@ export function proveTransfer(world: RaftWorld, electionTicks: number): void {
   )
 }
 
-/** A leader whose followers hear it, but that does not hear them, must give way. */
+/** A leader that can send but not receive must be replaced. */
 export function proveDeafLeader(world: RaftWorld): void {
   const { leader } = world
   const { voters } = leader.raft.status().membership
@@ -109,7 +113,7 @@ export function proveDeafLeader(world: RaftWorld): void {
 
 function isConverged(world: RaftWorld, commitBefore: number): boolean {
   const leaders = world.hosts.filter((host) => host.raft.role === 'leader')
-  // A leader that was cut off may not have noticed yet: the latest term counts.
+  // An isolated leader may not have stepped down yet, so take the one with the latest term.
   const leader = leaders.sort((left, right) => right.raft.term - left.raft.term)[0]
   if (leader === undefined || leader.raft.commit <= commitBefore) return false
   const { membership } = leader.raft.status()

@@ -1,6 +1,6 @@
 /**
- * What one run of a random Raft cluster is like: drawn per run, so that no two mix the same faults
- * (swarm testing). Tight limits on purpose: with roomy ones flow control never has anything to do.
+ * The parameters of one random Raft run. Each run draws its own mix of faults (swarm testing). The limits are
+ * deliberately tight, so that flow control is exercised.
  */
 
 import type { SimRandom } from '../world/random.ts'
@@ -62,7 +62,7 @@ export function drawWeights(random: SimRandom, mayChangeMembership: boolean, may
     crash,
     restart: crash * (1 + random.next() * 3),
     partition,
-    // Some last long enough for an election on the other side, and for another after it.
+    // Some partitions last long enough for one or two elections on the other side.
     heal: partition * (0.05 + random.next() * 0.8),
     membership: mayChangeMembership ? random.next() * 3 : 0,
     transfer: sometimes(0.5),

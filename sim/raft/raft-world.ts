@@ -1,6 +1,6 @@
 /**
- * The hosts of one Raft group and the network between them, without faults of its own: what is lost,
- * doubled, cut off or stands still is set by whoever drives it (raft-nemesis.ts, raft-proofs.ts).
+ * The hosts of one Raft group and the network between them. It injects no faults itself: the driver sets up
+ * loss, duplication, partitions and pauses (raft-nemesis.ts, raft-proofs.ts).
  */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../../src/base/ids.ts'
@@ -11,16 +11,19 @@ import { createRaftChecker } from './raft-checker.ts'
 import type { Checkpoint, HostOptions, Packet } from './raft-host.ts'
 import { RaftHost } from './raft-host.ts'
 
-/** Packets on the way; beyond it the network loses one at random. */
+/** The most packets in flight. Beyond it, the network drops a random one. */
 const PACKETS_MAX = 300
 const WAITING_TICKS_MAX = 2000
 const QUIET_ROUNDS_MAX = 10_000
 
 export type NetworkConditions = {
   readonly lossChance: number
-  readonly doubleChance: number
+  readonly duplicateChance: number
   readonly reorders: boolean
-  /** Packets and writes that are done with at one go: how fast network and disks are beside the clocks. */
+  /**
+   * Packets or writes completed per action, which sets the speed of the network and disks relative to the
+   * clocks.
+   */
   readonly burst: number
 }
 
@@ -30,17 +33,19 @@ export class RaftWorld {
   readonly hosts: RaftHost[] = []
   readonly #conditions: NetworkConditions
   packets: Packet[] = []
-  /** Pairs (a, b): b was started again after its disk was damaged, and a has not met that process yet. */
+  /**
+   * Pairs (a, b) in which b restarted after disk corruption, and a has not yet connected to the new process.
+   */
   readonly #unmet = new Set<string>()
   /** Sent by a process that has died since. */
-  readonly #posthumous = new WeakSet<Packet>()
-  /** Replicas in different sides don't hear each other; null: nobody is cut off. */
+  readonly #fromDeadProcess = new WeakSet<Packet>()
+  /** Replicas on different sides cannot communicate. Null means no partition. */
   side: ReadonlyMap<ReplicaId, number> | null = null
-  /** A process that stands still: what is sent to it waits, and its clock does not move. */
+  /** A paused process: its incoming packets wait, and its clock does not advance. */
   paused: ReplicaId | null = null
-  /** Sends, but hears nothing. */
+  /** A replica that can send but not receive. */
   deaf: ReplicaId | null = null
-  /** The network loses and doubles nothing any more. */
+  /** The network no longer loses or duplicates packets. */
   isReliable = false
   grants = 0
   snapshots = 0
@@ -73,15 +78,15 @@ export class RaftWorld {
     return this.hosts.filter((host) => host.isRunning && host.id !== this.paused)
   }
 
-  /** Of those that lead, or believe that they do, the one in the latest term. */
+  /** Of the replicas that believe they are leader, the one with the latest term. */
   get leader(): RaftHost {
     const leaders = this.hosts.filter((host) => host.isRunning && host.raft.role === 'leader')
     const [latest] = leaders.sort((left, right) => right.raft.term - left.raft.term)
-    assert(latest !== undefined, 'nobody leads')
+    assert(latest !== undefined, 'there is no leader')
     return latest
   }
 
-  /** Half of the time one that leads, or believes that it does, if there is one. */
+  /** Returns a replica that believes it is leader half of the time, if there is one, and otherwise `host`. */
   leaderOr(host: RaftHost): RaftHost {
     const leaders = this.awake.filter((each) => each.raft.role === 'leader')
     return leaders.length > 0 && this.random.chance(0.5) ? this.random.pick(leaders) : host
@@ -132,7 +137,7 @@ export class RaftWorld {
     }
   }
 
-  /** All that is on the way to it arrives, before it does anything of what follows. */
+  /** Delivers all packets in flight to `host` before it processes any resulting work. */
   deliverAllTo(host: RaftHost): void {
     for (let left = this.packets.length; left > 0; left--) {
       const at = this.packets.findIndex((packet) => receiverOf(packet) === host.id)
@@ -146,17 +151,17 @@ export class RaftWorld {
   }
 
   /**
-   * Connections end with the process. Nothing sent to it reaches the next one; what it sent may still arrive
-   * wherever the next one has not been met (`#meet`), and nowhere else.
+   * Connections end with their process. Packets sent to it never reach its successor. Packets that it sent
+   * can still arrive, but only at replicas that have not yet connected to the successor (`#meet`).
    */
   endConnections(host: RaftHost): void {
     this.#removePackets((packet) => receiverOf(packet) === host.id)
-    for (const packet of this.packets) if (senderOf(packet) === host.id) this.#posthumous.add(packet)
+    for (const packet of this.packets) if (senderOf(packet) === host.id) this.#fromDeadProcess.add(packet)
     for (const other of this.hosts) if (other !== host) this.#unmet.add(pairOf(other.id, host.id))
     if (this.random.chance(0.3)) for (const other of this.hosts) this.#meet(other, host.id)
   }
 
-  /** `host` may notice which of the others are not the processes that they were. */
+  /** `host` may notice that other replicas have restarted. */
   meetSome(host: RaftHost): void {
     if (this.#unmet.size > 0 && this.random.chance(0.3)) this.#meetAll(host)
   }
@@ -165,11 +170,12 @@ export class RaftWorld {
     for (const { id, isRunning } of this.hosts) if (isRunning) this.#meet(host, id)
   }
 
-  /** `host` connects to the process that `peer` is now: before it says or hears anything on that connection. */
+  /** `host` connects to the current process of `peer`. This precedes any message on that connection. */
   #meet(host: RaftHost, peer: ReplicaId): void {
     if (!this.#unmet.delete(pairOf(host.id, peer))) return
     this.#removePackets(
-      (packet) => receiverOf(packet) === host.id && senderOf(packet) === peer && this.#posthumous.has(packet),
+      (packet) =>
+        receiverOf(packet) === host.id && senderOf(packet) === peer && this.#fromDeadProcess.has(packet),
     )
     if (host.isRunning) host.call((raft) => raft.peerRestarted(peer))
   }
@@ -178,7 +184,7 @@ export class RaftWorld {
     const [from, to] = [senderOf(packet), receiverOf(packet)]
     return (
       this.#unmet.has(pairOf(from, to)) ||
-      (this.#unmet.has(pairOf(to, from)) && !this.#posthumous.has(packet))
+      (this.#unmet.has(pairOf(to, from)) && !this.#fromDeadProcess.has(packet))
     )
   }
 
@@ -188,7 +194,7 @@ export class RaftWorld {
     for (const packet of hit) this.#lose(packet)
   }
 
-  /** Time goes on, and clients go on asking, until it is so; fails when that takes too long. */
+  /** Advances time and keeps proposing until `isDone`. Fails if that takes too long. */
   runUntil(what: string, isDone: () => boolean): void {
     for (let ticks = 0; ticks < WAITING_TICKS_MAX; ticks++) {
       this.runUntilQuiet()
@@ -209,10 +215,10 @@ export class RaftWorld {
 
   runUntilQuiet(): void {
     for (let rounds = 0; rounds < QUIET_ROUNDS_MAX; rounds++) if (!this.runRound()) return
-    assert.fail('the replicas never fall silent')
+    assert.fail('the replicas never become idle')
   }
 
-  /** One packet arrives, and everybody does what there is to do. False when there was nothing. */
+  /** Delivers one packet, and lets every host finish its work. Returns false if there was nothing to do. */
   runRound(): boolean {
     let isBusy = this.packets.length > 0
     this.#deliverOne(0)
@@ -227,20 +233,20 @@ export class RaftWorld {
   }
 
   #send(packet: Packet): void {
-    const { lossChance, doubleChance } = this.#conditions
+    const { lossChance, duplicateChance } = this.#conditions
     if (packet.kind === 'snapshot') this.snapshots++
     if (this.isReliable) for (const host of this.hosts) this.#meetAll(host)
     if (this.#isUnmet(packet)) return this.#lose(packet)
     if (!this.isReliable && this.random.chance(lossChance)) return this.#lose(packet)
     this.packets.push(packet)
-    if (!this.isReliable && this.random.chance(doubleChance)) this.packets.push(packet)
+    if (!this.isReliable && this.random.chance(duplicateChance)) this.packets.push(packet)
     if (this.packets.length > PACKETS_MAX && !this.isReliable) {
       const [lost] = this.packets.splice(this.random.below(this.packets.length), 1)
       this.#lose(lost as Packet)
     }
   }
 
-  /** A host always learns that its snapshot did not arrive. */
+  /** The sender of a lost snapshot is always notified. */
   #lose(packet: Packet): void {
     if (packet.kind === 'snapshot') this.#report(packet.from, packet.to, null)
   }
