@@ -36,7 +36,15 @@ export function blockingRequestOf(command: ParsedCommand): BlockingRequest | nul
 }
 
 function streamRequestOf(command: ParsedCommand): BlockingRequest | null {
-  const { args } = command
+  const options = streamOptionsOf(command.args)
+  if (options === null || options.timeoutMs === null) return null
+  return { ...options, command, type: 'stream', timeoutMs: options.timeoutMs }
+}
+
+type StreamOptions = Pick<BlockingRequest, 'keys' | 'consumerGroup'> & { readonly timeoutMs: number | null }
+
+/** Of XREAD and XREADGROUP. Null if the arguments are malformed. */
+export function streamOptionsOf(args: readonly ByteString[]): StreamOptions | null {
   let timeoutMs: number | null = null
   let consumerGroup: ByteString | null = null
   for (let at = 1; at < args.length; at++) {
@@ -48,8 +56,9 @@ function streamRequestOf(command: ParsedCommand): BlockingRequest | null {
       at += 2
     } else if (option === 'streams') {
       const count = (args.length - at - 1) / 2
-      if (timeoutMs === null || !Number.isInteger(count)) return null
-      return { command, type: 'stream', keys: args.slice(at + 1, at + 1 + count), timeoutMs, consumerGroup }
+      return Number.isInteger(count)
+        ? { keys: args.slice(at + 1, at + 1 + count), timeoutMs, consumerGroup }
+        : null
     }
   }
   return null

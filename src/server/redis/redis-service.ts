@@ -28,6 +28,7 @@ import type { GroupRouter } from '../routing/group-router.ts'
 import type { OperationRequest } from '../routing/operation.ts'
 import { WriteLanes } from '../routing/write-lane.ts'
 import type { BlockedClients } from './blocking/blocked-clients.ts'
+import { PopGate } from './blocking/pop-gate.ts'
 import type { FlowSources } from './command-flow.ts'
 import { CommandOrder, type OrderedCommand } from './command-order.ts'
 import { flushDatabase } from './flush-database.ts'
@@ -115,8 +116,8 @@ export class RedisService {
   }
 
   openKeySession(): KeySession {
-    const order = this.#makeOrder()
-    return (request, respond) => order.add(request, isWriteRequest(request), respond)
+    const gate = this.#makeGate(this.#makeOrder())
+    return (request, respond) => gate.add(request, respond)
   }
 
   /** Applies a change of the users to the open connections. */
@@ -272,6 +273,12 @@ export class RedisService {
     })
   }
 
+  #makeGate(order: CommandOrder): PopGate {
+    return new PopGate(this.#options.blocked, (request, respond) =>
+      order.add(request, isWriteRequest(request), respond),
+    )
+  }
+
   /** Starts the command and returns true if the gateway executes it, instead of routing it to a group. */
   #executesHere(command: OrderedCommand): boolean {
     const { request } = command
@@ -300,13 +307,14 @@ export class RedisService {
     input: ReadAhead,
   ): RedisConnection {
     const { facts, table, clock } = this.#options
+    const gate = this.#makeGate(order)
     return createRedisConnection({
       session,
       server: facts,
       table,
-      execute: (command, respond) => order.add(command, isWriteRequest(command), respond),
-      block: (request, respond) => this.#options.blocked.block(request, executorOf(order), respond),
-      immediateReads: () => (order.isIdle ? this.#immediateReads() : null),
+      execute: (command, respond) => gate.add(command, respond),
+      block: (request, respond) => this.#options.blocked.block(request, gate.add.bind(gate), respond),
+      immediateReads: () => (order.isIdle && gate.isIdle ? this.#immediateReads() : null),
       write: (bytes: ByteString) => connection.write(bytes),
       bufferedBytes: () => connection.bufferedBytes,
       endOfTurn: (run) => clock.endOfTurn(run),

@@ -58,6 +58,7 @@ export function wireMessaging(node: NodeContext, configuration: RedisConfigurati
     },
     blocked: new BlockedClients({
       clock,
+      random: node.world.random,
       peers,
       groupOf: (key) =>
         node.cluster.catalog === null ? null : groupOfSlot(node.cluster.catalog, slotOf(key)),

@@ -17,6 +17,8 @@ export type BlockedClientHost = {
   readonly enqueue: () => Promise<unknown>
 }
 
+type Outcome = { readonly reply: Reply; readonly isServed: boolean }
+
 export class BlockedClient implements BlockedCommand {
   readonly #request: BlockingRequest
   readonly #host: BlockedClientHost
@@ -27,6 +29,12 @@ export class BlockedClient implements BlockedCommand {
   #onChange: () => void = () => {}
   /** The last entry ID of each stream before the previous attempt. */
   #seen: string | null = null
+
+  /** Callers of `attemptNow`, for the next attempt that starts. */
+  #watchers: ((hasEnded: boolean) => void)[] = []
+  /** The first attempt found nothing. */
+  #hasWaited = false
+  #hasEnded = false
 
   constructor(request: BlockingRequest, host: BlockedClientHost) {
     this.#request = request
@@ -44,17 +52,40 @@ export class BlockedClient implements BlockedCommand {
     this.#onChange()
   }
 
+  get hasWaited(): boolean {
+    return this.#hasWaited
+  }
+
+  /** Starts another attempt. Resolves with false if it finds nothing, and with true once the command has ended. */
+  attemptNow(): Promise<boolean> {
+    if (this.#hasEnded) return Promise.resolve(true)
+    return new Promise((resolve) => {
+      this.#watchers.push(resolve)
+      this.signal('wake')
+    })
+  }
+
   /** `isServed`: the reply is that of an attempt. */
-  async run(): Promise<{ readonly reply: Reply; readonly isServed: boolean }> {
+  async run(): Promise<Outcome> {
+    const outcome = await this.#attemptUntilServed()
+    this.#hasEnded = true
+    for (const resolve of this.#watchers.splice(0)) resolve(true)
+    return outcome
+  }
+
+  async #attemptUntilServed(): Promise<Outcome> {
     let reply = (await this.#resolveLastIds()) ?? (await this.#host.execute(this.#command))
     while (isEmptyReply(reply)) {
-      const readiness = await this.#untilReady()
+      this.#hasWaited = true
+      const readiness = this.#watchers.length > 0 || (await this.#untilReady())
       if (this.#end !== null) return { reply: this.#end.reply, isServed: false }
       if (readiness !== true) return { reply: readiness, isServed: false }
+      const watchers = this.#watchers.length
       reply = await this.#host.execute(this.#command)
       // A key of another type does not end the wait, except that of a consumer group.
       if (isWrongType(reply) && this.#request.consumerGroup === null && !(await this.#hasWantedType()))
         reply = null
+      if (isEmptyReply(reply)) for (const resolve of this.#watchers.splice(0, watchers)) resolve(false)
     }
     return { reply, isServed: !isError(reply) }
   }

@@ -1,22 +1,39 @@
 /** The blocked clients of one gateway: their timeouts, and their tickets at the leaders of their keys' groups. */
+
+import type { ByteString } from '../../../base/bytes.ts'
 import type { GroupId, ReplicaId } from '../../../base/ids.ts'
 import type { Clock, Timer } from '../../../env/clock.ts'
+import type { Random } from '../../../env/random.ts'
 import { NIL_ARRAY, type Reply } from '../../../kv/reply.ts'
 import type { BlockedCommand, BlockingRequest } from '../../../redis/blocking-request.ts'
+import type { ParsedCommand } from '../../../redis/data-request.ts'
 import { asNumber, type GatewayPeers } from '../gateway-peers.ts'
-import { BlockedClient, type BlockedClientHost } from './blocked-client.ts'
+import { BlockedClient } from './blocked-client.ts'
+import { ExactPops } from './exact-pops.ts'
 
 /** Tickets are renewed this often, or more slowly so that a gateway renews at most one per millisecond. */
 const RENEW_MS_MIN = 1_000
 const LEADER_POLL_MS = 50
+/** A pop waits this long for a blocked client, whose connection may be stalled. */
+const TURN_MS_MAX = 2_000
 const TIMER_MS_MAX = 2 ** 31 - 1
 
 export type BlockedClientsOptions = {
   readonly clock: Clock
+  readonly random: Random
   readonly peers: GatewayPeers
   readonly groupOf: (key: string) => GroupId | null
   readonly leaderOf: (group: GroupId) => ReplicaId | null
 }
+
+/** The data that a pop takes. */
+type Source = Pick<BlockingRequest, 'type' | 'consumerGroup'> & {
+  readonly database: number
+  readonly key: ByteString
+}
+
+/** A source with blocked clients that come before a pop: those with an ID below `before`. */
+export type Contest = Source & { readonly before: number; readonly onlyWaiting: boolean }
 
 type Waiter = {
   readonly id: number
@@ -36,22 +53,64 @@ export class BlockedClients {
   readonly #options: BlockedClientsOptions
   /** Those that have needed a ticket. */
   readonly #waiters = new Map<number, Waiter>()
+  /** All blocked clients that consume data, by source, the oldest first. */
+  readonly #bySource = new Map<string, Set<Waiter>>()
+  readonly #pops: ExactPops
   #lastId = 0
   #isPolling = false
 
   constructor(options: BlockedClientsOptions) {
     this.#options = options
+    this.#pops = new ExactPops(options.clock, options.random)
     options.peers.handle('wake', ([id]) => {
       this.#waiters.get(asNumber(id))?.client.signal('wake')
       return 1
     })
   }
 
+  get isEmpty(): boolean {
+    return this.#bySource.size === 0
+  }
+
+  /**
+   * Null if no client comes before the pop. A blocking pop (`waiterId`) does not yield to clients in their first attempt:
+   * the workers of a full queue would then pop one at a time.
+   */
+  contestFor(source: Source, waiterId?: number): Contest | null {
+    const contest = { ...source, before: waiterId ?? this.#lastId + 1, onlyWaiting: waiterId !== undefined }
+    return this.isContested(contest) ? contest : null
+  }
+
+  isContested(contest: Contest): boolean {
+    return this.#firstIn(contest) !== null
+  }
+
+  /** Lets the clients of a contest try in turn, until one finds nothing or none is left. */
+  async serve(contest: Contest): Promise<void> {
+    for (let first = this.#firstIn(contest); first !== null; first = this.#firstIn(contest)) {
+      const { promise, resolve } = Promise.withResolvers<boolean>()
+      const timeout = this.#options.clock.setTimer(TURN_MS_MAX, () => resolve(false))
+      void first.client.attemptNow().then(resolve)
+      const hasEnded = await promise
+      timeout.cancel()
+      if (!hasEnded) return
+      this.#forget(first)
+    }
+  }
+
+  /** `submit` executes a command in the order of the client's connection. */
   block(
     request: BlockingRequest,
-    execute: BlockedClientHost['execute'],
+    submit: (command: ParsedCommand, respond: (reply: Reply) => void, waiterId: number) => void,
     respond: (reply: Reply) => void,
   ): BlockedCommand {
+    const once = (command: ParsedCommand): Promise<Reply> =>
+      new Promise((resolve) => submit(command, resolve, waiter.id))
+    // A stream keeps its entries, so a lost reply loses nothing.
+    const execute = (command: ParsedCommand): Promise<Reply> =>
+      command === request.command && request.type !== 'stream'
+        ? this.#pops.execute(command, once)
+        : once(command)
     const client = new BlockedClient(request, { execute, enqueue: () => this.#enqueue(waiter) })
     const { clock } = this.#options
     this.#lastId += 1
@@ -66,16 +125,34 @@ export class BlockedClients {
       renewal: null,
       timeout: null,
     }
+    for (const name of sourcesOf(request))
+      this.#bySource.set(name, (this.#bySource.get(name) ?? new Set()).add(waiter))
     if (request.timeoutMs > 0) this.#armTimeout(waiter, request.timeoutMs)
     void client.run().then(({ reply, isServed }) => {
       waiter.timeout?.cancel()
       waiter.renewal?.cancel()
       this.#waiters.delete(waiter.id)
+      this.#forget(waiter)
       // After a pop from its only key, the pop's own event wakes the next client.
       this.#leave(waiter, !isServed || request.keys.length > 1 || request.type === 'stream')
       respond(reply)
     })
     return client
+  }
+
+  #firstIn(contest: Contest): Waiter | null {
+    for (const waiter of this.#bySource.get(nameOf(contest)) ?? []) {
+      if (waiter.id >= contest.before) break
+      if (waiter.client.hasWaited || !contest.onlyWaiting) return waiter
+    }
+    return null
+  }
+
+  #forget(waiter: Waiter): void {
+    for (const name of sourcesOf(waiter.request)) {
+      const waiters = this.#bySource.get(name)
+      if (waiters?.delete(waiter) === true && waiters.size === 0) this.#bySource.delete(name)
+    }
   }
 
   #armTimeout(waiter: Waiter, remainingMs: number): void {
@@ -110,14 +187,16 @@ export class BlockedClients {
     return group === null ? null : this.#options.leaderOf(group)
   }
 
-  /** Moves the tickets when a leader changes. */
+  /** Moves the tickets when a leader changes or a slot has moved. */
   #schedulePoll(): void {
     if (this.#isPolling || this.#waiters.size === 0) return
     this.#isPolling = true
     this.#options.clock.setTimer(LEADER_POLL_MS, () => {
       this.#isPolling = false
-      for (const waiter of this.#waiters.values())
+      for (const waiter of this.#waiters.values()) {
+        waiter.group = this.#options.groupOf(waiter.request.keys[0] as string)
         if (this.#leaderOf(waiter) !== waiter.leader) waiter.client.signal('renew')
+      }
       this.#schedulePoll()
     })
   }
@@ -127,4 +206,14 @@ export class BlockedClients {
 function labelOf({ id, startMs, request: { type, consumerGroup } }: Waiter): string {
   if (type !== 'stream') return type === 'list' ? 'l' : 'z'
   return consumerGroup === null ? `t${startMs}.${id}` : `t:${consumerGroup}`
+}
+
+/** None for XREAD, which consumes nothing. */
+function sourcesOf({ command, type, keys, consumerGroup }: BlockingRequest): readonly string[] {
+  if (type === 'stream' && consumerGroup === null) return []
+  return keys.map((key) => nameOf({ database: command.database ?? 0, key, type, consumerGroup }))
+}
+
+function nameOf({ database, key, type, consumerGroup }: Source): string {
+  return `${database} ${type} ${key.length} ${key}${consumerGroup ?? ''}`
 }

@@ -105,3 +105,47 @@ test('a node that shuts down closes a blocked connection without a reply', async
   await story.cluster.run(PROMPT_MS)
   assert.deepEqual(replies, ['(connection lost)'])
 })
+
+test('a blocked client is served before a later pop on its node', async () => {
+  const { story, leader, others, block } = await begin(3)
+  const cases: readonly (readonly [
+    wait: string,
+    pipeline: string,
+    served: PlainReply,
+    popped: PlainReply,
+  ])[] = [
+    ['BLPOP q 0', 'RPUSH q a; LPOP q', ['q', 'a'], null],
+    ['BLPOP q 0', 'RPUSH q a b c; LPOP q; LPOP q', ['q', 'a'], 'c'],
+    ['BLPOP other q 0', 'RPUSH q a; BRPOP q 0.01', ['q', 'a'], null],
+    ['BLMOVE q r LEFT LEFT 0', 'RPUSH q a; RPOPLPUSH q s', 'a', null],
+    ['BRPOP q 0', 'RPUSH p a; LMOVE p q LEFT LEFT; LMPOP 1 q LEFT', ['q', 'a'], null],
+    ['BLPOP q 0', 'RPUSH q a; MULTI; LPOP q; EXEC', ['q', 'a'], [null]],
+    ['BZPOPMIN z 0', 'ZADD z 1 a; ZPOPMAX z', ['z', 'a', '1'], []],
+    ['BLPOP q 0', 'LPOP q; RPUSH q a; LPOP q; SET k v; GET k', ['q', 'a'], 'v'],
+  ]
+  for (const node of [leader, others[0] as SimNode]) {
+    const { call } = await connectStoryClient(story, node)
+    for (const [wait, pipeline, served, popped] of cases) {
+      const { replies } = await block(node, wait)
+      assert.deepEqual(await call(...pipeline.split('; ')), popped, pipeline)
+      await story.cluster.run(PROMPT_MS)
+      assert.deepEqual(replies, [served], pipeline)
+    }
+    await call('DEL x', 'XGROUP CREATE x g $ MKSTREAM')
+    const { replies } = await block(node, 'XREADGROUP GROUP g first BLOCK 0 STREAMS x >')
+    assert.equal(await call('XADD x 1-0 f v', 'XREADGROUP GROUP g second STREAMS x >'), null)
+    await story.cluster.run(PROMPT_MS)
+    assert.deepEqual(replies, [[['x', [['1-0', ['f', 'v']]]]]])
+  }
+})
+
+test('several blocked clients keep their order ahead of a later pop', async () => {
+  const { story, leader, block } = await begin(1)
+  const waiters = [await block(leader, 'BLPOP q 0'), await block(leader, 'BLPOP q 0')]
+  const { call } = await connectStoryClient(story, leader)
+  assert.equal(await call('RPUSH q a b c', 'LPOP q'), 'c')
+  assert.deepEqual(
+    waiters.map(({ replies }) => replies),
+    [[['q', 'a']], [['q', 'b']]],
+  )
+})
