@@ -18,6 +18,7 @@ export type KvClient = {
   timeMs: number
   /** Of `call` and `log`. */
   database: number
+  machineVersion: number
   call(...args: readonly ByteString[]): Reply
   /** Through the log even when it only reads. */
   log(args: readonly ByteString[], session?: SessionTag): Reply
@@ -33,6 +34,7 @@ export function createKvClient(options: MachineHostOptions & KvMachineOptions = 
     host,
     timeMs: TEST_START_MS,
     database: 0,
+    machineVersion: KV_MACHINE_VERSION,
     call(...args) {
       const isRead = kvCommands.get(args[0] ?? '')?.info.flags.includes('readonly') ?? false
       if (!isRead) return client.log(args)
@@ -66,11 +68,11 @@ function selected({ database }: KvClient): { readonly database?: number } {
   return database === 0 ? {} : { database }
 }
 
-function context({ timeMs, host }: KvClient): Context {
+function context({ timeMs, host, machineVersion }: KvClient): Context {
   return {
     timeMs: Math.max(timeMs, host.timeMs),
     seed: 1,
-    machineVersion: KV_MACHINE_VERSION,
+    machineVersion,
     scope: host.scope,
   }
 }

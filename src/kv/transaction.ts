@@ -151,6 +151,14 @@ export class KvTransaction {
     this.#clockMs = clockMs
   }
 
+  /**
+   * The time from which replies report durations. Logical time stops while the log is quiet, so a query takes the reader's
+   * clock if that is later. In a log entry it is the logical time.
+   */
+  get nowMs(): number {
+    return Math.max(this.timeMs, this.#clockMs)
+  }
+
   /** Null when absent, undefined when it isn't in memory (and is now noted as needed). */
   get(recordKey: ByteString): ByteString | null | undefined {
     const value = this.#view.get(recordKey)

@@ -26,6 +26,8 @@ const AUTOCLAIM_COUNT_DEFAULT = 100
 const AUTOCLAIM_COUNT_MAX = 2 ** 59
 /** XAUTOCLAIM examines up to this many pending entries for each one that it may claim. */
 const AUTOCLAIM_ATTEMPTS = 10
+/** Beyond this, a standalone XPENDING scans the group's pending entries in several turns. */
+const SCANNED_AT_ONCE_MAX = 10_000
 
 function openGroup(transaction: KvTransaction, args: Args): readonly [Stream, ConsumerGroup] {
   const stream = openStream(transaction, args[1])
@@ -43,7 +45,7 @@ export function xack(transaction: KvTransaction, args: Args): Reply {
   return length
 }
 
-export function xpending(transaction: KvTransaction, args: Args): Reply {
+export function xpending(transaction: KvTransaction, args: Args): Reply | undefined {
   if (args.length === 3) return pendingSummary(openGroup(transaction, args)[1])
   if (args.length < 6 || args.length > 9) fail(SYNTAX_ERROR)
   const hasIdle = args[3].toLowerCase() === 'idle'
@@ -55,17 +57,27 @@ export function xpending(transaction: KvTransaction, args: Args): Reply {
   const tree = name === undefined ? group.pending : group.consumers.get(name)?.pending
   if (tree === undefined) return []
   const rows: Reply[] = []
+  const consider = ({ id, consumer, deliveredMs, deliveries }: PendingEntry): void => {
+    const idle = Math.max(0, transaction.nowMs - deliveredMs)
+    if (idle >= idleMs && rows.length < count && consumer === (name ?? consumer))
+      rows.push([formatId(id), consumer, idle, deliveries])
+  }
   const { from, to } = idRange(tree, start, end)
   // Batches double, because IDLE can skip any number of entries.
   for (let at = from; at < to && rows.length < count; ) {
     const next = Math.min(to, at + Math.max(count, at - from))
+    if (next - from > SCANNED_AT_ONCE_MAX && transaction.walks !== 'none') {
+      const rest = idRange(group.pending, idOf(tree.at(at)), end)
+      return group.pending.answer(
+        rest,
+        (element) => consider(parsePending(element)),
+        () => rows,
+      )
+    }
     checkElementCount(next - from)
     const elements = tree.slice(at, next)
-    for (const entry of name === undefined ? elements.map(parsePending) : group.pendingOf(elements)) {
-      const idle = Math.max(0, transaction.timeMs - entry.deliveredMs)
-      if (idle >= idleMs && rows.length < count)
-        rows.push([formatId(entry.id), entry.consumer, idle, entry.deliveries])
-    }
+    for (const entry of name === undefined ? elements.map(parsePending) : group.pendingOf(elements))
+      consider(entry)
     at = next
   }
   return rows

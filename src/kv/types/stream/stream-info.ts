@@ -25,7 +25,7 @@ function openExisting(transaction: KvTransaction, args: Args): Stream {
 
 export function consumersInfo(transaction: KvTransaction, args: Args): Reply {
   const { consumers } = requireGroup(openExisting(transaction, args), args[3])
-  const since = (timeMs: number): number => Math.max(0, transaction.timeMs - timeMs)
+  const since = (timeMs: number): number => Math.max(0, transaction.nowMs - timeMs)
   return consumers.all().map(({ name, pending, seenMs, activeMs }) =>
     map({
       name,

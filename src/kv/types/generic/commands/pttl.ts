@@ -24,6 +24,6 @@ export const pttlCommand: KvCommandSpec = {
     if (entry === undefined) return undefined
     if (entry.live === null) return NO_SUCH_KEY
     const expireMs = recordExpireMs(entry.live)
-    return expireMs === NO_EXPIRY ? NEVER_EXPIRES : expireMs - transaction.timeMs
+    return expireMs === NO_EXPIRY ? NEVER_EXPIRES : expireMs - transaction.nowMs
   },
 }

@@ -24,6 +24,6 @@ export const ttlCommand: KvCommandSpec = {
     if (entry === undefined) return undefined
     if (entry.live === null) return NO_SUCH_KEY
     const expireMs = recordExpireMs(entry.live)
-    return expireMs === NO_EXPIRY ? NEVER_EXPIRES : Math.floor((expireMs - transaction.timeMs + 500) / 1000)
+    return expireMs === NO_EXPIRY ? NEVER_EXPIRES : Math.floor((expireMs - transaction.nowMs + 500) / 1000)
   },
 }
