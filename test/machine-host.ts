@@ -38,6 +38,9 @@ export type MachineHost<Command, Reply> = {
   records(): readonly KeyValue[]
   /** Rounds of need of the last command. */
   readonly rounds: number
+  /** How often the last executed command let the host run other work, and how many point reads it made. */
+  readonly pauses: number
+  readonly reads: number
   /** Keys that the last command wrote without having read them, and without saying what it replaces. */
   readonly blindWrites: readonly ByteString[]
   /** What the machine has to know for every command. */
@@ -62,6 +65,8 @@ export function createMachineHost<Command, Reply>(
 ): MachineHost<Command, Reply> {
   const records = new Map<ByteString, ByteString>()
   let rounds = 0
+  let pauses = 0
+  let reads = 0
   let blindWrites: readonly ByteString[] = []
   let scope: ByteString = ''
   let timeMs = 0
@@ -96,7 +101,17 @@ export function createMachineHost<Command, Reply>(
   return {
     execute(command, context) {
       const asked = newView()
-      const done = run<Done<Reply>>((view) => machine.execute(view, command, context), asked)
+      const steps = machine.executeInSteps?.(asked, command, context) ?? null
+      pauses = 0
+      const resume = (view: MachineView): Done<Reply> | Need => {
+        if (steps === null) return machine.execute(view, command, context)
+        for (; ; pauses++) {
+          const { value } = steps.next()
+          if (value !== null) return value
+        }
+      }
+      const done = run<Done<Reply>>(resume, asked)
+      reads = asked.reads
       blindWrites = writtenBlindly(done.writes, asked.keysRead)
       applyWrites(records, done, partitionOf)
       scope = done.scope ?? scope
@@ -113,6 +128,12 @@ export function createMachineHost<Command, Reply>(
     records: () => sorted(records),
     get rounds() {
       return rounds
+    },
+    get pauses() {
+      return pauses
+    },
+    get reads() {
+      return reads
     },
     get blindWrites() {
       return blindWrites
@@ -183,6 +204,7 @@ function hashesOf(
 
 type FetchingView = MachineView & {
   readonly keysRead: ReadonlySet<ByteString>
+  reads: number
   provide(need: Need): void
 }
 
@@ -196,7 +218,9 @@ function makeView(
   const keysRead = new Set<ByteString>()
   return {
     keysRead,
+    reads: 0,
     get(key) {
+      this.reads += 1
       keysRead.add(key)
       if (isCold && !knownKeys.has(key)) return undefined
       return records.get(key) ?? null

@@ -37,6 +37,11 @@ import {
   taggedName,
 } from '../workloads/key-client.ts'
 import { KeyHistory } from '../workloads/key-history.ts'
+import {
+  LARGE_COMMAND_KEY,
+  LARGE_COMMANDS_SHARE,
+  LargeCommandClients,
+} from '../workloads/large-command-clients.ts'
 import { QUEUE_KEY, QueueUsers } from '../workloads/queue-users.ts'
 import { SCRIPT_COUNTER, ScriptClients } from '../workloads/script-clients.ts'
 import { SerialClient, serialKey } from '../workloads/serial-client.ts'
@@ -193,7 +198,7 @@ class SeedRun {
   #scripts: ScriptClients | null = null
   #bulk: BulkClient | null = null
   #access: AccessClients | null = null
-  readonly #queues: QueueUsers[] = []
+  readonly #verifiedClients: (QueueUsers | LargeCommandClients)[] = []
   #operator: SlotOperator | null = null
   #types: TypeClients | null = null
   #collections: CollectionUsers | null = null
@@ -282,7 +287,7 @@ class SeedRun {
     await this.#until('every key is served by every node', this.#serveMs, served)
     const servers = nodes.map((node) => ({ host: node.host, port: REDIS_PORT }))
     const reads = this.#serials.map((client, at) => client.readAll(servers[at % servers.length] as Address))
-    reads.push(...this.#queues.map((queue) => queue.verify(servers[0] as Address)))
+    reads.push(...this.#verifiedClients.map((clients) => clients.verify(servers[0] as Address)))
     await this.#until('every serial number and job is read', this.#serveMs, Promise.all(reads))
     await this.#until('the script ledger is read', this.#serveMs, this.#scripts?.checkLedger() ?? null)
     await this.#until('every node checks logins', this.#serveMs, this.#access?.verify() ?? null)
@@ -387,8 +392,16 @@ class SeedRun {
     }
     if (this.#plan.hasUsers) this.#access = new AccessClients(this.#cluster)
     if (this.#plan.hasQueue) {
-      this.#queues.push(new QueueUsers(world, random.fork('queue')))
+      this.#verifiedClients.push(new QueueUsers(world, random.fork('queue')))
       this.#movedKeys.push(QUEUE_KEY)
+    }
+    // Fetches of one record at a time would make each of these commands take minutes.
+    if (
+      this.#plan.groupOptions.store?.trips === undefined &&
+      random.fork('large').chance(LARGE_COMMANDS_SHARE)
+    ) {
+      this.#verifiedClients.push(new LargeCommandClients(world, random.fork('large-commands')))
+      this.#movedKeys.push(LARGE_COMMAND_KEY)
     }
     this.#operator = this.#makeOperator(world)
     this.#collections = this.#makeCollectionUsers()
@@ -444,7 +457,7 @@ class SeedRun {
       ...(this.#access === null ? [] : [this.#access]),
       ...this.#clients,
       ...this.#serials,
-      ...this.#queues,
+      ...this.#verifiedClients,
       ...this.#limitClients,
       ...operator,
       ...collections,

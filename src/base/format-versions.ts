@@ -13,6 +13,7 @@
  *      raise the target group's version. server/upgrade/command-versions.ts lists the commands that require it.
  *   3  Redis databases, collection types and scripts; sparse and full-text fields; replica placement by the control group.
  *   4  The additions of release 0.4:
+ *      transactions above 16,384 commands, and large commands in parts (kv/split-command.ts).
  */
 export const CLUSTER_VERSION_MAX = 4
 /** The oldest cluster version that this release can run. */

@@ -27,10 +27,7 @@ export const COMMAND_WRITE_BYTES_MAX = 128 * 1024 * 1024
 /** Values that one command may read at once, since all of them are in memory then: as much as it may write, and what that replaces. */
 export const COMMAND_READ_BYTES_MAX: number = 2 * COMMAND_WRITE_BYTES_MAX
 
-/**
- * Rounds of fetch-and-execute one command may take; more is a bug in the machine. A transaction is one command, and in the worst
- * case each of its commands shows only when all before it are carried out what it needs.
- */
+/** Rounds of fetch-and-execute that one command, or one step of it, may take. More is a bug in the machine. */
 export const NEED_ROUNDS_MAX = 20_000
 
 /** Ascending keys in [from, to), at most `limit` of them; both bounds in the same space. */
@@ -111,6 +108,11 @@ export type Done<Reply> = {
   /** What the command announces to clients. Events are not stored and decide nothing. */
   readonly events?: readonly MachineEvent[]
 }
+/**
+ * A resumable execution. It yields null between two steps, where the host may run other work, and a `Need` after a cache
+ * miss, which the host fetches before it resumes. The state must not change meanwhile.
+ */
+export type Steps<Result> = Generator<Need | null, Result, void>
 /** A change to a key, or a published message. */
 export type MachineEvent =
   | {
@@ -184,6 +186,10 @@ export interface Machine<Command, Reply> {
   encode(command: Command, writer: ByteWriter): void
   decode(reader: ByteReader): Command
   execute(view: MachineView, command: Command, context: Context): Done<Reply> | Need
+  /** For a command that may take long: the outcome of `execute`, in steps. Null for any other command. */
+  executeInSteps?(view: MachineView, command: Command, context: Context): Steps<Done<Reply>> | null
+  /** Whether watchers of the state may hear of the command's writes in several batches. Such a command sets no scope or time. */
+  hasDivisibleWrites?(command: Command): boolean
   query(
     view: MachineView,
     command: Command,

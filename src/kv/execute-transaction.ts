@@ -1,34 +1,27 @@
 /**
- * MULTI … EXEC as one command of the log: the watched keys are compared, then the commands run one
- * after the other, each on what those before it wrote. Either all of their writes become the
- * state, or none (docs/internals/design/0006-watch.md).
+ * MULTI … EXEC as one command of the log: the watched keys are compared, then the commands run in order, each on the writes
+ * of those before it. Either all of their writes become the state, or none (docs/internals/design/0006-watch.md).
  *
- * A command that lacks something does not stop those behind it: they run as if it had done nothing,
- * only so that what they lack is fetched in the same round. What they answered counts for nothing,
- * because everything runs again. So a transaction takes about as many rounds as its hardest command.
+ * A single command that runs in parts (parts.ts) takes the same path.
  */
 import assert from 'node:assert/strict'
-import type { ByteString } from '../base/bytes.ts'
 import {
   COMMAND_WRITE_BYTES_MAX,
   type Context,
   type Done,
-  type KeyRange,
-  type MachineEvent,
   type MachineView,
   type Need,
+  type Steps,
 } from '../base/machine.ts'
-import type { TransactionCommand, WatchedKey } from './command.ts'
+import type { ClientCommand, TransactionCommand, WatchedKey } from './command.ts'
 import { transactionSlot } from './command-keys.ts'
 import { kvCommands } from './command-table.ts'
 import { TOO_MUCH_READ, TOO_MUCH_WRITTEN } from './errors.ts'
-import { findCommand } from './find-command.ts'
-import { ReadAhead } from './read-ahead.ts'
-import { type ErrorReply, error, NIL_ARRAY, type Reply } from './reply.ts'
+import { error, isError, NIL_ARRAY, type Reply } from './reply.ts'
 import { replyBytes } from './reply-size.ts'
-import { beginSession, finishSession } from './session.ts'
-import { StagedView } from './staged-view.ts'
-import { KvTransaction } from './transaction.ts'
+import { beginSession, finishSession, type SessionVerdict } from './session.ts'
+import { type CommandList, type MissPolicy, READ_LIMIT_EXCEEDED, StagedRun } from './staged-run.ts'
+import { type KvLimits, KvTransaction } from './transaction.ts'
 
 /** All replies of one transaction: they are kept for repeats, and travel in one message. */
 export const TRANSACTION_REPLY_BYTES_MAX = 128 * 1024 * 1024
@@ -38,38 +31,79 @@ export const REPLY_TOO_LARGE = error(
     'read less in one transaction',
 )
 
-/** `outer` is for what stands around the commands: session and watched keys. */
-export function executeTransaction(
-  outer: KvTransaction,
+type StagedCommand = TransactionCommand | ClientCommand
+
+export function* executeStaged(
   view: MachineView,
-  command: TransactionCommand,
+  command: StagedCommand,
   context: Context,
-): Done<Reply> | Need {
-  const { watches, commands, session } = command
-  const slot =
-    command.script?.slot ?? transactionSlot(watches, commands, (name) => kvCommands.get(name)?.info)
-  const verdict = session === null ? null : beginSession(outer, session, slot)
-  if (verdict?.kind === 'answer') return finish(outer, verdict.reply, null)
-  const isUntouched = areUntouched(outer, watches)
-  const tooMuch = outer.accept(undefined)
-  if (tooMuch !== undefined && !outer.isWaiting) return finish(outer, tooMuch, null)
-  const run = isUntouched === false ? null : runCommands(view, command, context, outer)
-  if (outer.isWaiting || (run !== null && run.kind === 'need')) {
-    return joinNeeds(outer.isWaiting ? outer.need() : null, run?.kind === 'need' ? run : null)
+  limits: KvLimits,
+  policy: MissPolicy,
+): Steps<Done<Reply>> {
+  const list = commandListOf(command, context)
+  const run = new StagedRun(view, list, context, limits, policy)
+  for (;;) {
+    // It holds the session and the watched keys.
+    const outer = new KvTransaction(view, context, context.timeMs, limits)
+    const verdict = openSession(outer, command, list)
+    if (verdict?.kind === 'answer') return finish(outer, verdict.reply, null)
+    const isUntouched = command.kind === 'client' || areUntouched(outer, command.watches)
+    const tooMuch = outer.accept(undefined)
+    if (tooMuch !== undefined && !outer.isWaiting) return finish(outer, tooMuch, null)
+    const lastRevision = outer.lastRevision()
+    if (lastRevision !== undefined) run.staged.beginVersionsAfter(lastRevision)
+    if (outer.isWaiting) {
+      yield isUntouched === false ? outer.need() : joinNeeds(outer.need(), run.speculate(0))
+      continue
+    }
+    const reply = isUntouched === true ? yield* runCommands(run, command) : NIL_ARRAY
+    const hasRun = isUntouched === true && !isError(reply)
+    const answer =
+      hasRun && command.kind === 'transaction' && command.script !== undefined ? command.script.reply : reply
+    if (verdict?.kind === 'execute') finishSession(outer, verdict.session, answer)
+    return finish(outer, answer, hasRun ? run : null)
   }
-  assert(verdict !== undefined && isUntouched !== undefined)
-  const refusal = run === null ? NIL_ARRAY : refusalOf(run)
-  const reply = refusal ?? (command.script === undefined ? (run as Carried).replies : command.script.reply)
-  if (verdict !== null) finishSession(outer, verdict.session, reply)
-  return finish(outer, reply, refusal === null ? (run as Carried) : null)
 }
 
-function finish(outer: KvTransaction, reply: Reply, run: Carried | null): Done<Reply> | Need {
-  const around = outer.finish()
-  if (around === undefined) return outer.need()
+function commandListOf(command: StagedCommand, { seed }: Context): CommandList {
+  if (command.kind === 'transaction') return { ...command, seedOf: (ordinal) => stepSeed(seed, ordinal) }
+  return { commands: [command.args], databases: [command.database ?? 0], seedOf: () => seed }
+}
+
+/** Undefined without a session, or if its record is not in memory. */
+function openSession(
+  outer: KvTransaction,
+  command: StagedCommand,
+  list: CommandList,
+): SessionVerdict | undefined {
+  if (command.session === null) return undefined
+  const { script, watches = [] } = command.kind === 'transaction' ? command : {}
+  const slot = script?.slot ?? transactionSlot(watches, list.commands, (name) => kvCommands.get(name)?.info)
+  return beginSession(outer, command.session, slot)
+}
+
+/** An error reply means that nothing may take effect. */
+function* runCommands(run: StagedRun, command: StagedCommand): Steps<Reply> {
+  if (command.kind === 'client') return yield* run.execute(0)
+  const replies: Reply[] = []
+  let bytes = 0
+  for (let ordinal = 0; ordinal < command.commands.length; ordinal++) {
+    const reply = yield* run.execute(ordinal)
+    if (reply === READ_LIMIT_EXCEEDED) return TOO_MUCH_READ
+    if (run.staged.bytes > COMMAND_WRITE_BYTES_MAX) return TOO_MUCH_WRITTEN
+    bytes += replyBytes(reply)
+    if (bytes > TRANSACTION_REPLY_BYTES_MAX) return REPLY_TOO_LARGE
+    replies.push(reply)
+    yield null
+  }
+  return replies
+}
+
+function finish(outer: KvTransaction, reply: Reply, run: StagedRun | null): Done<Reply> {
+  const around = outer.finish() ?? assert.fail('the session needs no further reads')
   if (run === null) return { kind: 'done', reply, writes: around, clearsData: false }
   const { staged, events } = run
-  return { kind: 'done', reply, writes: [...staged.writes, ...around], clearsData: staged.clearsData, events }
+  return { kind: 'done', reply, writes: staged.writes.concat(around), clearsData: staged.clearsData, events }
 }
 
 /** Undefined when that isn't known in memory. */
@@ -82,110 +116,9 @@ function areUntouched(outer: KvTransaction, watches: readonly WatchedKey[]): boo
   })
 }
 
-type Carried = {
-  readonly kind: 'done'
-  readonly replies: readonly Reply[]
-  readonly staged: StagedView
-  readonly events: readonly MachineEvent[]
-  readonly replyBytes: number
-  /** All of it would have to be in memory at once. */
-  readonly isTooMuchRead: boolean
-}
-
-/** Why nothing of it may take effect. */
-function refusalOf({ replyBytes: bytes, staged, isTooMuchRead }: Carried): ErrorReply | null {
-  if (isTooMuchRead) return TOO_MUCH_READ
-  if (staged.bytes > COMMAND_WRITE_BYTES_MAX) return TOO_MUCH_WRITTEN
-  return bytes > TRANSACTION_REPLY_BYTES_MAX ? REPLY_TOO_LARGE : null
-}
-
-function runCommands(
-  view: MachineView,
-  { commands, databases }: TransactionCommand,
-  context: Context,
-  outer: KvTransaction,
-): Carried | Need {
-  const staged = new StagedView(view)
-  const last = outer.lastRevision()
-  if (last !== undefined) staged.beginVersionsAfter(last)
-  const replies: Reply[] = []
-  const events: MachineEvent[] = []
-  let sizeOfReplies = 0
-  let isTooMuchRead = false
-  const needs = new Needs(staged)
-  for (const [ordinal, args] of commands.entries()) {
-    const spec = findCommand(kvCommands, args)
-    if ('kind' in spec) {
-      replies.push(spec)
-      continue
-    }
-    // Nothing takes effect, unless it is less once all is known: then the rest is only asked what it needs.
-    const isTooMuch = staged.bytes > COMMAND_WRITE_BYTES_MAX || sizeOfReplies > TRANSACTION_REPLY_BYTES_MAX
-    if (isTooMuch && needs.isEmpty) break
-    const stepContext = { ...context, seed: stepSeed(context.seed, ordinal) }
-    const step = new KvTransaction(
-      staged,
-      stepContext,
-      context.timeMs,
-      outer.limits,
-      'none',
-      databases?.[ordinal],
-    )
-    const reply = step.accept(spec.execute(step, args))
-    // Either limit refuses all of it: with what is not known yet there can only be more, and both may be passed.
-    const needsTooMuch = step.needsTooMuch || staged.readBytes > outer.limits.readBytesMax
-    isTooMuchRead ||= needs.isEmpty && needsTooMuch
-    if (isTooMuchRead) break
-    const writes = step.isWaiting ? undefined : step.finish()
-    if (step.isWaiting || writes === undefined) needs.add(step.need())
-    else {
-      assert(reply !== undefined, 'a command stopped although nothing was missing')
-      if (!isTooMuch) staged.stage(writes, step.clearsData)
-      if (isTooMuch) continue
-      replies.push(reply)
-      for (const event of step.effects.events ?? []) events.push(event)
-      sizeOfReplies += replyBytes(reply)
-    }
-  }
-  return needs.isEmpty
-    ? { kind: 'done', replies, staged, events, replyBytes: sizeOfReplies, isTooMuchRead }
-    : needs.need(view)
-}
-
-/** What all commands of one round lack, each thing once. */
-class Needs {
-  readonly #staged: StagedView
-  readonly #keys = new Set<ByteString>()
-  readonly #ranges = new Map<string, KeyRange>()
-  readonly #readAhead = new ReadAhead()
-
-  constructor(staged: StagedView) {
-    this.#staged = staged
-  }
-
-  get isEmpty(): boolean {
-    return this.#keys.size + this.#ranges.size === 0
-  }
-
-  add(need: Need): void {
-    for (const key of need.keys) if (this.#keys.has(key)) this.#readAhead.noteRepeatedMiss(key)
-    for (const key of need.keys) this.#keys.add(key)
-    for (const asked of need.ranges) {
-      const range = this.#staged.belowRange(asked)
-      this.#ranges.set(JSON.stringify(range), range)
-    }
-  }
-
-  /** `below`: the state before the transaction. Read-ahead comes last, because a host may fetch only the first keys. */
-  need(below: MachineView): Need {
-    for (const key of this.#readAhead.keys(below)) this.#keys.add(key)
-    return { kind: 'need', keys: [...this.#keys], ranges: [...this.#ranges.values()] }
-  }
-}
-
-function joinNeeds(left: Need | null, right: Need | null): Need {
-  const keys = new Set([...(left?.keys ?? []), ...(right?.keys ?? [])])
-  return { kind: 'need', keys: [...keys], ranges: [...(left?.ranges ?? []), ...(right?.ranges ?? [])] }
+function joinNeeds(left: Need, right: Need): Need {
+  const keys = new Set([...left.keys, ...right.keys])
+  return { kind: 'need', keys: [...keys], ranges: [...left.ranges, ...right.ranges] }
 }
 
 /** Two commands of one transaction draw different numbers. */

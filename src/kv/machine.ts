@@ -16,15 +16,16 @@ import {
   type Need,
   type NeedTime,
   type QueryContext,
+  type Steps,
   type Walk,
   type Write,
 } from '../base/machine.ts'
 import type { ShardExecutor } from '../base/shard.ts'
-import type { ClientCommand, KvCommand } from './command.ts'
+import type { ClientCommand, KvCommand, TransactionCommand } from './command.ts'
 import { decodeCommand, encodeCommand } from './command-codec.ts'
 import { commandSlot } from './command-keys.ts'
 import { kvCommands } from './command-table.ts'
-import { executeTransaction } from './execute-transaction.ts'
+import { executeStaged } from './execute-transaction.ts'
 import { findCommand } from './find-command.ts'
 import { maintain, waitingWork } from './maintenance.ts'
 import { partitionOf } from './record-keys.ts'
@@ -33,6 +34,8 @@ import { executeOnce } from './session.ts'
 import { executeShard, noShards, queryShard } from './shards.ts'
 import { takeStep } from './slots/move-slots.ts'
 import { outOfScope, withoutSlots } from './slots/out-of-scope.ts'
+import { scopeOf } from './slots/scope.ts'
+import { splitCommand } from './split-command.ts'
 import { type KvLimits, KvTransaction, type Walks } from './transaction.ts'
 import { VALUE_BYTES_MAX, VALUE_LIMIT_VERSION, valueLimitOf } from './value-limit.ts'
 
@@ -52,6 +55,9 @@ export type KvMachineOptions = {
 }
 
 const PIECE_BYTES_MAX = 32 * 1024 * 1024
+
+/** A shorter transaction runs at once, unless one of its commands is large. */
+const STEPPED_COMMANDS_MIN = 128
 
 const NO_WRITES: readonly Write[] = []
 
@@ -75,6 +81,11 @@ export function createKvMachine(options: KvMachineOptions = {}): Machine<KvComma
     decode: decodeCommand,
     execute: (view, command, context) =>
       execute(view, command, context, applyLimits(command, context), shards),
+    executeInSteps: (view, command, context) =>
+      isFromClient(command) && isLarge(command, context) && isInScope(command, context)
+        ? executeStaged(view, command, context, applyLimits(command, context), 'resumed')
+        : null,
+    hasDivisibleWrites: isFromClient,
     query: (view, command, context) => query(view, command, context, limits, shards),
   }
 }
@@ -93,13 +104,39 @@ function execute(
   const transaction = new KvTransaction(view, context, context.timeMs, limits, 'none', databaseOf(command))
   const refusal = transaction.scope === null ? null : outOfScope(transaction.scope, command)
   if (refusal !== null) return { kind: 'done', reply: refusal, writes: NO_WRITES, clearsData: false }
-  if (command.kind === 'transaction') return executeTransaction(transaction, view, command, context)
+  if (command.kind === 'transaction' || (command.kind === 'client' && isLarge(command, context)))
+    return untilNeed(executeStaged(view, command, context, limits, 'restarted'))
   const reply = carryOut(transaction, command, shards)
   if (transaction.isWaiting) return transaction.need()
   assert(reply !== undefined, 'a command stopped although nothing was missing')
   const writes = transaction.finish()
   if (writes === undefined) return transaction.need()
   return { kind: 'done', reply, writes, ...transaction.effects }
+}
+
+function isFromClient(command: KvCommand): command is ClientCommand | TransactionCommand {
+  return command.kind === 'client' || command.kind === 'transaction'
+}
+
+function isLarge(command: ClientCommand | TransactionCommand, { machineVersion }: Context): boolean {
+  if (command.kind === 'client') return splitCommand(command.args, machineVersion) !== null
+  const { commands } = command
+  return (
+    commands.length >= STEPPED_COMMANDS_MIN ||
+    commands.some((args) => splitCommand(args, machineVersion) !== null)
+  )
+}
+
+function isInScope(command: KvCommand, { scope }: Context): boolean {
+  const served = scopeOf(scope)
+  return served === null || outOfScope(served, command) === null
+}
+
+function untilNeed(steps: Steps<Done<Reply>>): Done<Reply> | Need {
+  for (;;) {
+    const { value } = steps.next()
+    if (value !== null) return value
+  }
 }
 
 function databaseOf(command: KvCommand): number {

@@ -2,7 +2,8 @@
  * Applies committed entries in log order, one command at a time, and replies to local proposers.
  *
  * On a cache miss the applier fetches the data for that command and the following ones (look-ahead.ts), then
- * executes it again. Apply pauses meanwhile; reads continue. It yields to the event loop every `SLICE_MS`.
+ * executes it again. Apply pauses meanwhile; reads continue. It yields to the event loop every `SLICE_MS`,
+ * also within a large command (stepped-command.ts).
  *
  * Failure model: an undecodable entry, a state machine exception or an engine failure stops the applier
  * permanently (`onFailure`), so a local failure never becomes a command's result. Callers waiting for the
@@ -20,6 +21,7 @@ import type { ProposalMark } from './forwarding/proposal-mark.ts'
 import type { Waiters } from './forwarding/sent-proposals.ts'
 import { AHEAD_KEYS_MIN, fewerKeys, keysAhead, nextKeysMax, type Upcoming } from './look-ahead.ts'
 import type { StateStore } from './state/state-store.ts'
+import { SteppedCommand, WRITES_PER_STEP } from './stepped-command.ts'
 
 /** Main-loop time one slice of applying may take before other events get their turn. */
 const SLICE_MS = 4
@@ -86,6 +88,8 @@ export class Applier<Command, Reply> {
   #queuedChecks = 0
   #checksPassed = 0
   #work: Work<Command, Reply> | null = null
+  /** The next command of `#work`, if it is large and has begun. */
+  #stepped: SteppedCommand<Reply> | null = null
   /** Waits for data or for the next slice; `#generation` tells whether what it waited for still counts. */
   #isBusy = false
   #generation = 0
@@ -108,7 +112,7 @@ export class Applier<Command, Reply> {
     this.#store = store
     this.#clock = clock
     this.#callbacks = callbacks
-    this.#view = new ExecutionView(store)
+    this.#view = new ExecutionView(store, 'applier')
   }
 
   /** Changes with everything that brings the next entry nearer to its end. */
@@ -167,15 +171,16 @@ export class Applier<Command, Reply> {
   #abandonWork(): void {
     const work = this.#work
     this.#work = null
+    this.#stepped = null
     this.#generation += 1
     this.#isBusy = false
-    this.#view = new ExecutionView(this.#store)
+    this.#view = new ExecutionView(this.#store, 'applier')
     work?.waiters?.onAbandoned(work.nextOrdinal)
   }
 
   #runSlice(): void {
     const sliceEndMs = this.#clock.monotonicMs() + SLICE_MS
-    while (!this.#store.isFull) {
+    while (this.#stepped !== null || !this.#store.isFull) {
       const work = this.#work ?? this.#takeNext()
       if (work === null) return
       this.#work = work
@@ -229,11 +234,13 @@ export class Applier<Command, Reply> {
       const timeMs = Math.max(work.payload.timeMs, this.#store.timeMs)
       const { scope } = this.#store
       const context = { timeMs, seed: commandSeed(seed, ordinal), machineVersion, scope, wantsEvents }
-      const need = this.#runCommand(commands[ordinal] as Command, context, work)
-      if (need !== null) {
-        this.#waitFor(need)
+      const outcome = this.#runCommand(commands[ordinal] as Command, context, sliceEndMs)
+      if (outcome?.kind !== 'done') {
+        if (outcome === null) this.#yieldLoop()
+        else this.#waitFor(outcome)
         return false
       }
+      this.#announce(outcome, work)
       work.nextOrdinal += 1
       if (!this.#store.pauseEntry(work.nextOrdinal)) {
         if (this.#store.failure !== null) throw this.#store.failure
@@ -247,22 +254,47 @@ export class Applier<Command, Reply> {
     return true
   }
 
-  #runCommand(command: Command, context: Context, work: Work<Command, Reply>): Need | null {
-    this.#view.refresh()
-    const outcome: Done<Reply> | Need = this.#machine.execute(this.#view, command, context)
+  /** Returns the outcome once it is written, or null if the slice ended within the command. */
+  #runCommand(command: Command, context: Context, sliceEndMs: number): Done<Reply> | Need | null {
+    if (this.#stepped !== null) return this.#runSteps(this.#stepped, sliceEndMs)
+    const [machine, store, view] = [this.#machine, this.#store, this.#view]
+    view.refresh()
+    const outcome =
+      machine.executeInSteps?.(view, command, context) ?? machine.execute(view, command, context)
     this.#progress += 1
-    if (outcome.kind === 'need') return outcome
-    const unknown = this.#store.unknownOldValues(outcome.writes, outcome.clearsData, this.#view.fetched)
+    if ('kind' in outcome && outcome.kind === 'need') return outcome
+    if (
+      !('kind' in outcome) ||
+      (outcome.writes.length > WRITES_PER_STEP && machine.hasDivisibleWrites?.(command))
+    ) {
+      this.#stepped = new SteppedCommand(store, view, outcome, context.timeMs)
+      return this.#runSteps(this.#stepped, sliceEndMs)
+    }
+    const unknown = store.unknownOldValues(outcome.writes, outcome.clearsData, view.fetched)
     if (unknown.length > 0) return needOf(unknown)
     const timeMs = outcome.timeMs === undefined ? context.timeMs : Math.max(context.timeMs, outcome.timeMs)
-    this.#store.write(outcome.writes, outcome.clearsData, this.#view.fetched, timeMs, outcome.scope)
-    this.#commandsUntilClockRead -= outcome.writes.length >> WRITES_PER_COMMAND_LOG2
+    store.write(outcome.writes, outcome.clearsData, view.fetched, timeMs, outcome.scope)
+    return outcome
+  }
+
+  #runSteps(stepped: SteppedCommand<Reply>, sliceEndMs: number): Done<Reply> | Need | null {
+    for (;;) {
+      const outcome = stepped.step()
+      this.#progress += 1
+      if (outcome?.kind === 'done') this.#stepped = null
+      if (outcome !== null) return outcome
+      // Yielding after every batch of writes costs little, and lets the simulator put reads and faults between them.
+      if (this.#store.isPartlyWritten || this.#clock.monotonicMs() >= sliceEndMs) return null
+    }
+  }
+
+  #announce({ writes, events, reply }: Done<Reply>, work: Work<Command, Reply>): void {
+    const { timeMs } = this.#store
+    this.#commandsUntilClockRead -= writes.length >> WRITES_PER_COMMAND_LOG2
     this.#view.reset()
-    const { events } = outcome
     if (events !== undefined && events.length > 0)
       this.#callbacks.onEvents?.({ index: work.entry.index, ordinal: work.nextOrdinal, timeMs, events })
-    work.waiters?.onReply(work.nextOrdinal, outcome.reply)
-    return null
+    work.waiters?.onReply(work.nextOrdinal, reply)
   }
 
   #finish(work: Work<Command, Reply>): void {
@@ -290,7 +322,9 @@ export class Applier<Command, Reply> {
   #waitFor(need: Need): void {
     this.#isBusy = true
     const generation = this.#generation
-    this.#view.fulfil(this.#withKeysAhead(need.keys), need.ranges).then(
+    // Later commands cannot run on a partly written state.
+    const keys = this.#store.isPartlyWritten ? need.keys : this.#withKeysAhead(need.keys)
+    this.#view.fulfil(keys, need.ranges).then(
       () => {
         if (generation === this.#generation)
           this.#aheadKeysMax = nextKeysMax(this.#aheadKeysMax, this.#view.fetchedBytes)

@@ -20,15 +20,20 @@ const LEFT_KEYS_MAX = 1_024
 const LEFT_BYTES_MAX = 8 * 1024 * 1024
 const NO_RANGES: Fetched['ranges'] = []
 
-/** Memory first, then what was fetched for this command, or for those before it and is still good. */
+/**
+ * Reads from memory first, then from what was fetched for this command or earlier ones. While the applier has written only
+ * a part of a large command, every read misses, and a reader's fetch waits for the rest.
+ */
 export class ExecutionView implements MachineView {
   readonly #store: StateStore
+  readonly #isForApplier: boolean
   #fetched: Fetched | null = null
   #fetchedBytes = 0
   #rounds = 0
 
-  constructor(store: StateStore) {
+  constructor(store: StateStore, role: 'reader' | 'applier' = 'reader') {
     this.#store = store
+    this.#isForApplier = role === 'applier'
   }
 
   get fetched(): Fetched | null {
@@ -41,6 +46,7 @@ export class ExecutionView implements MachineView {
   }
 
   get(key: ByteString): ByteString | null | undefined {
+    if (this.#store.isPartlyWritten) return undefined
     const known = this.#store.get(key)
     if (known !== undefined || this.#fetched === null) return known
     return this.#fetched.values.get(key)
@@ -51,6 +57,7 @@ export class ExecutionView implements MachineView {
   }
 
   range(range: KeyRange): RangePart | undefined {
+    if (this.#store.isPartlyWritten) return undefined
     const known = this.#store.range(range)
     const records =
       known !== undefined || this.#fetched === null ? known : this.#store.mergeRange(range, this.#fetched)
@@ -81,6 +88,7 @@ export class ExecutionView implements MachineView {
       this.#rounds <= NEED_ROUNDS_MAX,
       `the machine asked for data ${this.#rounds} times for one command`,
     )
+    if (this.#store.isPartlyWritten && !this.#isForApplier) await this.#store.untilWholeCommand()
     const more = await this.#store.fetch(keys, ranges)
     const before = this.#fetched
     if (before === null || !this.#store.isCurrent(before) || before.flushCount !== more.flushCount) {

@@ -59,11 +59,11 @@ export function keysAhead<Command, Reply>(
       const place = index * PLACES_PER_ENTRY + ordinal
       if (complete.has(place)) continue
       const context = { timeMs, seed: commandSeed(payload.seed, ordinal), machineVersion, scope }
-      const wanted = wantedBy(
-        machine.execute(view, payload.commands[ordinal] as Command, context),
-        store,
-        view,
-      )
+      const command = payload.commands[ordinal] as Command
+      // Of a large command only the first step runs.
+      const steps = machine.executeInSteps?.(view, command, context) ?? null
+      const outcome = steps === null ? machine.execute(view, command, context) : steps.next().value
+      const wanted = outcome === null ? null : wantedBy(outcome, store, view)
       if (wanted === null) complete.add(place)
       else for (const key of wanted) keys.add(key)
     }

@@ -21,7 +21,7 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
 import type RocksDB from 'rocksdb-native'
 import type { RocksWriteBatch } from 'rocksdb-native'
 import { backoff } from '../../base/backoff.ts'
@@ -58,6 +58,8 @@ import {
 const WATCH_MS_MIN = 1_000
 const WATCH_MS_MAX = 60_000
 const POLL_MS = 20
+/** More than a usual batch has. */
+const OPERATIONS_PER_TURN = 5_000
 /** How long a compaction waits for the snapshots that were open when it was requested. */
 const SNAPSHOT_WAIT_MS = 1_000
 /** A key that is never stored. */
@@ -117,11 +119,11 @@ export class RocksEngine implements Engine {
     if (refusal !== null) return Promise.reject(refusal)
     assert(this.#writesPending < ENGINE_WRITES_PENDING_MAX, 'too many writes wait for the engine')
     if (operations.length === 0) return this.#writesDone ?? Promise.resolve()
-    const { batch, bytes } = this.#encode(operations)
+    const bytes = batchBytes(operations)
     const ranges = operations.filter((operation) => operation.kind === 'deleteRange')
     this.#writesPending++
     const before = this.#writesDone
-    const written = this.#track(this.#writeAfter(before, batch, bytes, ranges))
+    const written = this.#track(this.#writeAfter(before, operations, bytes, ranges))
     const done = written.then(ignore, ignore).then(() => {
       this.#writesPending--
       assert(this.#writesPending >= 0)
@@ -261,34 +263,28 @@ export class RocksEngine implements Engine {
     )
   }
 
-  #encode(operations: readonly EngineOperation[]): { batch: RocksWriteBatch; bytes: number } {
-    let bytes = 0
-    for (const operation of operations) {
-      if (operation.kind === 'deleteRange') bytes += operation.from.length + operation.to.length
-      else {
-        assert(operation.key.length > 0 && operation.key.length <= ENGINE_KEY_BYTES_MAX)
-        bytes += operation.key.length
-      }
-      if (operation.kind === 'put') bytes += operation.value.length
-    }
-    assert(bytes <= ENGINE_BATCH_BYTES_MAX, `a batch of ${bytes} bytes is too large`)
+  /** Yields to the event loop within a large batch, because each operation is a native call. */
+  async #encode(operations: readonly EngineOperation[], bytes: number): Promise<RocksWriteBatch> {
     const batch = this.#database.write({ capacity: operations.length, autoDestroy: true })
     const encoder = new BatchBuffer(bytes)
+    let count = 0
     for (const operation of operations) {
+      if (++count % OPERATIONS_PER_TURN === 0) await nextTurn()
       if (operation.kind === 'put') batch.tryPut(encoder.add(operation.key), encoder.add(operation.value))
       else if (operation.kind === 'delete') batch.tryDelete(encoder.add(operation.key))
       else if (operation.from < operation.to)
         batch.tryDeleteRange(encoder.add(operation.from), encoder.add(operation.to))
     }
-    return { batch, bytes }
+    return batch
   }
 
   async #writeAfter(
     before: Promise<void> | null,
-    batch: RocksWriteBatch,
+    operations: readonly EngineOperation[],
     bytes: number,
     deletedRanges: readonly Pick<KeyRange, 'from' | 'to'>[],
   ): Promise<void> {
+    const batch = await this.#encode(operations, bytes)
     if (before !== null) await before
     if (this.#exclusiveFlush !== null) await this.#exclusiveFlush
     if (this.#mayStall) {
@@ -438,6 +434,20 @@ export class RocksEngine implements Engine {
     this.#persistDone = turn.then(ignore, ignore)
     return turn
   }
+}
+
+function batchBytes(operations: readonly EngineOperation[]): number {
+  let bytes = 0
+  for (const operation of operations) {
+    if (operation.kind === 'deleteRange') bytes += operation.from.length + operation.to.length
+    else {
+      assert(operation.key.length > 0 && operation.key.length <= ENGINE_KEY_BYTES_MAX)
+      bytes += operation.key.length
+    }
+    if (operation.kind === 'put') bytes += operation.value.length
+  }
+  assert(bytes <= ENGINE_BATCH_BYTES_MAX, `a batch of ${bytes} bytes is too large`)
+  return bytes
 }
 
 class RocksSnapshot implements EngineSnapshot {

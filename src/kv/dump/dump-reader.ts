@@ -3,9 +3,10 @@ import { Buffer } from 'node:buffer'
 import { MalformedBytes } from '../../base/byte-reader.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { parseUnbounded } from '../types/collection/doubles.ts'
-import { crc64 } from './crc64.ts'
+import { Crc64 } from './crc64.ts'
 import { RDB_VERSION, RdbType } from './dump-writer.ts'
 import { readListpack } from './listpack.ts'
+import { collect, mapAll, type Pausing, visitAll, withoutPauses } from './pauses.ts'
 import { DUMP_ELEMENTS_MAX, type DumpLimit, malformed, RdbInput } from './rdb-input.ts'
 import { type DumpedStream, readStream } from './stream-reader.ts'
 import { readIntegerSet, readZiplist } from './ziplist.ts'
@@ -24,19 +25,30 @@ const VALKEY_RDB_VERSION = 80
 const FIELD_EXPIRY_TYPES: readonly number[] = [22, 23, 24, 25]
 /** V8 throws when a `Map` grows beyond this. */
 const MAP_SIZE_MAX = 2 ** 24
+const CHECKSUM_BYTES_PER_PAUSE = 512 * 1024
 const PLAIN_NODE = 1
 const PACKED_NODE = 2
 const TEXT_SCORES: Readonly<Record<number, string>> = { 253: 'nan', 254: 'inf', 255: '-inf' }
 
 /** Whether its version is known and its checksum right. Cluster versions 1 and 2 accept nothing newer than Redis 7.0. */
-export function isIntact(payload: ByteString, acceptsNewer: boolean = true): boolean {
+export function* checkIntact(payload: ByteString, acceptsNewer: boolean = true): Pausing<boolean> {
   const at = payload.length - FOOTER_BYTES
   if (at < 0) return false
   const version = payload.charCodeAt(at) | (payload.charCodeAt(at + 1) << 8)
   const isKnown = acceptsNewer
     ? version <= REDIS_RDB_VERSION_MAX || version === VALKEY_RDB_VERSION
     : version <= RDB_VERSION
-  return isKnown && crc64(payload.slice(0, at + 2)) === payload.slice(at + 2)
+  if (!isKnown) return false
+  const sum = new Crc64()
+  for (let from = 0; from < at + 2; from += CHECKSUM_BYTES_PER_PAUSE) {
+    sum.add(payload.slice(from, Math.min(at + 2, from + CHECKSUM_BYTES_PER_PAUSE)))
+    yield null
+  }
+  return sum.digest === payload.slice(at + 2)
+}
+
+export function isIntact(payload: ByteString, acceptsNewer: boolean = true): boolean {
+  return withoutPauses(checkIntact(payload, acceptsNewer))
 }
 
 /** The forms that cluster versions 1 and 2 accept. */
@@ -54,14 +66,18 @@ export function hasFieldExpiry(payload: ByteString): boolean {
  * `stringBytesMax`, or the expanded value the write limit. `tooMany`: it has more than `elementsMax` elements.
  * `tooSimilar`: it exceeds `SIMILAR_NAMES`.
  */
-export function readDump(
+export function* decodeDump(
   payload: ByteString,
   stringBytesMax: number,
   elementsMax: number = DUMP_ELEMENTS_MAX,
-): DumpedValue | DumpLimit | null {
+): Pausing<DumpedValue | DumpLimit | null> {
   const input = new RdbInput(payload.slice(0, -FOOTER_BYTES), stringBytesMax, elementsMax)
   try {
-    const value = (READERS[input.byte()] ?? malformed)(input)
+    const type = input.byte()
+    const value: DumpedValue =
+      type === RdbType.string
+        ? { kind: 'string', value: input.string() }
+        : yield* (READERS[type] ?? malformed)(input)
     return input.isAtEnd ? value : null
   } catch (error) {
     if (!(error instanceof MalformedBytes)) throw error
@@ -69,35 +85,33 @@ export function readDump(
   }
 }
 
-const READERS: Readonly<Record<number, (input: RdbInput) => DumpedValue>> = {
-  [RdbType.string]: (input) => ({ kind: 'string', value: input.string() }),
-  [RdbType.list]: (input) => list(input.repeated(() => input.string())),
-  [RdbType.listZiplist]: (input) => joinNodes(input, 1, () => readZiplist(input.string())),
-  [RdbType.listZiplists]: (input) => joinNodes(input, input.length(), () => readZiplist(input.string())),
-  [RdbType.listListpacks]: (input) => joinNodes(input, input.length(), () => listNode(input)),
-  [RdbType.set]: (input) =>
-    set(
-      input,
-      input.repeated(() => input.string()),
-    ),
+export function readDump(...args: Parameters<typeof decodeDump>): DumpedValue | DumpLimit | null {
+  return withoutPauses(decodeDump(...args))
+}
+
+const READERS: Readonly<Record<number, (input: RdbInput) => Pausing<DumpedValue>>> = {
+  [RdbType.list]: (input) => list(strings(input)),
+  [RdbType.listZiplist]: (input) => list(joinNodes(input, 1, () => readZiplist(input.string()))),
+  [RdbType.listZiplists]: (input) =>
+    list(joinNodes(input, input.length(), () => readZiplist(input.string()))),
+  [RdbType.listListpacks]: (input) => list(joinNodes(input, input.length(), () => listNode(input))),
+  [RdbType.set]: (input) => set(input, strings(input)),
   [RdbType.integerSet]: (input) => set(input, input.counted(readIntegerSet(input.string()))),
   [RdbType.setListpack]: (input) => set(input, listpack(input)),
-  [RdbType.hash]: (input) =>
-    hash(
-      input,
-      input.repeated(() => [input.string(), input.string()]),
-    ),
+  *[RdbType.hash](input) {
+    return yield* hash(input, yield* collect(input.each(() => [input.string(), input.string()] as const)))
+  },
   [RdbType.hashZiplist]: (input) => hash(input, pairs(ziplist(input))),
   [RdbType.hashListpack]: (input) => hash(input, pairs(listpack(input))),
   [RdbType.sortedSet]: (input) =>
     sortedSet(
       input,
-      input.repeated(() => [input.string(), binaryScore(input)]),
+      input.each(() => [input.string(), binaryScore(input)]),
     ),
   [RdbType.sortedSetText]: (input) =>
     sortedSet(
       input,
-      input.repeated(() => [input.string(), textScore(input)]),
+      input.each(() => [input.string(), textScore(input)]),
     ),
   [RdbType.sortedSetZiplist]: (input) => packedSortedSet(input, ziplist(input)),
   [RdbType.sortedSetListpack]: (input) => packedSortedSet(input, listpack(input)),
@@ -116,18 +130,25 @@ function ziplist(input: RdbInput): Iterable<ByteString> {
   return input.counted(readZiplist(input.string()))
 }
 
-/** Appends to one array: spreading and flattening millions of elements takes twice as long as decoding them. */
-function joinNodes(input: RdbInput, count: number, readNode: () => Iterable<ByteString>): DumpedValue {
-  const elements: ByteString[] = []
+function strings(input: RdbInput): Iterable<ByteString> {
+  return input.each(() => input.string())
+}
+
+/** An empty node counts as one element. */
+function* joinNodes(
+  input: RdbInput,
+  count: number,
+  readNode: () => Iterable<ByteString>,
+): Generator<ByteString, void> {
   for (let node = 0; node < count; node++) {
-    const { length } = elements
+    let isEmpty = true
     for (const element of readNode()) {
       input.countElements(1)
-      elements.push(element)
+      isEmpty = false
+      yield element
     }
-    if (elements.length === length) input.countElements(1)
+    if (isEmpty) input.countElements(1)
   }
-  return list(elements)
 }
 
 function listNode(input: RdbInput): Iterable<ByteString> {
@@ -155,42 +176,42 @@ function* pairs(items: Iterable<ByteString>): Generator<Pair<ByteString>, void, 
 }
 
 /** Stops at the first duplicate, so that a compressed run of equal members is not expanded. */
-function uniqueMap<Value>(input: RdbInput, entries: Iterable<Pair<Value>>): ReadonlyMap<ByteString, Value> {
+function* uniqueMap<Value>(
+  input: RdbInput,
+  entries: Iterable<Pair<Value>>,
+): Pausing<ReadonlyMap<ByteString, Value>> {
   const map = new Map<ByteString, Value>()
-  for (const [key, value] of entries) {
+  yield* visitAll(entries, ([key, value]) => {
     const { size } = map
     if (size === MAP_SIZE_MAX || map.set(input.countName(key), value).size === size) malformed()
-  }
+  })
   return map.size > 0 ? map : malformed()
 }
 
-function list(elements: readonly ByteString[]): DumpedValue {
+function* list(items: Iterable<ByteString>): Pausing<DumpedValue> {
+  const elements = yield* collect(items)
   return elements.length > 0 ? { kind: 'list', elements } : malformed()
 }
 
-function set(input: RdbInput, members: Iterable<ByteString>): DumpedValue {
-  return {
-    kind: 'set',
-    members: uniqueMap(
-      input,
-      Array.from(members, (member) => [member, '']),
-    ),
-  }
+function* set(input: RdbInput, members: Iterable<ByteString>): Pausing<DumpedValue> {
+  const entries = yield* mapAll(members, (member) => [member, ''] as const)
+  return { kind: 'set', members: yield* uniqueMap(input, entries) }
 }
 
-function hash(input: RdbInput, entries: Iterable<Pair<ByteString>>): DumpedValue {
-  return { kind: 'hash', members: uniqueMap(input, entries) }
+function* hash(input: RdbInput, entries: Iterable<Pair<ByteString>>): Pausing<DumpedValue> {
+  return { kind: 'hash', members: yield* uniqueMap(input, entries) }
 }
 
-function sortedSet(input: RdbInput, entries: readonly Pair<number>[]): DumpedValue {
-  return entries.some(([, score]) => Number.isNaN(score))
-    ? malformed()
-    : { kind: 'sortedSet', scores: uniqueMap(input, entries) }
+function* sortedSet(input: RdbInput, items: Iterable<Pair<number>>): Pausing<DumpedValue> {
+  const entries = yield* collect(items)
+  yield* visitAll(entries, ([, score]) => Number.isNaN(score) && malformed())
+  return { kind: 'sortedSet', scores: yield* uniqueMap(input, entries) }
 }
 
-function packedSortedSet(input: RdbInput, items: Iterable<ByteString>): DumpedValue {
-  return sortedSet(
-    input,
-    Array.from(pairs(items), ([member, score]) => [member, parseUnbounded(score) ?? malformed()]),
-  )
+function* packedSortedSet(input: RdbInput, items: Iterable<ByteString>): Pausing<DumpedValue> {
+  const parse = ([member, score]: Pair<ByteString>): Pair<number> => [
+    member,
+    parseUnbounded(score) ?? malformed(),
+  ]
+  return yield* sortedSet(input, yield* mapAll(pairs(items), parse))
 }

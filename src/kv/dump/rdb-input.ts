@@ -86,12 +86,15 @@ export class RdbInput {
 
   /** A count, then that many items. Each item must consume input, and counts as `weight` elements. */
   repeated<Item>(read: () => Item, weight: number = 1): Item[] {
-    const items: Item[] = []
+    return [...this.each(read, weight)]
+  }
+
+  /** As `repeated`, but reads each item when it is asked for. */
+  *each<Item>(read: () => Item, weight: number = 1): Generator<Item, void, undefined> {
     for (let count = this.length(); count > 0; count--) {
       this.countElements(weight)
-      items.push(read())
+      yield read()
     }
-    return items
   }
 
   /** Counts the items of a compact encoding while they are decoded. */

@@ -2,7 +2,6 @@
 import type { ByteString } from '../../base/bytes.ts'
 import { makeStringRecord } from '../record.ts'
 import type { KeyEntry, KvTransaction } from '../transaction.ts'
-import { checkValueSize } from '../types/collection/limits.ts'
 import { hashOf } from '../types/hash/hashes.ts'
 import { List } from '../types/list/list.ts'
 import { setOf } from '../types/set/sets.ts'
@@ -10,18 +9,20 @@ import { scoreBytes } from '../types/sorted-set/scores.ts'
 import { SortedSet } from '../types/sorted-set/sorted-set.ts'
 import { Stream } from '../types/stream/stream.ts'
 import type { DumpedValue } from './dump-reader.ts'
+import { type Pausing, visitAll } from './pauses.ts'
 import type { DumpedStream } from './stream-reader.ts'
 
-export function checkValueSizes(transaction: KvTransaction, value: DumpedValue): void {
-  for (const text of valuesOf(value)) checkValueSize(transaction, text)
-}
-
-/** Members of sets are limited as record keys instead. */
-function valuesOf(value: DumpedValue): Iterable<ByteString> {
-  if (value.kind === 'string') return [value.value]
-  if (value.kind === 'list') return value.elements
-  if (value.kind === 'stream') return value.entries.flatMap(({ fields }) => fields)
-  return value.kind === 'sortedSet' ? [] : value.members.values()
+/** The length of the longest value. Members of sets are limited as record keys instead. */
+export function* longestValue(value: DumpedValue): Pausing<number> {
+  let longest = 0
+  const note = ({ length }: ByteString): void => {
+    longest = Math.max(longest, length)
+  }
+  if (value.kind === 'string') note(value.value)
+  else if (value.kind === 'list') yield* visitAll(value.elements, note)
+  else if (value.kind === 'stream') yield* visitAll(value.entries, ({ fields }) => fields.forEach(note))
+  else if (value.kind !== 'sortedSet') yield* visitAll(value.members.values(), note)
+  return longest
 }
 
 export function storeValue(

@@ -13,6 +13,7 @@ import { readU32 } from '../record-keys.ts'
 import type { PendingEntry } from '../types/stream/consumer-group.ts'
 import { ID_BYTES, MIN_ID, type StreamId } from '../types/stream/stream-ids.ts'
 import { readListpack } from './listpack.ts'
+import { collect, mapAll, type Pausing, visitAll } from './pauses.ts'
 import { malformed, type RdbInput } from './rdb-input.ts'
 
 type Entry = { readonly id: StreamId; readonly fields: readonly ByteString[] }
@@ -39,17 +40,24 @@ const SAME_FIELDS = 2
 const GROUP_WEIGHT = 16
 const UNKNOWN = '\xff'.repeat(8)
 
-export function readStream(input: RdbInput, form: number): DumpedStream {
-  const entries = input.repeated(() => readBlock(input)).flat()
+export function* readStream(input: RdbInput, form: number): Pausing<DumpedStream> {
+  const entries: Entry[] = []
+  for (const block of input.each(() => readBlock(input))) {
+    for (const entry of block) entries.push(entry)
+    yield null
+  }
   const length = input.length()
   const lastId = readId(input)
   if (form > 1) readId(input)
   const maxDeletedId = form > 1 ? readId(input) : MIN_ID
   const entriesAdded = form > 1 ? counter(input.wideLength()) : length
-  const groups = input.repeated(() => readGroup(input, form), GROUP_WEIGHT)
-  const isAscending = entries.every(({ id }, at) => id > (entries[at - 1]?.id ?? MIN_ID) && id <= lastId)
-  if (length !== entries.length || entriesAdded < length || !isAscending || !hasUniqueNames(groups))
-    malformed()
+  const groups: Group[] = []
+  for (const group of input.each(() => readGroup(input, form), GROUP_WEIGHT)) groups.push(yield* group)
+  let previous = MIN_ID
+  yield* visitAll(entries, ({ id }) => {
+    previous = id > previous && id <= lastId ? id : malformed()
+  })
+  if (length !== entries.length || entriesAdded < length || !hasUniqueNames(groups)) malformed()
   return { kind: 'stream', entries, lastId, maxDeletedId, entriesAdded, groups }
 }
 
@@ -87,23 +95,32 @@ function readBlock(input: RdbInput): Entry[] {
   return entries
 }
 
-function readGroup(input: RdbInput, form: number): Group {
+function* readGroup(input: RdbInput, form: number): Pausing<Group> {
   const name = input.countName(input.string())
   const lastId = readId(input)
   const read = form > 1 ? input.wideLength() : UNKNOWN
-  const unowned = input.repeated(() => ({
-    id: input.take(ID_BYTES),
-    deliveredMs: readTime(input) ?? 0,
-    deliveries: counter(input.wideLength()),
-  }))
+  const unowned = yield* collect(
+    input.each(() => ({
+      id: input.take(ID_BYTES),
+      deliveredMs: readTime(input) ?? 0,
+      deliveries: counter(input.wideLength()),
+    })),
+  )
   const owners = new Map<StreamId, ByteString>()
-  const consumers = input.repeated((): Consumer => {
-    const [consumer, seenMs] = [input.countName(input.string()), readTime(input) ?? 0]
-    const activeMs = form > 2 ? readTime(input) : seenMs
-    for (const id of input.repeated(() => input.take(ID_BYTES))) owners.set(id, consumer)
-    return { name: consumer, seenMs, activeMs }
-  }, GROUP_WEIGHT)
-  const pending = unowned.map((entry) => ({ ...entry, consumer: owners.get(entry.id) ?? malformed() }))
+  const consumers: Consumer[] = []
+  for (const consumer of input.each(() => input.countName(input.string()), GROUP_WEIGHT)) {
+    const seenMs = readTime(input) ?? 0
+    consumers.push({ name: consumer, seenMs, activeMs: form > 2 ? readTime(input) : seenMs })
+    yield* visitAll(
+      input.each(() => input.take(ID_BYTES)),
+      (id) => owners.set(id, consumer),
+    )
+    yield null
+  }
+  const pending = yield* mapAll(unowned, (entry) => ({
+    ...entry,
+    consumer: owners.get(entry.id) ?? malformed(),
+  }))
   if (owners.size !== pending.length || !hasUniqueNames(consumers)) malformed()
   return { name, lastId, entriesRead: read === UNKNOWN ? null : counter(read), consumers, pending }
 }

@@ -77,6 +77,8 @@ export class StateStore {
   #flushCount = 0
   /** Some commands of the entry after `#applied` have written: nothing may be flushed now. */
   #isMidEntry = false
+  /** Only some writes of a command are in memory (stepped-command.ts). */
+  #isPartlyWritten = false
   /** Why that entry will never be finished. */
   #abandoned: Error | null = null
   /** A flush was asked for and could not begin. */
@@ -274,6 +276,26 @@ export class StateStore {
     this.#scope = scope
     this.#memory.write(writes, clearsData, fetched)
     this.#watchers.tell(writes, clearsData, isScopeNew)
+  }
+
+  /** While it is set, a read could see a part of a command's writes. */
+  get isPartlyWritten(): boolean {
+    return this.#isPartlyWritten
+  }
+
+  setPartlyWritten(isPartlyWritten: boolean): void {
+    const hasEnded = this.#isPartlyWritten && !isPartlyWritten
+    this.#isPartlyWritten = isPartlyWritten
+    if (hasEnded) this.#wakeIdle()
+  }
+
+  /** Rejects if the command will never be written completely. */
+  async untilWholeCommand(): Promise<void> {
+    while (this.#isPartlyWritten) {
+      if (this.#abandoned !== null) throw this.#abandoned
+      if (this.#isStopped) throw new Error('the state store was stopped')
+      await this.#nextChange()
+    }
   }
 
   /** Hears of what is written from now on, at once and in order. Ends with the returned call. */
@@ -512,6 +534,7 @@ export class StateStore {
     this.#flushed = { position: applied.position, membership: applied.membership }
     this.#flushCount += 1
     this.#isMidEntry = false
+    this.#isPartlyWritten = false
     this.#isFlushWanted = false
     this.#isInstalling = false
     this.#watchers.tellInstalled()

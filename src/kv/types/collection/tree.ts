@@ -185,6 +185,18 @@ export class Tree {
     this.#root = nodeOf(height, level)
   }
 
+  /** Adds items that follow all elements, in new full leaves. */
+  append(items: readonly ByteString[]): void {
+    if (this.isInline) return this.fill([...this.#root.items(), ...items])
+    let left = nodeOf(0, [this.at(this.count - 1)])
+    for (const leaf of packNodes(0, items)) {
+      const separator = this.#isOrdered ? separatorBetween(left, leaf) : ''
+      const reference = makeReference(this.#pages.create(leaf), leaf.count, separator)
+      this.#grow(this.#putLast(this.#root, reference, leaf.count))
+      left = leaf
+    }
+  }
+
   /** Inserts into a positional tree. */
   insert(rank: number, item: ByteString): void {
     this.#grow(this.#put(this.#root, rank, item, 0))
@@ -260,13 +272,28 @@ export class Tree {
       return at
     }
     const [index, within] = rank === null ? [childForKey(node, item), null] : childForRank(node, rank)
-    const id = node.pageOf(index)
-    const child = this.#pages.change(id)
-    const changedAt = this.#put(child, within, item, replaced)
+    const child = this.#pages.change(node.pageOf(index))
+    return this.#refit(node, index, child, this.#put(child, within, item, replaced), 1 - replaced)
+  }
+
+  /** Adds the reference to a leaf of `count` elements at the end of a branch. Returns the index of the change in `node`. */
+  #putLast(node: TreeNode, reference: ByteString, count: number): number {
+    const last = node.length - 1
+    if (node.height === 1) {
+      node.splice(last + 1, last + 1, reference)
+      return last + 1
+    }
+    const child = this.#pages.change(node.pageOf(last))
+    return this.#refit(node, last, child, this.#putLast(child, reference, count), count)
+  }
+
+  /** Updates the reference to a child that gained `added` elements, and splits the child if it must. */
+  #refit(node: TreeNode, index: number, child: TreeNode, changedAt: number, added: number): number {
     if (fitsPage(child)) {
-      if (replaced === 0) node.addCount(index, 1)
+      if (added > 0) node.addCount(index, added)
       return index
     }
+    const id = node.pageOf(index)
     const parts = splitNode(child, changedAt)
     // The part with the old elements keeps the page, so that a large neighbor is not rewritten.
     const kept = parts.at(changedAt === 0 ? -1 : 0) as TreeNode

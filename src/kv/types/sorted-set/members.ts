@@ -25,11 +25,17 @@ type Addition = {
   readonly scores: number[]
 }
 
+/** The number of arguments before the first score. */
+export function additionHeadLength(args: readonly ByteString[]): number {
+  let at = 2
+  while (ADD_OPTIONS.has(args[at]?.toLowerCase() ?? '')) at++
+  return at
+}
+
 function parseAddition(args: Args): Addition {
   const options = new Set<string>(args[0] === 'zincrby' ? ['incr'] : [])
-  let at = 2
-  for (; ADD_OPTIONS.has(args[at]?.toLowerCase() ?? ''); at++)
-    options.add((args[at] as ByteString).toLowerCase())
+  let at = additionHeadLength(args)
+  for (let option = 2; option < at; option++) options.add((args[option] as ByteString).toLowerCase())
   const rest = args.length - at
   if (rest === 0 || rest % 2 === 1) fail(SYNTAX_ERROR)
   if (options.has('nx') && options.has('xx')) fail(NX_WITH_XX)

@@ -1,11 +1,12 @@
 /** Sorted set commands that read, count, store, remove or pop a range. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
+import { PART_ELEMENTS, type Parts } from '../../parts.ts'
 import { error, NIL_ARRAY, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import { checkTimeout, integer, integerFrom, parseMultiPop } from '../collection/arguments.ts'
 import { openKeys, openPair } from '../collection/collection-key.ts'
-import { fail } from '../collection/control-flow.ts'
+import { fail, guarded } from '../collection/control-flow.ts'
 import type { Args } from '../collection/define-command.ts'
 import { checkElementCount } from '../collection/limits.ts'
 import type { RankRange, Tree } from '../collection/tree.ts'
@@ -111,6 +112,31 @@ export function zremrange(transaction: KvTransaction, args: Args): Reply {
   remainder.fill([...set.elements.slice(0, from), ...set.elements.slice(to, set.count)])
   if (kept === 0) set.key.notify([args[0]])
   remainder.save(args[0])
+  return removed
+}
+
+/** Runs `zremrange` if it removes or keeps few members. Otherwise it removes the range a part at a time. */
+export function* splitRangeRemoval(words: readonly ByteString[]): Parts {
+  const args = words as Args
+  // `left` is negative until the first part has resolved the range.
+  let [first, removed, left] = [0, 0, -1]
+  const removeSome = guarded((transaction): Reply => {
+    const resolve = parseRange(rangeKindOf(args[0]), args[2], args[3])
+    const set = openSortedSet(transaction, args[1])
+    const { from, to } = left < 0 ? resolve(set.elements) : { from: first, to: first + left }
+    if (left < 0 && Math.min(to - from, set.count - (to - from)) <= PART_ELEMENTS)
+      return [from, zremrange(transaction, args), 0]
+    const count = Math.min(to - from, PART_ELEMENTS)
+    set.take({ from, to: from + count })
+    set.save(args[0])
+    return [from, count, to - from - count]
+  })
+  while (left !== 0) {
+    const [from, count, rest] = (yield removeSome) as readonly [number, number, number]
+    first = from
+    removed += count
+    left = rest
+  }
   return removed
 }
 

@@ -115,6 +115,20 @@ export class ConsumerGroup {
     return true
   }
 
+  /** Drops the first `count` pending entries of a consumer. Neighbors in the group's tree are removed as one range. */
+  releaseOldest({ pending }: Consumer, count: number): void {
+    const ids = pending.slice(0, count)
+    const [first, last] = [ids[0], ids[count - 1]] as [StreamId, StreamId]
+    this.pending.prefetch([first, last])
+    const from = this.pending.rankOf(first)
+    if (this.pending.rankOf(last) === from + count - 1) this.pending.remove(from, from + count)
+    else {
+      this.pending.prefetch(ids)
+      for (const id of ids) this.pending.removeKey(id)
+    }
+    pending.remove(0, count)
+  }
+
   /** Also drops the consumer's pending entries, and returns their number. */
   deleteConsumer({ name, pending }: Consumer): number {
     const ids = pending.slice(0, pending.count)

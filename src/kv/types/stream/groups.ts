@@ -1,9 +1,10 @@
 /** The XGROUP subcommands, and the lookups that all group commands share. */
 import type { ByteString } from '../../../base/bytes.ts'
+import { PART_ELEMENTS, type Parts } from '../../parts.ts'
 import { type ErrorReply, error, OK, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import { integer } from '../collection/arguments.ts'
-import { fail } from '../collection/control-flow.ts'
+import { fail, guarded } from '../collection/control-flow.ts'
 import type { Args } from '../collection/define-command.ts'
 import type { Consumer, ConsumerGroup } from './consumer-group.ts'
 import { increment, openStream, type Stream } from './stream.ts'
@@ -110,4 +111,21 @@ export function deleteConsumer(transaction: KvTransaction, args: Args): Reply {
   const dropped = group.deleteConsumer(consumer)
   stream.save('xgroup-delconsumer')
   return dropped
+}
+
+/** Drops the consumer's pending entries a part at a time, and then the consumer. */
+export function* splitConsumerDeletion(words: readonly ByteString[]): Parts {
+  const args = words as Args
+  const releaseSome = guarded((transaction): Reply => {
+    const stream = openExisting(transaction, args)
+    const group = requireGroup(stream, args[3])
+    const consumer = group.consumers.get(args[4])
+    if (consumer === null || consumer.pending.count <= PART_ELEMENTS) return null
+    group.releaseOldest(consumer, PART_ELEMENTS)
+    stream.save()
+    return PART_ELEMENTS
+  })
+  let dropped = 0
+  while ((yield releaseSome) !== null) dropped += PART_ELEMENTS
+  return dropped + ((yield guarded((transaction) => deleteConsumer(transaction, args))) as number)
 }

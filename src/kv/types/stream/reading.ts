@@ -1,18 +1,21 @@
 /** XREAD and XREADGROUP. They never wait here: with BLOCK, the gateway repeats them. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
+import { PART_ELEMENTS, type Parts } from '../../parts.ts'
 import { error, NIL_ARRAY, type Reply } from '../../reply.ts'
+import { replyBytes } from '../../reply-size.ts'
 import type { KvTransaction } from '../../transaction.ts'
+import { LARGE_COMMANDS_VERSION } from '../../transaction-limits.ts'
 import { integer, TIMEOUT_NEGATIVE, TIMEOUT_OUT_OF_RANGE } from '../collection/arguments.ts'
 import { openKeys } from '../collection/collection-key.ts'
-import { fail, mapTogether } from '../collection/control-flow.ts'
+import { fail, guarded, mapTogether } from '../collection/control-flow.ts'
 import type { Args } from '../collection/define-command.ts'
-import { checkElementCount, withinReplyLimit } from '../collection/limits.ts'
-import type { Tree } from '../collection/tree.ts'
+import { checkElementCount, ELEMENTS_MAX, withinReplyLimit } from '../collection/limits.ts'
+import type { RankRange, Tree } from '../collection/tree.ts'
 import type { Consumer, ConsumerGroup } from './consumer-group.ts'
 import { noSuchGroup, touchConsumer } from './groups.ts'
 import { entryReply, increment, rankAfter, Stream } from './stream.ts'
-import { formatId, idOf, MAX_ID, parseId, type StreamId } from './stream-ids.ts'
+import { formatId, idOf, MAX_ID, parseId, type StreamId, tryParseId } from './stream-ids.ts'
 
 const TIMEOUT_NOT_AN_INTEGER = error('ERR timeout is not an integer or out of range')
 const MISSING_GROUP = error('ERR Missing GROUP option for XREADGROUP')
@@ -27,6 +30,14 @@ const LAST_WITH_GROUP = error(
 /** Reads of one stream depend on each other, so each repetition can cost another fetch. */
 const REPEATED_KEYS_MAX = 100
 const TOO_MANY_REPETITIONS = error(`ERR a command can repeat stream keys at most ${REPEATED_KEYS_MAX} times`)
+
+/** A large XREADGROUP stops delivering once its reply has this size. It is half of the smallest client memory budget. */
+const DELIVERED_BYTES_MAX = 64 * 1024 * 1024
+/** An XREAD that is cut short returns this many entries, which it builds without yielding. */
+const CUT_READ_ENTRIES = 20_000
+/** The first part reads few entries, to learn their size. */
+const FIRST_PART_ENTRIES = 16
+const PART_BYTES = 1024 * 1024
 
 type Request = {
   count: number
@@ -114,10 +125,14 @@ export function xread(transaction: KvTransaction, args: Args): Reply | undefined
     const to = Math.min(stream.count, from + (request.count || stream.count))
     return { key: stream.key.entry.key, entries: stream.entries, from, to }
   }).filter(({ from, to }) => from < to)
-  const [only] = found
-  if (only !== undefined && found.length === 1)
+  const total = found.reduce((sum, { from, to }) => sum + to - from, 0)
+  const [only] = found.length === 1 ? found : []
+  const mayCut = transaction.machineVersion >= LARGE_COMMANDS_VERSION
+  const isWalk = only !== undefined && transaction.walks !== 'none'
+  if (mayCut && !isWalk && total > ELEMENTS_MAX) return readFirstEntries(transaction, found)
+  if (only !== undefined)
     return only.entries.answer(only, entryReply, (entries) => streamsReply([[only.key, entries]]))
-  checkElementCount(found.reduce((total, { from, to }) => total + to - from, 0))
+  checkElementCount(total)
   const replies = mapTogether(
     transaction,
     found,
@@ -126,8 +141,94 @@ export function xread(transaction: KvTransaction, args: Args): Reply | undefined
   return withinReplyLimit(streamsReply(replies))
 }
 
+/** For a backlog that does not fit one reply: an equal share from each stream. The client reads on from the last ID. */
+function readFirstEntries(
+  transaction: KvTransaction,
+  found: readonly (RankRange & { readonly key: ByteString; readonly entries: Tree })[],
+): Reply {
+  const replies = mapTogether(transaction, found, ({ key, entries, from, to }) => {
+    const share: Reply[] = []
+    let bytes = 0
+    entries.search(
+      { from, to: Math.min(to, from + Math.ceil(CUT_READ_ENTRIES / found.length)) },
+      false,
+      (entry) => {
+        share.push(entryReply(entry))
+        bytes += entry.length
+        return bytes * found.length < DELIVERED_BYTES_MAX
+      },
+    )
+    return [key, share] as const
+  })
+  return streamsReply(replies)
+}
+
 export function xreadgroup(transaction: KvTransaction, args: Args): Reply {
-  const request = parseRequest(args)
+  return readGroup(transaction, parseRequest(args))
+}
+
+/** Splits an XREADGROUP without COUNT, or with a large one. */
+export function splitGroupRead(args: readonly ByteString[]): Parts | null {
+  let count = 0
+  for (let at = 1; at < args.length; at++) {
+    const option = (args[at] as ByteString).toLowerCase()
+    if (option === 'count') count = Number(args[at + 1])
+    at += OPTION_VALUES.get(option) ?? args.length
+  }
+  if (count > 0 && count <= PART_ELEMENTS) return null
+  const keys = streamKeys(args)
+  return new Set(keys).size === keys.length ? readGroupInParts(args as Args) : null
+}
+
+function* readGroupInParts(args: Args): Parts {
+  let request!: Request
+  yield guarded((transaction) => {
+    request = parseRequest(args)
+    openKeys(transaction, request.keys)
+    return null
+  })
+  const replies: (readonly [Reply, Reply])[] = []
+  let bytes = 0
+  for (const [at, key] of request.keys.entries()) {
+    const entries: Reply[] = []
+    let id = request.ids[at] as ByteString
+    const isHistory = !isNewEntriesId(id)
+    // Every stream gets at least one entry, so that none starves and no history looks empty.
+    for (let most = bytes < DELIVERED_BYTES_MAX ? FIRST_PART_ENTRIES : 1; ; ) {
+      const part = {
+        ...request,
+        keys: [key],
+        ids: [id],
+        count: Math.min(most, (request.count || Infinity) - entries.length),
+      }
+      const found = entriesOf(yield guarded((transaction) => readGroup(transaction, part)))
+      const foundBytes = replyBytes(found)
+      for (const entry of found) entries.push(entry)
+      bytes += foundBytes
+      if (found.length < part.count || entries.length === request.count || bytes >= DELIVERED_BYTES_MAX) break
+      if (isHistory) id = found.at(-1)?.[0] as ByteString
+      if (isHistory && isNewEntriesId(id)) break
+      most = Math.min(PART_ELEMENTS, 4 * most, Math.ceil((PART_BYTES * found.length) / foundBytes))
+    }
+    if (isHistory || entries.length > 0) replies.push([key, entries])
+  }
+  return streamsReply(replies)
+}
+
+/** Redis treats the greatest ID as `>`. */
+function isNewEntriesId(id: ByteString): boolean {
+  return id === '>' || tryParseId(id) === MAX_ID
+}
+
+/** The entries in the reply for one stream. */
+function entriesOf(reply: Reply): readonly (readonly Reply[])[] {
+  const { entries } = reply as {
+    readonly entries?: readonly (readonly [Reply, readonly (readonly Reply[])[]])[]
+  }
+  return entries?.[0]?.[1] ?? []
+}
+
+function readGroup(transaction: KvTransaction, request: Request): Reply {
   const name = request.group as ByteString
   const reads = openStreams(transaction, request, (stream, id) => {
     const group =

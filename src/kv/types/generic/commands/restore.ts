@@ -2,15 +2,25 @@
 
 import type { ByteString } from '../../../../base/bytes.ts'
 import type { KvCommandSpec } from '../../../command-spec.ts'
-import { hasFieldExpiry, isIntact, isStringOrHash, readDump } from '../../../dump/dump-reader.ts'
+import {
+  checkIntact,
+  type DumpedValue,
+  decodeDump,
+  hasFieldExpiry,
+  isStringOrHash,
+} from '../../../dump/dump-reader.ts'
+import { type Pausing, withoutPauses } from '../../../dump/pauses.ts'
 import { DUMP_ELEMENTS_MAX, SIMILAR_NAMES } from '../../../dump/rdb-input.ts'
-import { checkValueSizes, storeValue } from '../../../dump/store-value.ts'
+import { storeInParts } from '../../../dump/store-in-parts.ts'
+import { longestValue, storeValue } from '../../../dump/store-value.ts'
 import { NOT_AN_INTEGER, STRING_TOO_LONG, SYNTAX_ERROR } from '../../../errors.ts'
 import { parseInteger } from '../../../integers.ts'
+import type { Parts } from '../../../parts.ts'
 import { NO_EXPIRY } from '../../../record.ts'
 import { type ErrorReply, error, OK, type Reply } from '../../../reply.ts'
-import { COLLECTIONS_VERSION } from '../../collection/collection-key.ts'
-import { guarded } from '../../collection/control-flow.ts'
+import type { KeyEntry, KvTransaction } from '../../../transaction.ts'
+import { COLLECTIONS_VERSION, openKey } from '../../collection/collection-key.ts'
+import { fail, guarded, loaded } from '../../collection/control-flow.ts'
 
 const BUSY_KEY = error('BUSYKEY Target key name already exists.')
 const BAD_TTL = error('ERR Invalid TTL value, must be >= 0')
@@ -27,6 +37,8 @@ const TOO_MANY_SIMILAR = error(
     `with the same length and the same first ${SIMILAR_NAMES.prefixBytes} bytes; nothing was changed`,
 )
 const FREQUENCY_MAX = 255
+/** Compression lets a payload of this size hold over 100,000 elements. */
+const SPLIT_PAYLOAD_BYTES_MIN = 2_048
 
 export const restoreCommand: KvCommandSpec = {
   info: {
@@ -43,35 +55,84 @@ export const restoreCommand: KvCommandSpec = {
     },
   },
   execute: guarded((transaction, args: readonly ByteString[]) => {
-    const options = readOptions(args)
-    if ('kind' in options) return options
-    const entry = transaction.open(args[1] as ByteString)
-    const version = transaction.lastRevision()
-    if (entry === undefined || version === undefined) return undefined
-    if (!options.mayReplace && entry.live !== null) return BUSY_KEY
-    const expireMs = readExpiry(args[2] as ByteString, options.isAbsolute, transaction.timeMs)
-    if (typeof expireMs !== 'number') return expireMs
-    const payload = args[3] as ByteString
-    const isCurrent = transaction.machineVersion >= COLLECTIONS_VERSION
-    if (!isIntact(payload, isCurrent)) return BAD_CHECKSUM
-    if (!isCurrent && !isStringOrHash(payload)) return BAD_DATA
-    if (hasFieldExpiry(payload)) return FIELD_EXPIRY
-    const elementsMax = isCurrent ? DUMP_ELEMENTS_MAX : Number.POSITIVE_INFINITY
-    const value = readDump(payload, transaction.limits.maxValueBytes, elementsMax)
-    if (value === null) return BAD_DATA
-    if (value === 'tooLong') return STRING_TOO_LONG
-    if (value === 'tooMany') return TOO_MANY_ELEMENTS
-    if (value === 'tooSimilar') return TOO_MANY_SIMILAR
-    checkValueSizes(transaction, value)
-    if (expireMs !== NO_EXPIRY && expireMs <= transaction.timeMs) {
-      if (entry.live !== null) transaction.notify('g', 'del', entry)
-      transaction.removeRecord(entry)
-    } else {
-      storeValue(transaction, entry, value, expireMs)
-      transaction.notify('g', 'restore', entry)
-    }
-    return OK satisfies Reply
+    const target = openTarget(transaction, args)
+    const value = withoutPauses(decode(args[3] as ByteString, target))
+    if (value.kind === 'error') return value
+    if (target.isExpired) return deleteKey(transaction, target.entry)
+    storeValue(transaction, target.entry, value, target.expireMs)
+    return announce(transaction, target.entry)
   }),
+}
+
+export function splitRestore(args: readonly ByteString[]): Parts | null {
+  return (args[3] as ByteString).length < SPLIT_PAYLOAD_BYTES_MIN ? null : restoreInParts(args)
+}
+
+function* restoreInParts(args: readonly ByteString[]): Parts {
+  const key = args[1] as ByteString
+  let target!: Target
+  yield guarded((transaction) => {
+    target = openTarget(transaction, args)
+    return null
+  })
+  const value = yield* decode(args[3] as ByteString, target)
+  if (value.kind === 'error') return value
+  if (!target.isExpired) yield* storeInParts(key, value, target.expireMs)
+  const finish = target.isExpired ? deleteKey : announce
+  return yield guarded((transaction) => finish(transaction, openKey(transaction, key)))
+}
+
+type Target = {
+  readonly entry: KeyEntry
+  readonly expireMs: number
+  readonly isExpired: boolean
+  readonly machineVersion: number
+  readonly maxValueBytes: number
+}
+
+function openTarget(transaction: KvTransaction, args: readonly ByteString[]): Target {
+  const options = readOptions(args)
+  if ('kind' in options) fail(options)
+  const opened = transaction.open(args[1] as ByteString)
+  loaded(transaction.lastRevision())
+  const entry = loaded(opened)
+  if (!options.mayReplace && entry.live !== null) fail(BUSY_KEY)
+  const { timeMs, machineVersion, limits } = transaction
+  const expireMs = readExpiry(args[2] as ByteString, options.isAbsolute, timeMs)
+  if (typeof expireMs !== 'number') fail(expireMs)
+  const isExpired = expireMs !== NO_EXPIRY && expireMs <= timeMs
+  return { entry, expireMs, isExpired, machineVersion, maxValueBytes: limits.maxValueBytes }
+}
+
+function* decode(
+  payload: ByteString,
+  { machineVersion, maxValueBytes }: Target,
+): Pausing<DumpedValue | ErrorReply> {
+  const isCurrent = machineVersion >= COLLECTIONS_VERSION
+  if (!(yield* checkIntact(payload, isCurrent))) return BAD_CHECKSUM
+  if (!isCurrent && !isStringOrHash(payload)) return BAD_DATA
+  if (hasFieldExpiry(payload)) return FIELD_EXPIRY
+  const value = yield* decodeDump(
+    payload,
+    maxValueBytes,
+    isCurrent ? DUMP_ELEMENTS_MAX : Number.POSITIVE_INFINITY,
+  )
+  if (value === null) return BAD_DATA
+  if (value === 'tooLong') return STRING_TOO_LONG
+  if (value === 'tooMany') return TOO_MANY_ELEMENTS
+  if (value === 'tooSimilar') return TOO_MANY_SIMILAR
+  return (yield* longestValue(value)) > maxValueBytes ? STRING_TOO_LONG : value
+}
+
+function deleteKey(transaction: KvTransaction, entry: KeyEntry): Reply {
+  if (entry.live !== null) transaction.notify('g', 'del', entry)
+  transaction.removeRecord(entry)
+  return OK
+}
+
+function announce(transaction: KvTransaction, entry: KeyEntry): Reply {
+  transaction.notify('g', 'restore', entry)
+  return OK
 }
 
 type Options = { readonly mayReplace: boolean; readonly isAbsolute: boolean }

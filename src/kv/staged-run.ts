@@ -1,0 +1,170 @@
+/**
+ * Runs a sequence of commands on staged state, in steps (base/machine.ts, `Steps`).
+ *
+ * A cache miss suspends the run at the command or part that missed; nothing before it runs again. Meanwhile the following
+ * commands run speculatively on a scratch layer, so that the same fetch brings their data too.
+ */
+import assert from 'node:assert/strict'
+import type { ByteString } from '../base/bytes.ts'
+import {
+  COMMAND_WRITE_BYTES_MAX,
+  type Context,
+  type MachineEvent,
+  type MachineView,
+  type Need,
+  type Steps,
+} from '../base/machine.ts'
+import { kvCommands } from './command-table.ts'
+import { TOO_MUCH_READ, TOO_MUCH_WRITTEN } from './errors.ts'
+import { findCommand } from './find-command.ts'
+import { chunksOf, type Part, type Parts } from './parts.ts'
+import { ReadLedger } from './read-ledger.ts'
+import { type ErrorReply, isError, type Reply } from './reply.ts'
+import { splitCommand } from './split-command.ts'
+import { StagedView } from './staged-view.ts'
+import { type KvLimits, KvTransaction } from './transaction.ts'
+
+export type CommandList = {
+  readonly commands: readonly (readonly ByteString[])[]
+  readonly databases?: readonly number[]
+  /** The random seed of a command. */
+  readonly seedOf: (ordinal: number) => number
+}
+
+/** 'resumed': the host continues after a miss. 'restarted': it starts over, so one miss must report as much as possible. */
+export type MissPolicy = 'resumed' | 'restarted'
+
+/** The run has read more than may be in memory at once. Compared by identity. */
+export const READ_LIMIT_EXCEEDED: ErrorReply = { ...TOO_MUCH_READ }
+
+/** Speculation covers twice the arguments that completed since the last one, within these bounds, so its total cost is linear. */
+const SPECULATED_ARGUMENTS_MIN = 64
+const SPECULATED_ARGUMENTS_MAX = 4_096
+
+type Layer = { readonly staged: StagedView; readonly events: MachineEvent[] }
+
+export class StagedRun {
+  readonly staged: StagedView
+  readonly events: MachineEvent[] = []
+  readonly #list: CommandList
+  readonly #context: Context
+  readonly #limits: KvLimits
+  readonly #policy: MissPolicy
+  readonly #reads: ReadLedger
+  #completedArguments = SPECULATED_ARGUMENTS_MAX
+  #window = 0
+
+  constructor(view: MachineView, list: CommandList, context: Context, limits: KvLimits, policy: MissPolicy) {
+    this.#reads = new ReadLedger(view)
+    this.staged = new StagedView(this.#reads)
+    this.#list = list
+    this.#context = context
+    this.#limits = limits
+    this.#policy = policy
+  }
+
+  /** Executes one command and stages its writes. Call it in the order of the list. */
+  *execute(ordinal: number): Steps<Reply> {
+    const args = this.#list.commands[ordinal] as readonly ByteString[]
+    const parts = splitCommand(args, this.#context.machineVersion)
+    if (parts !== null) return yield* this.#executeParts(parts, ordinal)
+    const part = wholeCommand(args)
+    for (;;) {
+      const reply = this.#attempt(part, ordinal, this)
+      if (reply !== undefined) {
+        this.#reads.commit()
+        this.#completedArguments += args.length
+        return reply
+      }
+      yield this.speculate(ordinal + 1)
+    }
+  }
+
+  /** Returns what the last attempt missed, and what the commands from `first` on are likely to need. */
+  speculate(first: number): Need {
+    const { commands } = this.#list
+    const scratch = { staged: new StagedView(this.staged), events: [] }
+    let left = this.#nextWindow()
+    for (let ordinal = first; ordinal < commands.length; ordinal++) {
+      const args = commands[ordinal] as readonly ByteString[]
+      left -= args.length
+      if (left < 0 || scratch.staged.bytes > COMMAND_WRITE_BYTES_MAX) break
+      if (this.#policy === 'resumed' && splitCommand(args, this.#context.machineVersion) !== null) continue
+      if (this.#attempt(wholeCommand(args), ordinal, scratch) === READ_LIMIT_EXCEEDED) break
+    }
+    return this.#reads.rollBack()
+  }
+
+  #nextWindow(): number {
+    if (this.#policy === 'restarted') return Number.POSITIVE_INFINITY
+    // A command that misses again is descending a tree, and so are those behind it: they keep their window.
+    if (this.#completedArguments > 0)
+      this.#window = Math.min(
+        SPECULATED_ARGUMENTS_MAX,
+        SPECULATED_ARGUMENTS_MIN + 2 * this.#completedArguments,
+      )
+    this.#completedArguments = 0
+    return this.#window
+  }
+
+  /** The parts have a layer of their own, because an error in a later part must discard the earlier ones. */
+  *#executeParts(parts: Parts, ordinal: number): Steps<Reply> {
+    const layer: Layer = { staged: new StagedView(this.staged), events: [] }
+    let next = parts.next(null)
+    while (next.done !== true) {
+      const reply = next.value === null ? null : yield* this.#executePart(next.value, ordinal, layer)
+      if (isError(reply)) return reply
+      if (layer.staged.bytes > COMMAND_WRITE_BYTES_MAX) return TOO_MUCH_WRITTEN
+      yield null
+      next = parts.next(reply)
+    }
+    if (isError(next.value)) return next.value
+    for (const writes of chunksOf(layer.staged.writes)) {
+      this.staged.stage(writes, false)
+      yield null
+    }
+    for (const event of layer.events) this.events.push(event)
+    return next.value
+  }
+
+  *#executePart(part: Part, ordinal: number, layer: Layer): Steps<Reply> {
+    const { events } = layer
+    const first = events.length
+    for (;;) {
+      const reply = this.#attempt(part, ordinal, layer)
+      if (reply !== undefined) {
+        this.#reads.commit()
+        // Clients are notified once per command, not once per part.
+        if (isSameEvent(events[first - 1], events[first])) events.splice(first, 1)
+        return reply
+      }
+      yield this.speculate(this.#policy === 'restarted' ? ordinal : ordinal + 1)
+    }
+  }
+
+  /** Stages the writes in `layer`. Undefined after a cache miss. */
+  #attempt(part: Part, ordinal: number, { staged, events }: Layer): Reply | undefined {
+    const context = { ...this.#context, seed: this.#list.seedOf(ordinal) }
+    const database = this.#list.databases?.[ordinal]
+    const step = new KvTransaction(staged, context, context.timeMs, this.#limits, 'none', database)
+    this.#reads.beginAttempt()
+    const reply = step.accept(part(step))
+    // Also after a miss: with the missing records it can only be more.
+    if (step.needsTooMuch || this.#reads.bytes > this.#limits.readBytesMax) return READ_LIMIT_EXCEEDED
+    const writes = step.isWaiting ? undefined : step.finish()
+    if (writes === undefined) return undefined
+    assert(reply !== undefined, 'a command stopped although nothing was missing')
+    staged.stage(writes, step.clearsData)
+    for (const event of step.effects.events ?? []) events.push(event)
+    return reply
+  }
+}
+
+function wholeCommand(args: readonly ByteString[]): Part {
+  const spec = findCommand(kvCommands, args)
+  return 'kind' in spec ? () => spec : (transaction) => spec.execute(transaction, args)
+}
+
+function isSameEvent(left: MachineEvent | undefined, right: MachineEvent | undefined): boolean {
+  return left?.kind === 'key' && right?.kind === 'key' && left.name === right.name && left.key === right.key
+}

@@ -1,0 +1,32 @@
+/** Large commands in a simulated cluster. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { connectStoryClient, leaderOf } from '../../../sim/cluster/redis-story.ts'
+import { beginStory } from '../../../sim/cluster/story.ts'
+
+test('every replica applies a large command alike, also after a restart', async () => {
+  const story = await beginStory({ seed: 'parts', nodes: 3 })
+  const leader = leaderOf(story)
+  const { call } = await connectStoryClient(story, leader)
+  const members = Array.from({ length: 3_000 }, (_, at) => `${at} m${at}`)
+  assert.equal(await call(`ZADD z ${members.join(' ')}`), members.length)
+  leader.crash('close', true)
+  leader.start()
+  // Long enough for the replicas to compare their state hashes.
+  await story.cluster.run(5_000)
+  for (const node of story.cluster.nodes)
+    assert.equal(await (await connectStoryClient(story, node)).call('ZSCORE z m2999'), '2999')
+})
+
+test('a transaction above 16,384 commands is refused until the cluster version allows it', async () => {
+  for (const [holdClusterVersion, expected] of [
+    [3, null],
+    [null, '20000'],
+  ] as const) {
+    const story = await beginStory({ seed: 'large', nodes: 1, node: { holdClusterVersion } })
+    const { call } = await connectStoryClient(story, leaderOf(story))
+    const reply = await call('MULTI', ...Array.from({ length: 20_000 }, () => 'INCR n'), 'EXEC')
+    if (expected === null) assert.match(reply as string, /requires cluster version 4/)
+    assert.equal(await call('GET n'), expected)
+  }
+})
