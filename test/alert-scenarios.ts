@@ -54,6 +54,20 @@ export const ALERT_SCENARIOS: readonly AlertScenario[] = [
     others: [{ metric: 'holdfast_errors_per_hour', labels: { type: 'network' }, value: 500 }],
   },
   {
+    alert: 'HoldfastCommittedWritesLost',
+    metric: 'holdfast_stale_data_quarantined',
+    labels: { cause: 'contradiction' },
+    good: 0,
+    bad: 1,
+  },
+  {
+    alert: 'HoldfastNodeRolledBack',
+    metric: 'holdfast_stale_data_quarantined',
+    labels: { cause: 'rollback' },
+    good: 0,
+    bad: 1,
+  },
+  {
     alert: 'HoldfastRecoveryFailed',
     metric: 'holdfast_storage_state',
     labels: { state: 'degraded' },

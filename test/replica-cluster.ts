@@ -142,6 +142,7 @@ export class ReplicaCluster {
           makesStateGrow: ({ kind }) => kind === 'set',
         }),
         mayCreate: () => true,
+        onStaleData: (_cause, reason) => assert.fail(reason),
         onChange: () => undefined,
         onApplied: () => undefined,
         onOutdated: () => undefined,

@@ -58,6 +58,8 @@ const SWEEPS = [
   'test/scripts/cluster/bootstrap.test.ts',
   'test/scripts/cluster/error-handling.test.ts',
   'test/scripts/cluster/failover-sweep.test.ts',
+  'test/scripts/cluster/new-addresses.test.ts',
+  'test/scripts/cluster/old-copies.test.ts',
   'test/scripts/cluster/strong-reads.test.ts',
 ]
 
@@ -68,6 +70,7 @@ const SCENARIOS = [
   'test/integration/bad-input.test.ts',
   'test/integration/balancing.test.ts',
   'test/integration/busy-nodes.test.ts',
+  'test/integration/changed-hosts.test.ts',
   'test/integration/cli-backup.test.ts',
   'test/integration/cli-demo.test.ts',
   'test/integration/cli-diagnostics.test.ts',

@@ -24,6 +24,26 @@ groups:
             and is repaired from peers if possible, but the disk may be failing.
           action: Find the file and offset in the log. Check the disk (SMART, kernel log) and the memory, and
             replace the host if either is suspect.
+      - alert: HoldfastCommittedWritesLost
+        expr: holdfast_stale_data_quarantined{cause="contradiction"} > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: The cluster lost writes that this node had committed
+          description: A quorum formed without those writes, usually because another node started from an old
+            copy of its disk. This node quarantined its data, which still holds them, and rejoined.
+          action: Find the data with `holdfast quarantine list` and recover the writes that you need from it.
+            `holdfast quarantine release` deletes it and clears the alert.
+      - alert: HoldfastNodeRolledBack
+        expr: holdfast_stale_data_quarantined{cause="rollback"} > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: This node started from an old copy of its data directory
+          description: The node quarantined the copy and rejoined as a new replica. The copy still takes disk
+            space.
+          action: Do not restore disk snapshots of single members. `holdfast quarantine release` deletes the
+            copy and clears the alert.
       - alert: HoldfastRecoveryFailed
         expr: holdfast_storage_state{state="degraded"} > 0
         for: 300s

@@ -83,6 +83,8 @@ export type SimNodeWorld = {
 /** What a process runs; usually the node. */
 export type SimProgram = typeof startNode
 
+export type DiskCopy = { readonly disk: SimDisk; readonly engines: MemoryEngineStore }
+
 const SCRYPT_MS = 80
 const ENGINE_WRITES: ReadonlySet<EngineCall> = new Set(['write', 'persist'])
 
@@ -112,6 +114,7 @@ export class SimNode {
   /** On its disk; null: all searches compare all rows. */
   #indexes: SimIndexes | null
   #watch = new CallWatch()
+  #onRestoredReplica: (() => void) | null = null
   readonly frames: FrameMeddler
   /** What each call of its engines takes at most beside the usual. */
   engineDelayMsMax = 0
@@ -153,6 +156,11 @@ export class SimNode {
 
   get electionTimeoutMs(): number {
     return this.#options().electionTimeoutMs
+  }
+
+  /** Of its next start. */
+  get peerAddress(): Address {
+    return { host: this.host, port: this.#options().peerPort }
   }
 
   get isUp(): boolean {
@@ -284,10 +292,27 @@ export class SimNode {
   wipe(join: readonly Address[]): void {
     assert(this.#clock === null, `${this.host} runs`)
     this.#join = join
+    this.#onRestoredReplica = null
     this.frames.forgetSent()
     this.#disk = this.#makeDisk()
     this.#engines = this.#makeEngines()
     if (this.#indexes !== null) this.#indexes = new SimIndexes()
+  }
+
+  copyDisk(): DiskCopy {
+    const engines = createMemoryEngineStore()
+    engines.copyFrom(this.#engines)
+    return { disk: this.#disk.fork(this.#random.fork('disk-copy')), engines }
+  }
+
+  /** `onReplica` runs before a process opens a replica on the restored disk. */
+  restoreDisk({ disk, engines }: DiskCopy, onReplica: (() => void) | null = null): void {
+    this.wipe(this.#join)
+    this.#disk = disk.fork(this.#random.fork(`restored-${this.#disks}`), this.#processClock())
+    this.#disk.setFaults(null)
+    this.#disk.setCapacity(this.#world.capacityBytes?.(this.host) ?? Number.POSITIVE_INFINITY)
+    this.#engines.copyFrom(engines)
+    this.#onRestoredReplica = onReplica
   }
 
   /** The applied state is gone; it can be had again from the log or a peer. */
@@ -385,6 +410,7 @@ export class SimNode {
     state: Parameters<typeof createRaft>[1],
   ) => {
     const raft = createRaft(options, state)
+    if (this.#watch.isAlive) this.#onRestoredReplica?.()
     // What a process still does in the turn in which it died is nobody's business.
     if (!this.#watch.isAlive) return raft
     const checker = this.#world.checkerOf(group)

@@ -9,6 +9,7 @@ import type { LogIndex, Term } from '../../src/base/log-entry.ts'
 import type { Membership } from '../../src/raft/membership.ts'
 import type { Message } from '../../src/raft/message.ts'
 import type {
+  Conflict,
   ProposeResult,
   Raft,
   RaftState,
@@ -101,6 +102,10 @@ class WatchedRaft implements Raft {
 
   lagOf(member: ReplicaId): number | null {
     return this.#raft.lagOf(member)
+  }
+
+  findConflict(message: Message): Conflict | null {
+    return this.#raft.findConflict(message)
   }
 
   written(): WrittenState | null {

@@ -88,7 +88,7 @@ export interface SimDisk {
   paths(): readonly string[]
   bytes(path: string): Buffer
   /** An independent copy of everything, including what is not yet synced. */
-  fork(random: SimRandom): SimDisk
+  fork(random: SimRandom, clock?: Clock): SimDisk
   readonly calls: number
 }
 
@@ -191,8 +191,8 @@ class MemoryDisk implements SimDisk {
     return Buffer.from(this.namespace.mustFile(path).bytes())
   }
 
-  fork(random: SimRandom): SimDisk {
-    const copy = new MemoryDisk({ ...this.options, random }, this.namespace.clone())
+  fork(random: SimRandom, clock?: Clock): SimDisk {
+    const copy = new MemoryDisk({ ...this.options, random, ...(clock && { clock }) }, this.namespace.clone())
     copy.#faults = this.#faults
     copy.#capacityBytes = this.#capacityBytes
     for (const [name, bytes] of this.engineBytes) copy.engineBytes.set(name, bytes)

@@ -27,7 +27,15 @@ export type FrameFaults = {
 }
 
 /** What one connection to a peer sent, from its hello on. */
-export type Recording = { readonly host: string; readonly frames: Buffer[]; bytes: number }
+export type Recording = {
+  readonly host: string
+  readonly port: number
+  readonly frames: Buffer[]
+  bytes: number
+}
+
+/** How many consecutive ports, from the first peer port on, carry the peer protocol. */
+export const PEER_PORTS = 16
 
 const HELD = eventTag('frames.held')
 const HELD_MS_MAX = 50
@@ -81,17 +89,21 @@ export class FrameMeddler {
     return {
       listen: (address, onConnection) =>
         network.listen(address, (connection) => {
-          const isPeer = address.port === this.#peerPort
+          const isPeer = this.#isPeerPort(address.port)
           onConnection(isPeer ? this.#meddled(connection, null) : connection)
         }),
       connect: (address, options) => {
         const connection = network.connect(address, options)
-        if (address.port !== this.#peerPort) return connection
-        const recording = { host: address.host, frames: [], bytes: 0 }
+        if (!this.#isPeerPort(address.port)) return connection
+        const recording = { ...address, frames: [], bytes: 0 }
         this.#recordings = [...this.#recordings.slice(1 - RECORDINGS_MAX), recording]
         return this.#meddled(connection, recording)
       },
     }
+  }
+
+  #isPeerPort(port: number): boolean {
+    return port >= this.#peerPort && port < this.#peerPort + PEER_PORTS
   }
 
   #meddled(connection: Connection, recording: Recording | null): Connection {

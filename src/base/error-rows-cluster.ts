@@ -214,6 +214,15 @@ export const CLUSTER_ERRORS = {
     what: 'The cluster rejected the join request of this node.',
     hint: 'The message says why. A node whose disk was wiped joins under a new identity.',
   },
+  staleDataDirectory: {
+    code: 9030,
+    type: 'permanent',
+    healsByItself: true,
+    redis: 'ERR',
+    httpStatus: 500,
+    what: 'The data directory is an old copy, or holds committed entries that the cluster has lost.',
+    hint: 'The node quarantines the data and rejoins the cluster. If it cannot, move the data directory aside and start the node with --members or --join.',
+  },
   unsafeExposure: {
     code: 9009,
     type: 'configuration',

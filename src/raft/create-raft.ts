@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../base/ids.ts'
 import type { LogIndex, Term } from '../base/log-entry.ts'
+import { findConflict } from './conflicts.ts'
 import type { Core } from './core.ts'
 import { isRepairing, makeCore } from './core.ts'
 import { campaign, peerClosed, tickElection } from './election.ts'
@@ -21,6 +22,7 @@ import { isJoint } from './membership.ts'
 import type { MembershipTarget } from './membership-change.ts'
 import type { Message } from './message.ts'
 import type {
+  Conflict,
   PeerProgress,
   ProposeResult,
   Raft,
@@ -113,6 +115,10 @@ class Replica implements Raft {
     else tickElection(this.#core)
     tickRepair(this.#core)
     expireForwardedReads(this.#core)
+  }
+
+  findConflict(message: Message): Conflict | null {
+    return findConflict(this.#core, message)
   }
 
   step(message: Message): void {

@@ -92,6 +92,8 @@ export function answerHeartbeat(
 export function offerSnapshot(core: Core, snapshot: SnapshotPosition, from: ReplicaId, term: Term): boolean {
   if (term < core.term) return false
   if (term > core.term) becomeFollower(core, term, from)
+  // A second leader of one term: see conflicts.ts.
+  if (core.leader !== null && core.leader !== from) return false
   followLeader(core, from)
   const { position, membership } = snapshot
   if (position.index <= core.commit) {

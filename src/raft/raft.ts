@@ -160,6 +160,17 @@ export type PeerProgress = {
   readonly isRepairing: boolean
 }
 
+/** Evidence that a replica's disk was rolled back. */
+export type Conflict =
+  /** This replica acknowledged `index`, but its log ends earlier. */
+  | { readonly kind: 'lostEntries'; readonly index: LogIndex }
+  /** The leader's entry at `index` differs from the one that this replica committed. */
+  | { readonly kind: 'contradicted'; readonly index: LogIndex }
+  /** A follower acknowledges `index`, which is beyond this leader's log. */
+  | { readonly kind: 'followerAhead'; readonly index: LogIndex }
+  | { readonly kind: 'secondLeader' }
+  | { readonly kind: 'unknownRound' }
+
 export interface Raft {
   readonly id: ReplicaId
   /** Allocates; for status pages and tests. The getters below are for hot paths. */
@@ -183,6 +194,8 @@ export interface Raft {
   lagOf(member: ReplicaId): number | null
 
   tick(): void
+  /** A message with a conflict must not be passed to `step`. Changes nothing. */
+  findConflict(message: Message): Conflict | null
   step(message: Message): void
   /** A hint that the connection to `peer` closed: if it leads, start a pre-vote at once. Never more than a hint. */
   peerClosed(peer: ReplicaId): void

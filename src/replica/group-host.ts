@@ -31,6 +31,7 @@ import {
   readApplied,
   recoverGroupState,
 } from './open-group.ts'
+import { LogConflicts, type OnStaleData } from './recovery/log-conflicts.ts'
 import { type DamageOf, LogReopener } from './recovery/log-reopener.ts'
 import { explainDamage, lostGroup, tidyEngines } from './recovery/lost-groups.ts'
 import { type RecoveryContext, recoverReplica } from './recovery/recover-replica.ts'
@@ -66,6 +67,8 @@ export type GroupHostCallbacks = {
   readonly onLogHealth: (error: Error | null) => void
   /** A group has gone on to a version of its machine that this program does not know: only another program helps. */
   readonly onOutdated: (error: StorageError) => void
+  /** The node's data must be replaced. The host drops all Raft messages from then on. */
+  readonly onStaleData: OnStaleData
 }
 
 export class GroupHost {
@@ -82,6 +85,7 @@ export class GroupHost {
   readonly #refills = new Map<GroupId, StateTransfer>()
   readonly #factory: GroupFactory
   readonly #reopener: LogReopener
+  readonly #conflicts: LogConflicts
   readonly #recoveryScheduler: RecoveryScheduler
   #shortage: StorageError | null = null
   #dataGroups = 1
@@ -108,6 +112,7 @@ export class GroupHost {
       hasSpace: (id) => world.space?.acceptsSnapshot(id) ?? true,
       sending: (id) => (this.#isStopped ? null : (this.#groups.get(id) ?? null)),
     })
+    this.#conflicts = new LogConflicts(world, this.#groups, callbacks.onStaleData)
     this.#reopener = new LogReopener(world, options.renewal, {
       onLogHealth: callbacks.onLogHealth,
       onReopened: (damageOf) => {
@@ -367,7 +372,7 @@ export class GroupHost {
         this.#createOnDemand(id, from)
         return
       }
-      group.step(message)
+      if (this.#conflicts.admits(group, message)) group.step(message)
     }
   }
 

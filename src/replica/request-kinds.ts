@@ -4,6 +4,7 @@ export const RequestKind = {
   snapshotChunk: 2,
   snapshotEnd: 3,
   sendState: 4,
+  followerAhead: 5,
   forward: 10,
   join: 11,
   propose: 12,
@@ -14,6 +15,7 @@ export const RequestKind = {
   diskSpace: 24,
   balance: 30,
   discover: 20,
+  processes: 21,
   gateway: 40,
   report: 47,
 } as const

@@ -28,7 +28,9 @@ import { foreseeFrom } from './control/foresee-catalog.ts'
 import { gatewayFacts } from './control/gateway-role.ts'
 import { requireSoleMember } from './control/sole-member.ts'
 import { DashboardService } from './dashboard/dashboard-service.ts'
-import { startMemberProbe } from './discovery/member-list.ts'
+import { startPeerLocator } from './discovery/peer-locator.ts'
+import { serveProcesses } from './discovery/process-exchange.ts'
+import { StaleDirectory } from './discovery/stale-directory.ts'
 import type { EraftServices } from './eraft/eraft-services.ts'
 import { lostLog } from './lost-log.ts'
 import { Maintenance } from './maintenance.ts'
@@ -68,6 +70,7 @@ export class NodeParts implements RunningNode {
   readonly upgrade: UpgradeService
   readonly access: Access
   readonly #node: NodeContext
+  readonly #directory: StaleDirectory
   readonly #space: SpaceService
   readonly #balance: BalanceService
   readonly #scrubber: Scrubber
@@ -76,7 +79,7 @@ export class NodeParts implements RunningNode {
   readonly #commits: CommitProgress
   readonly #replicaMoves: ReplicaMoveProgress
   #peerAddress: Address | null = null
-  #memberProbe: Timer | null = null
+  #peerLocator: Timer | null = null
   #corruptionWatch: Timer | null = null
   #maintenance: Maintenance | null = null
   readonly eraft: EraftServices
@@ -97,6 +100,8 @@ export class NodeParts implements RunningNode {
     this.failed = node.failed
     this.upgrade = node.upgrade
     this.access = node.access
+    this.#directory = new StaleDirectory(node)
+    serveProcesses(node)
     this.#space = new SpaceService(node)
     this.#balance = new BalanceService(node, this.#space)
     const scrubOptions = { intervalMs: options.scrubIntervalMs, bytesPerSecond: options.scrubBytesPerSecond }
@@ -182,6 +187,15 @@ export class NodeParts implements RunningNode {
     this.transport.identify(this.#node.transportIdentity(this.#advertised(this.#peerAddress)))
   }
 
+  /** Throws if the data directory is stale or a duplicate. Call between `openPorts` and `begin`. */
+  checkDirectory(): Promise<void> {
+    return this.#directory.checkAtStart()
+  }
+
+  get formerPeers(): readonly Address[] {
+    return this.#directory.formerPeers
+  }
+
   get identity(): Identity {
     return this.#node.identity
   }
@@ -203,7 +217,7 @@ export class NodeParts implements RunningNode {
     this.#node.clusterId = clusterId
     this.#node.self = self
     this.transport.identify(this.#node.transportIdentity(this.endpoints.peer))
-    const host = wireGroupHost(this.#node, self, this.#space, this.#collections)
+    const host = wireGroupHost(this.#node, self, this.#space, this.#collections, this.#directory)
     this.#node.host = host
     const expected = seed === null ? (founding?.groups.length ?? 1) - 1 : groupsOf(seed, self).length
     host.expectDataGroups(expected)
@@ -223,6 +237,7 @@ export class NodeParts implements RunningNode {
     this.#node.control.start(seed, foreseen)
     this.#node.refreshUsers()
     host.start()
+    this.#peerLocator = startPeerLocator(this.#node, this.#directory)
     this.#monitor.start()
     this.#reportMissingPassword()
     this.access.subscribe(() => this.#reportMissingPassword())
@@ -239,7 +254,6 @@ export class NodeParts implements RunningNode {
     this.#maintenance = new Maintenance(this.#node.world.clock, () => this.#node.dataGroups())
     this.#maintenance.start()
     this.#node.moves = wireMoves(this.#node)
-    this.#memberProbe = startMemberProbe(this.#node)
     this.#collections.start()
     this.#node.snapshots?.start()
     this.#backups?.start()
@@ -263,6 +277,7 @@ export class NodeParts implements RunningNode {
       clusterId: this.#node.clusterId,
       nodeId: this.nodeId,
       self: this.#node.self ?? (0 as ReplicaId),
+      facts: this.#peerAddress === null ? null : this.facts,
       roles: this.#node.options.roles,
       uptimeMs: this.#node.world.clock.monotonicMs() - this.#node.startedMs,
       logsDebug: this.#node.options.logsDebug === true,
@@ -290,6 +305,7 @@ export class NodeParts implements RunningNode {
       upgrade: this.upgrade.status(),
       balancing: this.#balance.status(),
       backup: this.#backups?.status() ?? null,
+      rebuild: this.#directory.status,
     })
   }
 
@@ -325,7 +341,7 @@ export class NodeParts implements RunningNode {
     this.upgrade.stop()
     this.#maintenance?.stop()
     this.#balance.stop()
-    this.#memberProbe?.cancel()
+    this.#peerLocator?.cancel()
     this.#corruptionWatch?.cancel()
     this.#node.moves?.stop()
     this.#collections.stop()
@@ -340,6 +356,7 @@ export class NodeParts implements RunningNode {
     await spaceStopped
     await this.#scrubber.stop()
     await this.#node.host?.stop()
+    await this.#directory.stop()
     await this.transport.stop()
     await this.#node.log.close()
   }

@@ -61,6 +61,7 @@ export async function startNode(world: World, options: NodeOptions): Promise<Run
   )
   try {
     await parts.openPorts()
+    await parts.checkDirectory()
     await enterCluster(parts, world, options)
     await untilServing(parts, world)
     await parts.upgrade.start()

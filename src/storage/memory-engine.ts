@@ -49,6 +49,8 @@ export type MemoryEngineOptions = {
 export interface MemoryEngineStore extends EngineStore {
   /** The process dies now: open engines are dead, and what was not persisted may be gone. */
   crash(): void
+  /** Replaces all engines with independent copies of the source's, as a disk snapshot would. */
+  copyFrom(source: MemoryEngineStore): void
 }
 
 type Batch = readonly EngineOperation[]
@@ -126,6 +128,18 @@ class MemoryStore implements MemoryEngineStore {
       files.current = files.persisted.fork()
       for (const batch of files.unsynced) applyBatch(files.current, batch)
     }
+  }
+
+  copyFrom(source: MemoryEngineStore): void {
+    assert(source instanceof MemoryStore)
+    this.#files.clear()
+    for (const [name, { current }] of source.#files)
+      this.#files.set(name, {
+        persisted: current.fork(),
+        unsynced: [],
+        current: current.fork(),
+        opener: null,
+      })
   }
 
   #mayFail(call: EngineCall, name: string): void {

@@ -109,6 +109,8 @@ function requestBodies(
     diskSpace: varints(0, GROUP, ...new Array<number>(10).fill(0)),
     balance: (writer) => writeJson(writer, mutate.json(BALANCE) ?? null),
     discover: varints(),
+    processes: varints(),
+    followerAhead: varints(GROUP, 0, 0),
     gateway: (writer) => encodeReply(mutate.items(random.pick(GATEWAY_CALLS), GATEWAY_VALUES), writer),
     report: varints(),
   }

@@ -22,9 +22,16 @@ async function askOne(node: NodeSummary, tls: TlsSettings | undefined): Promise<
     return { node, answer: null, silence: 'its HTTP address is unknown', closedPorts: [] }
   try {
     const answer = await ask(node.http, node.id, tls)
+    const { nodeId, nodes } = answer.status
+    if (nodeId !== node.id) {
+      const silence = `node ${nodeId} answers at its last known address, ${showAddress(node.http)}`
+      return { node, answer: null, silence, closedPorts: [] }
+    }
+    // The node's own entry is current even if the catalog has not recorded a move.
+    const own = nodes.find(({ id }) => id === nodeId) ?? node
     const ports = [
-      ['the Redis port', node.redis],
-      ['the peer port', node.address],
+      ['the Redis port', own.redis],
+      ['the peer port', own.address],
     ] as const
     const closed = await Promise.all(
       ports.map(async ([name, address]) =>

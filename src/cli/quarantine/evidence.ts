@@ -1,13 +1,13 @@
 /**
  * What a node quarantined because it was corrupt: `engines/evidence/NAME`, `log/evidence/NUMBER.segment`, and in
- * `evidence/NAME` all data that a backup replaced. The node depends on none of it, so it may be read and removed while the node runs.
+ * `evidence/NAME` all data that a backup or a rebuild replaced. The node depends on none of it, so it may be read and removed while the node runs.
  */
 import { readdir, readFile, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { inspectEngine } from '../../env-node/engine/inspect-engine.ts'
 import { createNodeDisk } from '../../env-node/node-disk.ts'
+import { DATA_EVIDENCE } from '../../server/discovery/rebuild-record.ts'
 import { dumpLog } from '../../storage/log/log-dump.ts'
-import { DATA_EVIDENCE } from '../start/replace-data.ts'
 
 const LOG_EVIDENCE = 'log/evidence'
 const ENGINE_EVIDENCE = 'engines/evidence'

@@ -5,7 +5,6 @@
  * Failure model: the backup is restored beside the old data and checked against its hashes before anything is replaced, so a
  * failed fallback changes nothing.
  */
-import { open } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { type StorageError, storageError, toStorageError } from '../../base/errors.ts'
 import type { Logger } from '../../env/logger.ts'
@@ -24,7 +23,7 @@ import type { RunSource } from '../../storage/objects/run-reader.ts'
 import { openBackup } from '../backup/open-backups.ts'
 import type { CommandContext } from '../command-context.ts'
 import { inDataDirectory } from './in-data-directory.ts'
-import { beginReplacement, commitReplacement, settleReplacement } from './replace-data.ts'
+import { beginReplacement, commitReplacement, settleReplacement, writeReason } from './replace-data.ts'
 
 /** The earlier cluster IDs of this node: a restore draws a new one, and their backups are still its own. */
 const LINEAGE_FILE = 'fallback.json'
@@ -93,10 +92,10 @@ async function restoreNewest(
   )
   for (const { name, madeMs } of backups.toReversed()) {
     logger.warning('the data is corrupt; restoring a backup', { backup: name, error: corruption })
-    const { copy, why } = await beginReplacement(directory)
+    const staging = await beginReplacement(directory)
     try {
       const manifest = await openBackup(source, name)
-      await inDataDirectory(copy, context, async (world) => {
+      await inDataDirectory(staging.copy, context, async (world) => {
         await restoreNode(world, { source, manifest, nodeId: identity.nodeId, onProgress: reporter(logger) })
         await writeAdvice(world.disk, LINEAGE_FILE, clusterIds)
       })
@@ -106,9 +105,9 @@ async function restoreNewest(
       continue
     }
     const lostFrom = new Date(madeMs).toISOString()
-    await writeDurably(
-      why,
-      `${corruption.message}; restored backup ${name}; writes from ${lostFrom} to ${lostUntil} are lost\n`,
+    await writeReason(
+      staging,
+      `${corruption.message}; restored backup ${name}; writes from ${lostFrom} to ${lostUntil} are lost`,
     )
     return { backup: name, lostFrom, lostUntil }
   }
@@ -123,15 +122,5 @@ function reporter(logger: Logger): (records: number) => void {
     if (performance.now() - reportedMs < PROGRESS_MS) return
     reportedMs = performance.now()
     logger.info('restoring a backup', { records })
-  }
-}
-
-async function writeDurably(path: string, text: string): Promise<void> {
-  const file = await open(path, 'w')
-  try {
-    await file.writeFile(text)
-    await file.sync()
-  } finally {
-    await file.close()
   }
 }

@@ -1,17 +1,17 @@
 /**
- * Replaces the data of a stopped node with a restored copy, and quarantines the old data.
+ * Replaces the data of a stopped node with a restored copy or an empty one, and quarantines the old data.
  *
  * Failure model: the name of the copy's directory records the phase, and every start finishes an interrupted replacement.
  * `restoring` is incomplete and may be discarded; from `quarantining` on, the replacement only goes forward. The identity
  * leaves first and arrives last, so no node starts on a mixture.
  */
 import { existsSync } from 'node:fs'
-import { mkdir, readdir, rename, rm } from 'node:fs/promises'
+import { mkdir, open, readdir, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { syncFolder } from '../../env-node/sync-folder.ts'
+import { DATA_EVIDENCE } from '../../server/discovery/rebuild-record.ts'
 import { IDENTITY_FILE } from '../../storage/identity.ts'
 
-export const DATA_EVIDENCE = 'evidence'
 /** Beside the old data: why it was quarantined. */
 const WHY = 'WHY'
 const WORK = 'fallback.tmp'
@@ -35,6 +35,16 @@ export async function beginReplacement(directory: string): Promise<Staging> {
   await rm(work, { recursive: true, force: true })
   await mkdir(join(work, 'old'), { recursive: true, mode: 0o700 })
   return { copy: join(work, 'restoring'), why: join(work, 'old', WHY) }
+}
+
+export async function writeReason({ why }: Staging, reason: string): Promise<void> {
+  const file = await open(why, 'w')
+  try {
+    await file.writeFile(`${reason}\n`)
+    await file.sync()
+  } finally {
+    await file.close()
+  }
 }
 
 /** The copy is complete and durable. */

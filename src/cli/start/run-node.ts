@@ -90,6 +90,7 @@ async function serve(run: Run, failsOnCorruption: boolean): Promise<number | Sto
   if ('failure' in started) {
     const corruption = corruptionIn(started.failure)
     if (corruption !== null) return corruption
+    if (await quarantineIfStale(run, started.failure)) return serve(run, failsOnCorruption)
     reportError(context, "can't start", started.failure)
     return exitCodeOf(started.failure)
   }
@@ -98,13 +99,31 @@ async function serve(run: Run, failsOnCorruption: boolean): Promise<number | Sto
     signals.requested.then((signal) => ({ signal })),
     started.node.failed.then((failure) => ({ failure })),
   ])
-  if ('failure' in ended) {
+  if ('failure' in ended && isStale(ended.failure)) {
+    logger.error('stale data detected; the node is stopping to rebuild itself', { error: ended.failure })
+  } else if ('failure' in ended) {
     logger.error('fatal error; the node is stopping', { error: ended.failure })
     reportError(context, 'fatal error; the node is stopping', explainFailure(ended.failure, resolved))
   } else logger.info('stopping', { because: ended.signal })
   const isStopped = await stopAll(started, logger, stopMs, context)
+  if ('failure' in ended && isStopped && (await quarantineIfStale(run, ended.failure)))
+    return serve(run, failsOnCorruption)
   if ('failure' in ended) return (isStopped ? corruptionIn(ended.failure) : null) ?? exitCodeOf(ended.failure)
   return isStopped ? EXIT_OK : EXIT_FAILED
+}
+
+function isStale(failure: unknown): boolean {
+  return toStorageError(failure).name === 'staleDataDirectory'
+}
+
+/** True: the data is in quarantine, and the node can start again. */
+async function quarantineIfStale({ resolved, context, logger }: Run, failure: unknown): Promise<boolean> {
+  if (!isStale(failure)) return false
+  const { quarantineStaleData } = await import('./rebuild-node.ts')
+  return quarantineStaleData(resolved.values['data-dir'], context, logger).catch((error: unknown) => {
+    logger.error('quarantining the stale data failed; the next start retries', { error })
+    return false
+  })
 }
 
 /** Also without `restore-on-corruption`: an interrupted fallback may have moved part of the data. */
@@ -115,9 +134,12 @@ async function finishFallback({ resolved, context, logger }: Run): Promise<void>
   try {
     const quarantine = await settleReplacement(directory)
     if (quarantine !== null)
-      logger.error('finished restoring a backup; holdfast quarantine list shows which writes are lost', {
-        quarantine,
-      })
+      logger.error(
+        'finished replacing the data; holdfast quarantine list shows why, and which writes are lost',
+        {
+          quarantine,
+        },
+      )
   } finally {
     lock.release()
   }

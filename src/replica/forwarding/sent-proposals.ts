@@ -58,6 +58,8 @@ export class SentProposals<Command, Reply> {
     let own: (Sender<Reply> | undefined)[] | null = null
     for (const { gateway, incarnation, stream: number, first, ordinal, count } of marks) {
       if (gateway !== this.#gateway || incarnation !== this.#incarnation) continue
+      // A process that started from an old copy of the disk can share its incarnation with an earlier one.
+      if (term < (this.#streams[0]?.term ?? term)) continue
       // One of a later stream is executed: of the earlier ones the leader has dropped what is not.
       this.#giveUp((earlier) => earlier.number < number, { kind: 'unknown' })
       const stream = this.#streams[0]

@@ -1,25 +1,36 @@
 /**
- * Which process of each peer is the newest that this one has met, told by the incarnation in its identity:
- * raised at every start, durable before the process says a word (docs/internals/formats/identity.md).
+ * The newest process of each peer that this process has met. The incarnation in a node's identity orders its
+ * processes: it is incremented and synced at every start (docs/internals/formats/identity.md).
  *
- * Nothing that a peer sent before it was started again may be heard after what it says now: its disk may have
- * lost what it acknowledged then. TCP keeps the order within a connection only, and what a dead process sent
- * may still be on its way. So a connection belongs to the process that its hello names, and all connections
- * of earlier processes end when a later one has said hello.
+ * A message of an earlier process must never be delivered after one of a later process, because the disk may have
+ * lost what the earlier one acknowledged. TCP orders messages only within a connection, so each connection belongs
+ * to the process that its hello names, and a later hello ends the connections of earlier processes.
  */
 import type { ReplicaId } from '../../base/ids.ts'
+import type { Address } from '../../env/network.ts'
 
 export type Meeting = 'first' | 'again' | 'restarted' | 'outdated'
 
-export class Incarnations {
-  /** As many as the cluster ever had members. */
-  readonly #newest = new Map<ReplicaId, number>()
+export type PeerProcess = {
+  readonly replicaId: ReplicaId
+  readonly incarnation: number
+  /** The peer address that it advertises. */
+  readonly address: Address
+}
 
-  meet(peer: ReplicaId, incarnation: number): Meeting {
-    const newest = this.#newest.get(peer)
-    if (newest !== undefined && incarnation < newest) return 'outdated'
-    this.#newest.set(peer, incarnation)
-    if (newest === undefined) return 'first'
-    return incarnation === newest ? 'again' : 'restarted'
+export class Incarnations {
+  /** Keyed by cluster too: a node that has not joined yet accepts the hellos of any cluster. */
+  readonly #newest = new Map<string, PeerProcess>()
+
+  meet(clusterId: string, process: PeerProcess): Meeting {
+    const newest = this.newest(clusterId, process.replicaId)
+    if (newest !== null && process.incarnation < newest.incarnation) return 'outdated'
+    this.#newest.set(`${clusterId}/${process.replicaId}`, process)
+    if (newest === null) return 'first'
+    return process.incarnation === newest.incarnation ? 'again' : 'restarted'
+  }
+
+  newest(clusterId: string, replicaId: ReplicaId): PeerProcess | null {
+    return this.#newest.get(`${clusterId}/${replicaId}`) ?? null
   }
 }

@@ -11,7 +11,7 @@ import type { Random } from '../../env/random.ts'
 import { NoticeKind } from '../request-kinds.ts'
 import type { ClusterClock } from './cluster-clock.ts'
 import { FrameType, makeFrame } from './frame.ts'
-import type { Hello, OnResponse, PeerConnection } from './peer-connection.ts'
+import type { Hello, OnResponse, PeerConnection, PeerConnectionCallbacks } from './peer-connection.ts'
 
 export type TransportWorld = {
   readonly network: Network
@@ -45,9 +45,18 @@ const BULK_BUFFERED_BYTES_MAX = 1024 * 1024
 export type PeerLinkCallbacks = {
   readonly connect: (
     address: Address,
-    callbacks: { readonly onHello: (hello: Hello) => void; readonly onClosed: (wasUp: boolean) => void },
+    callbacks: Pick<PeerConnectionCallbacks, 'onHello' | 'onClosed' | 'onProblem'>,
   ) => PeerConnection
   readonly onClosed: () => void
+}
+
+export type LinkStatus = {
+  readonly peer: ReplicaId
+  /** The address that this node dials. */
+  readonly address: Address
+  readonly isUp: boolean
+  /** Why the last connection was rejected; null if nothing answered, or the peer closed it. */
+  readonly rejection: string | null
 }
 
 export class PeerLink {
@@ -58,6 +67,7 @@ export class PeerLink {
   #connection: PeerConnection | null = null
   #timer: Timer | null = null
   #failures = 0
+  #rejection: string | null = null
   #pingTimer: Timer | null = null
   /** When the last ping on this connection was sent; null before the first. */
   #pingedMs: number | null = null
@@ -78,6 +88,10 @@ export class PeerLink {
 
   get isUp(): boolean {
     return this.#connection?.isUp ?? false
+  }
+
+  get status(): LinkStatus {
+    return { peer: this.#peer, address: this.#address, isUp: this.isUp, rejection: this.#rejection }
   }
 
   get hasRoom(): boolean {
@@ -140,9 +154,20 @@ export class PeerLink {
 
   #connect(): void {
     this.#timer = null
+    let rejection: string | null = null
     this.#connection = this.#callbacks.connect(this.#address, {
-      onHello: (hello) => this.#onHello(hello),
-      onClosed: (wasUp) => this.#onClosed(wasUp),
+      onHello: (hello) => {
+        if (hello.from !== this.#peer)
+          rejection = `node ${hello.nodeId} (${hello.from === null ? 'starting' : `replica ${hello.from}`}) answers at that address`
+        this.#onHello(hello)
+      },
+      onProblem: (problem) => {
+        rejection = problem
+      },
+      onClosed: (wasUp) => {
+        this.#rejection = rejection
+        this.#onClosed(wasUp)
+      },
     })
     this.#silentPings = 0
     this.#chunksAtPing = 0

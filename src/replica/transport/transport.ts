@@ -16,11 +16,11 @@ import type { Address, Connection, Listener, Network } from '../../env/network.t
 import { NoticeKind } from '../request-kinds.ts'
 import { type ForeignPeer, ForeignPeers } from './foreign-peers.ts'
 import { FrameType, makeFrame } from './frame.ts'
-import { Incarnations } from './incarnations.ts'
+import { Incarnations, type PeerProcess } from './incarnations.ts'
 import type { OnResponse } from './peer-connection.ts'
 import { type Hello, PeerConnection, type PeerConnectionCallbacks, type Speaker } from './peer-connection.ts'
 import type { TransportWorld } from './peer-link.ts'
-import { PeerLink } from './peer-link.ts'
+import { type LinkStatus, PeerLink } from './peer-link.ts'
 
 export type TransportIdentity = {
   /** Empty until the node belongs to a cluster. */
@@ -81,6 +81,19 @@ export class Transport {
 
   get foreignPeers(): readonly ForeignPeer[] {
     return this.#foreignPeers.list(this.#identity.clusterId)
+  }
+
+  /** The peer address that this node advertises. */
+  get address(): Address {
+    return this.#identity.address
+  }
+
+  get links(): readonly LinkStatus[] {
+    return [...this.#links.values()].map((link) => link.status)
+  }
+
+  newestProcess(replicaId: ReplicaId): PeerProcess | null {
+    return this.#incarnations.newest(this.#identity.clusterId, replicaId)
   }
 
   async listen(address: Address): Promise<Address> {
@@ -220,12 +233,17 @@ export class Transport {
   #connect(
     address: Address,
     speaker: Speaker,
-    callbacks: Pick<PeerConnectionCallbacks, 'onHello' | 'onClock' | 'onClosed'>,
+    callbacks: Pick<PeerConnectionCallbacks, 'onHello' | 'onClock' | 'onClosed'> &
+      Partial<Pick<PeerConnectionCallbacks, 'onProblem'>>,
   ): PeerConnection {
     const connection = this.#network.connect(address, { timeoutMs: CONNECT_TIMEOUT_MS })
     return new PeerConnection(connection, 'outgoing', speaker, {
       ...callbacks,
       admit: (hello) => this.#admit(hello),
+      onHello: (hello) => {
+        callbacks.onHello(hello)
+        this.#learnAddress(hello)
+      },
       onFrame: (type) => {
         this.#world.logger.warning('peer sent a frame that does not belong on this connection', {
           type,
@@ -233,7 +251,10 @@ export class Transport {
         })
         return false
       },
-      onProblem: (problem) => this.#world.logger.warning(problem, { address }),
+      onProblem: (problem) => {
+        this.#world.logger.warning(problem, { address })
+        callbacks.onProblem?.(problem)
+      },
     })
   }
 
@@ -245,10 +266,13 @@ export class Transport {
     })
     let toldMs = Number.NEGATIVE_INFINITY
     const peer: PeerConnection = new PeerConnection(connection, 'incoming', this.#speaker, {
-      admit: (hello) => this.#admit(hello),
+      admit: (hello) =>
+        hello.from !== null && hello.from === this.#identity.replicaId
+          ? 'the caller has the replica ID of this node'
+          : this.#admit(hello),
       onHello: (hello) => {
         patience.cancel()
-        if (hello.from !== null) this.#callbacks.onPeerAddress(hello.from, hello.nodeId, hello.address)
+        this.#learnAddress(hello)
       },
       onFrame: (type, body) => this.#onIncomingFrame(peer, type, body),
       onLargePart: () => {
@@ -270,10 +294,18 @@ export class Transport {
     connection.limits?.attach({ isAuthenticated: () => peer.hello !== null })
   }
 
+  /** A node that has not joined yet accepts hellos of any cluster, so its members would be mixed up with others. */
+  #learnAddress({ from, clusterId, nodeId, address }: Hello): void {
+    const { replicaId, clusterId: ownClusterId } = this.#identity
+    if (from === null || from === replicaId || clusterId !== ownClusterId) return
+    this.#callbacks.onPeerAddress(from, nodeId, address)
+  }
+
   /** Before a frame of a later process is taken, those of the earlier ones are shut out. */
-  #admit({ from, incarnation, nodeId }: Hello): string | null {
+  #admit({ clusterId, from, incarnation, nodeId, address }: Hello): string | null {
     if (from === null) return null
-    const meeting = this.#incarnations.meet(from, incarnation)
+    const meeting = this.#incarnations.meet(clusterId, { replicaId: from, incarnation, address })
+    if (from === this.#identity.replicaId) return null
     if (meeting === 'outdated') {
       return `node ${nodeId} (replica ${from}) sent a stale incarnation; if this persists, its data directory was restored from an older copy`
     }

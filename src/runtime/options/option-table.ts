@@ -149,7 +149,8 @@ export const OPTIONS = {
       'A node with an empty data directory joins the cluster that these members belong to. A new cluster ' +
       'is bootstrapped only when all of them are running and empty. With this option, `node-id` defaults ' +
       'to a name derived from the peer address, and a node bound to all interfaces advertises the listed ' +
-      'host that matches its IP address or host name.',
+      'host that matches its IP address or host name. Nodes with data use the list to find peers that have ' +
+      '[moved](../operations/moving-hosts.md).',
     section: 'Cluster',
   }),
   join: option({

@@ -51,6 +51,33 @@ const RULE_TABLE: readonly AlertRule[] = [
       'Find the file and offset in the log. Check the disk (SMART, kernel log) and the memory, and replace the host if either is suspect.',
   },
   {
+    name: 'HoldfastCommittedWritesLost',
+    severity: 'critical',
+    value: { kind: 'metric', metric: 'holdfast_stale_data_quarantined', where: { cause: 'contradiction' } },
+    fires: 'above',
+    threshold: 0,
+    clearsAt: 0,
+    forMs: 0,
+    summary: 'The cluster lost writes that this node had committed',
+    meaning:
+      'A quorum formed without those writes, usually because another node started from an old copy of its disk. This node quarantined its data, which still holds them, and rejoined.',
+    action:
+      'Find the data with `holdfast quarantine list` and recover the writes that you need from it. `holdfast quarantine release` deletes it and clears the alert.',
+  },
+  {
+    name: 'HoldfastNodeRolledBack',
+    severity: 'warning',
+    value: { kind: 'metric', metric: 'holdfast_stale_data_quarantined', where: { cause: 'rollback' } },
+    fires: 'above',
+    threshold: 0,
+    clearsAt: 0,
+    forMs: 0,
+    summary: 'This node started from an old copy of its data directory',
+    meaning: 'The node quarantined the copy and rejoined as a new replica. The copy still takes disk space.',
+    action:
+      'Do not restore disk snapshots of single members. `holdfast quarantine release` deletes the copy and clears the alert.',
+  },
+  {
     name: 'HoldfastRecoveryFailed',
     severity: 'critical',
     value: { kind: 'metric', metric: 'holdfast_storage_state', where: { state: 'degraded' } },

@@ -309,8 +309,9 @@ export class ControlService {
     this.#before = catalog
     for (const { replicaId, peer } of catalog.nodes) {
       const known = before.find((node) => node.replicaId === replicaId)
-      // A member announced itself anew: what it said when it connected is older.
-      if (known !== undefined && !isSameAddress(known.peer, peer)) this.#heardAddresses.delete(replicaId)
+      // The announced address is newer than the one in a hello, unless this node is replaying an earlier move.
+      const hasMoved = known !== undefined && !isSameAddress(known.peer, peer)
+      if (hasMoved && !this.#options.transport.isConnected(replicaId)) this.#heardAddresses.delete(replicaId)
     }
     const { self, onExpelled } = this.#options
     // An older catalog, read back at a start, may not know of this node yet.

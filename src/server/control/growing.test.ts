@@ -103,6 +103,8 @@ test('a machine that never comes back is replaced by one of another name, and th
   n2.crash('nothing', true)
   await story.ask(operator, 'REMOVENODE', 'n2')
   await story.cluster.runUntil('n4 votes', () => votersOf(n4).join(' ') === 'n1,n3,n4', 20_000)
+  // The joint configuration already lists n4, but still needs a majority of the old voters.
+  await story.settled(operator)
   n3.crash('nothing', true)
   const before = story.cluster.scheduler.nowMs
   await story.cluster.run(5_000)

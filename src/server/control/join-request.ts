@@ -78,13 +78,14 @@ type PeerRequest<Reply> = {
   readonly kind: number
   readonly write: (writer: ByteWriter) => void
   readonly read: (body: ByteReader) => Reply
+  readonly timeoutMs?: number
 }
 
 /** Null: the peer is unreachable, rejected the request or timed out. */
 export function requestWithTimeout<Reply>(
   { transport, clock }: JoinWorld,
   address: Address,
-  { kind, write, read }: PeerRequest<Reply>,
+  { kind, write, read, timeoutMs = ASK_TIMEOUT_MS }: PeerRequest<Reply>,
 ): Promise<Reply | null> {
   return new Promise((resolve) => {
     const cancel = transport.requestAt(kind, address, write, (body) => {
@@ -96,6 +97,6 @@ export function requestWithTimeout<Reply>(
         resolve(null)
       }
     })
-    const timeout = clock.setTimer(ASK_TIMEOUT_MS, cancel)
+    const timeout = clock.setTimer(timeoutMs, cancel)
   })
 }

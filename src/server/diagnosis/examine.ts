@@ -8,6 +8,7 @@ import { SLOT_COUNT } from '../../base/ids.ts'
 import type { GroupStatus, NodeStatus, NodeSummary } from '../monitoring/node-status.ts'
 import { examinePerformance, PERFORMANCE_LIMITS, type PerformanceLimits } from './examine-performance.ts'
 import { upgradeWarnings } from './examine-upgrade.ts'
+import { explainDisconnection } from './explain-disconnection.ts'
 import type { Finding } from './finding.ts'
 import { newestOfGroups } from './newest-of-groups.ts'
 
@@ -38,7 +39,7 @@ export function examine(
   const found = [
     ...clusterIdMismatch(nodes),
     ...nodes.flatMap(silent),
-    ...unheard(nodes),
+    ...disconnected(nodes),
     ...groupsOf(nodes).flatMap((group) => examineGroup(group, dataNodes)),
     ...unservedSlots(nodes),
     ...nodes.flatMap(storageOf),
@@ -95,7 +96,7 @@ function silent({ node, answer, silence, closedPorts }: Examined): readonly Find
         about,
         what: `unreachable: ${silence ?? 'unknown cause'}`,
         action:
-          'If the process exited, check its log and restart it. If it is running, check its host and advertise-host options. If the host is permanently lost, add a node and run holdfast cluster remove-node.',
+          'If the process exited, check its log and restart it. If it is running, check its host and advertise-host options; if it has moved, list the new peer addresses in members on every node. If the host is permanently lost, add a node and run holdfast cluster remove-node.',
       },
     ]
   return closedPorts.map((port) => ({
@@ -107,18 +108,14 @@ function silent({ node, answer, silence, closedPorts }: Examined): readonly Find
   }))
 }
 
-/** Both run, and one does not hear the other. */
-function unheard(nodes: readonly Examined[]): readonly Finding[] {
-  const clusterOf = new Map(nodes.map(({ node, answer }) => [node.id, answer?.status.clusterId]))
-  return nodes.flatMap(({ node, answer }) =>
-    (answer?.status.nodes ?? [])
-      .filter(({ id, state }) => state === 'unreachable' && clusterOf.get(id) === answer?.status.clusterId)
-      .map(({ id, address }) => ({
-        severity: 'critical',
-        about: `node ${node.id}`,
-        what: `not connected to ${id}, although both are running`,
-        action: `Check for a network partition: ${node.id} must be able to reach ${address.host} on port ${address.port}.`,
-      })),
+/** Both nodes run, but one has no connection to the other. */
+function disconnected(nodes: readonly Examined[]): readonly Finding[] {
+  const statuses = nodes.flatMap(({ answer }) => answer?.status ?? [])
+  return statuses.flatMap((status) =>
+    status.nodes.flatMap(({ id, state }) => {
+      const other = statuses.find(({ nodeId, clusterId }) => nodeId === id && clusterId === status.clusterId)
+      return state === 'unreachable' && other !== undefined ? explainDisconnection(status, other) : []
+    }),
   )
 }
 

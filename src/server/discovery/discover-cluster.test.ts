@@ -12,7 +12,7 @@ test('a stall of the event loop does not count as listening for former peers', a
       queueMicrotask(fire)
     },
   }
-  const node = { transport: { foreignPeers: [] }, identity: { origin: 'created' } }
+  const node = { transport: { foreignPeers: [] }, identity: { origin: 'created' }, formerPeers: [] }
   const world = { clock, engines: { list: async () => [] } }
   const options = { join: [], formerPeerWaitMs: 600 }
   assert.equal(await discoverCluster(node as never, world as never, options as never), null)

@@ -14,6 +14,7 @@ import { changeOrigin, type Identity } from '../../storage/identity.ts'
 import { type Joined, joinCluster } from '../control/join-request.ts'
 import type { NodeOptions, World } from '../node-options.ts'
 import { MemberList } from './member-list.ts'
+import { withoutAddresses } from './process-exchange.ts'
 
 const POLL_MS = 20
 
@@ -22,6 +23,8 @@ export type StartingNode = {
   readonly facts: NodeFacts
   readonly isStopping: boolean
   readonly identity: Identity
+  /** Empty unless the node has quarantined stale data of its cluster. */
+  readonly formerPeers: readonly Address[]
   replaceIdentity(identity: Identity): void
 }
 
@@ -42,6 +45,8 @@ export async function discoverCluster(
   const formerPeerWaitMs = isStandalone === true ? 0 : (options.formerPeerWaitMs ?? 0)
   const dialledByMs = world.clock.monotonicMs() + formerPeerWaitMs
   const discovery = { ...world, transport: node.transport, node, dialledByMs }
+  if (node.formerPeers.length > 0 && isStandalone !== true)
+    return rejoin(discovery, [...join, ...members, ...node.formerPeers])
   if (join.length > 0) return joinListed(discovery, join)
   if (node.identity.origin === 'created') {
     const hasNoPeers = members.length === 0 && formerPeerWaitMs === 0
@@ -58,6 +63,14 @@ function joinListed(discovery: Discovery, addresses: readonly Address[]): Promis
     addresses: () => addresses,
     findObstacle: async () =>
       'no node of the cluster to join answers (a new cluster needs members on every node, or one node without join)',
+  })
+}
+
+function rejoin(discovery: Discovery, addresses: readonly Address[]): Promise<Joined | null> {
+  return joinCluster(discovery, discovery.node, {
+    addresses: () => withoutAddresses(addresses, [discovery.transport.address]),
+    findObstacle: async () =>
+      'this node quarantined its stale data, and the cluster needs a quorum of the other nodes to readmit it',
   })
 }
 

@@ -6,14 +6,10 @@
  */
 
 import { utf8ToBytes } from '../../base/bytes.ts'
-import type { Timer } from '../../env/clock.ts'
 import type { Address } from '../../env/network.ts'
-import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { RequestKind } from '../../replica/request-kinds.ts'
 import { type JoinWorld, requestWithTimeout } from '../control/join-request.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
-
-const PROBE_INTERVAL_MS = 5_000
+import { addressText } from './process-exchange.ts'
 
 /** Only a node without data answers. */
 type Answer = { readonly directoryId: string; readonly members: string }
@@ -29,8 +25,8 @@ export class MemberList {
   constructor(world: JoinWorld, members: readonly Address[], directoryId: string, isEmpty: boolean) {
     this.#world = world
     this.#directoryId = directoryId
-    this.#members = members.toSorted((left, right) => (textOf(left) < textOf(right) ? -1 : 1))
-    this.#text = utf8ToBytes(this.#members.map(textOf).join(','))
+    this.#members = members.toSorted((left, right) => (addressText(left) < addressText(right) ? -1 : 1))
+    this.#text = utf8ToBytes(this.#members.map(addressText).join(','))
     this.#isEmpty = isEmpty
     world.transport.handle(RequestKind.discover, (_from, _body, respond) => {
       if (!this.#isEmpty) return respond(null)
@@ -51,31 +47,16 @@ export class MemberList {
     const answers = await Promise.all(this.#members.map((address) => discover(this.#world, address)))
     const [peer] = this.#world.transport.foreignPeers
     if (peer !== undefined)
-      return `node ${peer.nodeId} at ${textOf(peer.address)} belongs to cluster ${peer.clusterId}; waiting for a listed member with a quorum to admit this node`
+      return `node ${peer.nodeId} at ${addressText(peer.address)} belongs to cluster ${peer.clusterId}; waiting for a listed member with a quorum to admit this node`
     const silent = this.#members.filter((_, at) => answers[at] === null)
     if (silent.length > 0)
-      return `waiting for ${silent.map(textOf).join(', ')}: a new cluster is bootstrapped only when every listed member runs with an empty data directory`
+      return `waiting for ${silent.map(addressText).join(', ')}: a new cluster is bootstrapped only when every listed member runs with an empty data directory`
     const at = answers.findIndex((answer) => answer?.members !== this.#text)
     if (at !== -1)
-      return `member lists differ: ${textOf(this.#members[at] as Address)} has ${answers[at]?.members}, this node has ${this.#text}`
+      return `member lists differ: ${addressText(this.#members[at] as Address)} has ${answers[at]?.members}, this node has ${this.#text}`
     if (answers[0]?.directoryId === this.#directoryId) return null
-    return `waiting for ${textOf(this.#members[0] as Address)} to bootstrap the cluster`
+    return `waiting for ${addressText(this.#members[0] as Address)} to bootstrap the cluster`
   }
-}
-
-/**
- * Connects to the listed addresses that are not in the catalog. If one belongs to another cluster, no other
- * connection would reveal it; this handshake adds it to the transport's foreign peers.
- */
-export function startMemberProbe(node: NodeContext): Timer | null {
-  const { members = [] } = node.options
-  if (members.length === 0) return null
-  const world = { ...node.world, transport: node.transport }
-  return startPeriodicTask(world.clock, PROBE_INTERVAL_MS, async () => {
-    const known = new Set(node.cluster.catalog?.nodes.map(({ peer }) => textOf(peer)))
-    const absent = members.filter((address) => !known.has(textOf(address)))
-    await Promise.all(absent.map((address) => discover(world, address)))
-  })
 }
 
 function discover(world: JoinWorld, address: Address): Promise<Answer | null> {
@@ -84,8 +65,4 @@ function discover(world: JoinWorld, address: Address): Promise<Answer | null> {
     write: () => {},
     read: (body) => ({ directoryId: body.byteString(), members: body.byteString() }),
   })
-}
-
-function textOf({ host, port }: Address): string {
-  return `${host}:${port}`
 }

@@ -1,6 +1,6 @@
 /** Puts together what a node says about itself and its cluster (node-status.ts). */
 import { CONTROL_GROUP, type NodeId, type ReplicaId } from '../../base/ids.ts'
-import type { Catalog, NodeRecord } from '../../cluster/catalog.ts'
+import type { Catalog, NodeFacts, NodeRecord } from '../../cluster/catalog.ts'
 import { pendingChanges } from '../../cluster/pending-changes.ts'
 import type { EngineUsage } from '../../env/engine-space.ts'
 import type { Address } from '../../env/network.ts'
@@ -22,6 +22,7 @@ import type {
   NodeState,
   NodeStatus,
   NodeSummary,
+  RebuildStatus,
   ReplicaStatus,
 } from './node-status.ts'
 import type { ReplicaMoveProgress } from './replica-move-progress.ts'
@@ -32,6 +33,8 @@ export type StatusSources = StorageSources & {
   readonly clusterId: string | null
   readonly nodeId: NodeId
   readonly self: ReplicaId
+  /** This node's current addresses; null before its ports are open. */
+  readonly facts: NodeFacts | null
   readonly roles: readonly Role[]
   readonly uptimeMs: number
   readonly logsDebug: boolean
@@ -50,6 +53,7 @@ export type StatusSources = StorageSources & {
   readonly backup: BackupStatus | null
   readonly upgrade: UpgradeStatus
   readonly balancing: BalanceStatus
+  readonly rebuild: RebuildStatus | null
 }
 
 export function buildStatus(sources: StatusSources): NodeStatus {
@@ -83,6 +87,7 @@ export function buildStatus(sources: StatusSources): NodeStatus {
     backup: sources.backup,
     upgrade: sources.upgrade,
     balancing: sources.balancing,
+    ...(sources.rebuild !== null && { rebuild: sources.rebuild }),
   }
 }
 
@@ -93,19 +98,23 @@ function summary(node: NodeRecord, sources: StatusSources): NodeSummary {
     : sources.transport.isConnected(node.replicaId)
       ? 'serving'
       : 'unreachable'
+  // The catalog learns of a move only with a quorum.
+  const { peer, redis, http } = (isSelf ? sources.facts : null) ?? node
+  const link = sources.transport.links.find((one) => one.peer === node.replicaId)
   return {
     id: node.nodeId,
     pid: node.processId,
-    address: node.peer,
-    redis: node.redis,
+    address: peer,
+    redis,
     milvus: isSelf ? sources.milvusAddress : null,
-    http: node.http,
+    http,
     roles:
       node.isGatewayOnly === true ? ['gateway'] : isSelf ? sources.roles : ['control', 'data', 'gateway'],
     ...(node.zone === undefined ? {} : { zone: node.zone }),
     ...(node.isGatewayOnly === true ? { isGatewayOnly: true } : {}),
     state,
     roundTrip: sources.transport.roundTrip(node.replicaId),
+    ...(link?.isUp === false && { link: { address: link.address, rejection: link.rejection } }),
   }
 }
 

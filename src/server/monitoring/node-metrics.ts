@@ -1,5 +1,6 @@
 /** What `/metrics` says: the readings of a status under names that stay. */
 import { LATENCY_BOUNDS_SECONDS } from '../../base/operation-latencies.ts'
+import { STALE_CAUSES } from '../../replica/recovery/log-conflicts.ts'
 import type { Measurements } from './measurements.ts'
 import type { Metric, Sample } from './metrics-text.ts'
 import type { GroupStatus, LocalReplicaStatus, NodeStatus, StorageState } from './node-status.ts'
@@ -16,7 +17,16 @@ export function nodeMetrics(status: NodeStatus): readonly Metric[] {
     ...storageMetrics(status),
     ...clientMetrics(status),
     ...backupMetrics(status),
+    rebuildMetric(status),
   ]
+}
+
+function rebuildMetric({ rebuild }: NodeStatus): Metric {
+  return gauge(
+    'holdfast_stale_data_quarantined',
+    '1 while stale data that this node replaced is in quarantine, by cause',
+    STALE_CAUSES.map((cause) => ({ labels: { cause }, value: bit(rebuild?.cause === cause) })),
+  )
 }
 
 /** Nothing where no backups are made: alerts look for what is there. */

@@ -9,6 +9,7 @@ import type { LogIndex, Term } from '../../base/log-entry.ts'
 import type { DurationSummary } from '../../base/recent-durations.ts'
 import type { SlotMove } from '../../cluster/catalog.ts'
 import type { Address } from '../../env/network.ts'
+import type { StaleCause } from '../../replica/recovery/log-conflicts.ts'
 import type { ForeignPeer } from '../../replica/transport/foreign-peers.ts'
 import type { AlertStatus } from '../alerts/alert-monitor.ts'
 import type { BackupStatus } from '../backup/backup-status.ts'
@@ -81,6 +82,15 @@ export type NodeStatus = {
   readonly upgrade?: UpgradeStatus
   /** Absent in the status of an older release. */
   readonly balancing?: BalanceStatus
+  /** Present while stale data that this node replaced is still in quarantine. */
+  readonly rebuild?: RebuildStatus
+}
+
+export type RebuildStatus = {
+  readonly cause: StaleCause
+  readonly reason: string
+  /** Unix time. */
+  readonly detectedMs: number
 }
 
 /** Only the leader of the source group reports `progress`, once it has begun the move. */
@@ -103,6 +113,8 @@ export type NodeSummary = {
   readonly state: NodeState
   /** Recent pings from the reporting node. Null for itself and for unreachable nodes; absent before release 0.3.0. */
   readonly roundTrip?: DurationSummary | null
+  /** Only for an unreachable node: the address that the reporting node dials, and why it rejected the last answer. */
+  readonly link?: { readonly address: Address; readonly rejection: string | null }
 }
 
 export type GroupStatus = {

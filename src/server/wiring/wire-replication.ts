@@ -5,6 +5,7 @@ import { hasEnded } from '../../cluster/groups.ts'
 import { isUnassigned } from '../../cluster/replica-moves.ts'
 import { GroupHost } from '../../replica/group-host.ts'
 import type { CollectionService } from '../collections/collection-service.ts'
+import type { StaleDirectory } from '../discovery/stale-directory.ts'
 import { groupOptionsOf } from '../node-groups.ts'
 import { DEFAULT_RETRY_POLICY } from '../routing/retry-policy.ts'
 import { Routers } from '../routing/routers.ts'
@@ -16,6 +17,7 @@ export function wireGroupHost(
   self: ReplicaId,
   space: SpaceService,
   collections: CollectionService,
+  directory: StaleDirectory,
 ): GroupHost {
   return new GroupHost(
     self,
@@ -46,6 +48,7 @@ export function wireGroupHost(
         collections.onApplied(group, node.groupHere(group))
       },
       onOutdated: (error) => node.fail(error),
+      onStaleData: (cause, reason) => directory.report(cause, reason),
       onLogHealth: (error) => {
         node.logFailure = error
       },

@@ -1,0 +1,33 @@
+/**
+ * Quarantines the stale data of a stopped node and leaves an identity under which it rejoins its cluster
+ * (docs/operations/moving-hosts.md). replace-data.ts makes the exchange safe against crashes.
+ */
+import { resolve } from 'node:path'
+import type { Logger } from '../../env/logger.ts'
+import { randomHex } from '../../env/random.ts'
+import { readRebuildRecord, successorOf } from '../../server/discovery/rebuild-record.ts'
+import { describeStale } from '../../server/discovery/stale-directory.ts'
+import { readIdentity, writeIdentity } from '../../storage/identity.ts'
+import type { CommandContext } from '../command-context.ts'
+import { inDataDirectory } from './in-data-directory.ts'
+import { beginReplacement, commitReplacement, settleReplacement, writeReason } from './replace-data.ts'
+
+/** False: the directory has no record that condemns its data, and is unchanged. */
+export function quarantineStaleData(path: string, context: CommandContext, logger: Logger): Promise<boolean> {
+  const directory = resolve(path)
+  return inDataDirectory(directory, context, async ({ disk, random }) => {
+    const identity = await readIdentity(disk)
+    const record = identity === null ? null : await readRebuildRecord(disk, identity)
+    if (identity === null || record?.directoryId !== identity.directoryId) return false
+    const reason = describeStale(record)
+    const staging = await beginReplacement(directory)
+    await inDataDirectory(staging.copy, context, (staged) =>
+      writeIdentity(staged.disk, successorOf(identity, randomHex(random, 16))),
+    )
+    await writeReason(staging, reason)
+    await commitReplacement(directory)
+    const quarantine = await settleReplacement(directory)
+    logger.error(`${reason}; quarantined the data, rejoining as a new replica`, { quarantine })
+    return true
+  })
+}

@@ -1,0 +1,67 @@
+/** Request kind `processes`: a node lists the newest process that it has met of each member. The reply is JSON. */
+import type { ByteReader } from '../../base/byte-reader.ts'
+import { integerBetween, isBoolean, isString, listOf, objectWith } from '../../base/json-shape.ts'
+import { readJson } from '../../base/read-json.ts'
+import { writeJson } from '../../cluster/cluster-machine.ts'
+import type { Address } from '../../env/network.ts'
+import { RequestKind } from '../../replica/request-kinds.ts'
+import type { PeerProcess } from '../../replica/transport/incarnations.ts'
+import { requestWithTimeout } from '../control/join-request.ts'
+import type { NodeContext } from '../wiring/node-context.ts'
+
+/** Bounds how long a silent host delays the start of a node. */
+const ASK_TIMEOUT_MS = 1_000
+
+export type ProcessList = {
+  readonly processes: readonly PeerProcess[]
+  /** The answering node follows a control leader, so the cluster can admit a replacement. */
+  readonly hasQuorum: boolean
+}
+
+export const ADDRESS_SHAPE = objectWith({ host: isString, port: integerBetween(1, 65_535) })
+const POSITIVE = integerBetween(1, Number.MAX_SAFE_INTEGER)
+const LIST_SHAPE = objectWith({
+  processes: listOf(objectWith({ replicaId: POSITIVE, incarnation: POSITIVE, address: ADDRESS_SHAPE })),
+  hasQuorum: isBoolean,
+})
+
+/** Lists only members, so that the old copy of a removed node learns of its removal instead of rejoining. */
+export function serveProcesses(node: NodeContext): void {
+  node.transport.handle(RequestKind.processes, (_from, _body, respond) => {
+    const list: ProcessList = {
+      processes: node.cluster.members.flatMap((member) => node.transport.newestProcess(member) ?? []),
+      hasQuorum: node.control?.isCatalogCurrent === true,
+    }
+    respond((writer) => writeJson(writer, list))
+  })
+}
+
+/**
+ * Asks each address once, except this node's own. The handshake tells the transport which member listens there, even
+ * if that member runs an older release that rejects the request.
+ */
+export async function askAddresses(
+  { world, transport }: NodeContext,
+  addresses: readonly Address[],
+): Promise<readonly ProcessList[]> {
+  const request = { kind: RequestKind.processes, write: () => {}, read: readList, timeoutMs: ASK_TIMEOUT_MS }
+  const asking = withoutAddresses(addresses, [transport.address]).map((address) =>
+    requestWithTimeout({ ...world, transport }, address, request),
+  )
+  return (await Promise.all(asking)).filter((list) => list !== null)
+}
+
+export function readList(body: ByteReader): ProcessList {
+  return readJson(body, LIST_SHAPE) as ProcessList
+}
+
+/** Also removes duplicates. */
+export function withoutAddresses(addresses: readonly Address[], excluded: readonly Address[]): Address[] {
+  const byText = new Map(addresses.map((address) => [addressText(address), address]))
+  for (const address of excluded) byText.delete(addressText(address))
+  return [...byText.values()]
+}
+
+export function addressText({ host, port }: Address): string {
+  return `${host}:${port}`
+}

@@ -1,0 +1,160 @@
+/**
+ * Detects that this node runs on an old copy of its data directory, or on a copy of a running node's
+ * (docs/internals/design/stale-directories.md). The caller of `startNode` quarantines stale data and starts again.
+ *
+ * Failure model: the verdict is durable before the node fails. Otherwise repeated starts would raise the
+ * incarnation until the peers accepted it.
+ */
+import { type StorageError, storageError } from '../../base/errors.ts'
+import type { ReplicaId } from '../../base/ids.ts'
+import type { Timer } from '../../env/clock.ts'
+import type { Address } from '../../env/network.ts'
+import { startPeriodicTask } from '../../env/periodic-task.ts'
+import type { StaleCause } from '../../replica/recovery/log-conflicts.ts'
+import { writeAdvice } from '../../storage/advice-file.ts'
+import { KnownPeers } from '../control/known-peers.ts'
+import type { RebuildStatus } from '../monitoring/node-status.ts'
+import type { NodeContext } from '../wiring/node-context.ts'
+import { addressText, askAddresses, type ProcessList, withoutAddresses } from './process-exchange.ts'
+import { DATA_EVIDENCE, REBUILD_FILE, type RebuildRecord, readRebuildRecord } from './rebuild-record.ts'
+
+const EVIDENCE_POLL_MS = 5_000
+
+export class StaleDirectory {
+  readonly #node: NodeContext
+  /** The last rebuild of this node, until the operator deletes the quarantined data. */
+  #rebuild: RebuildRecord | null = null
+  #recalled: readonly Address[] = []
+  #evidenceWatch: Timer | null = null
+  #condemning: Promise<StorageError> | null = null
+
+  constructor(node: NodeContext) {
+    this.#node = node
+  }
+
+  get status(): RebuildStatus | null {
+    if (this.#rebuild === null) return null
+    const { cause, reason, detectedMs } = this.#rebuild
+    return { cause, reason, detectedMs }
+  }
+
+  /** Empty unless the node replaces stale data. */
+  get formerPeers(): readonly Address[] {
+    return this.#recalled
+  }
+
+  /** Runs before the node names its replica ID in a hello, so a peer that knows this incarnation met another process. */
+  async checkAtStart(): Promise<void> {
+    const { world, identity, options } = this.#node
+    const record = await readRebuildRecord(world.disk, identity)
+    if (record?.directoryId === identity.directoryId) throw staleError(record)
+    if (record !== null) await this.#watchEvidence(record)
+    const { replicaId, incarnation } = identity
+    if (replicaId === null || options.isStandalone === true) return
+    const known = [...(await new KnownPeers(world).recall())].filter(([peer]) => peer !== replicaId)
+    this.#recalled = known.map(([, address]) => address)
+    const lists = await askAddresses(this.#node, this.#addresses())
+    const failure = await this.#judge(replicaId, lists, incarnation)
+    if (failure !== null) throw failure
+  }
+
+  /** Covers a start at which no peer answered. A cluster without a quorum may still need this node's data. */
+  async checkWhileRunning(lists: readonly ProcessList[]): Promise<void> {
+    const { self, identity } = this.#node
+    const isLater = ({ processes, hasQuorum }: ProcessList): boolean =>
+      hasQuorum && processes.some((one) => one.replicaId === self && one.incarnation > identity.incarnation)
+    if (self === null || !lists.some(isLater)) return
+    const failure = await this.#judge(self, lists, identity.incarnation + 1)
+    if (failure !== null) this.#node.fail(failure)
+  }
+
+  /** Fails the node. */
+  report(cause: StaleCause, reason: string): void {
+    void this.#condemn(cause, reason).then((error) => this.#node.fail(error))
+  }
+
+  async stop(): Promise<void> {
+    this.#evidenceWatch?.cancel()
+    await this.#condemning
+  }
+
+  /** `unused`: the lowest incarnation that no other process of this replica can have had. */
+  async #judge(self: ReplicaId, lists: readonly ProcessList[], unused: number): Promise<StorageError | null> {
+    const { transport, identity } = this.#node
+    const seen = lists.flatMap(({ processes }) => processes).filter(({ replicaId }) => replicaId === self)
+    await askAddresses(
+      this.#node,
+      seen.map(({ address }) => address),
+    )
+    if (this.#node.isStopping) return null
+    // The transport knows a process of this replica only from that process's own hello.
+    const running = transport.newestProcess(self)
+    if (running !== null && addressText(running.address) !== addressText(transport.address))
+      return duplicateError(identity.nodeId, running.address)
+    const newest = Math.max(0, ...seen.map(({ incarnation }) => incarnation))
+    if (newest < unused) return null
+    return this.#condemn(
+      'rollback',
+      `a peer has seen start ${newest} of this node, but the directory records only ${identity.incarnation - 1} before this one`,
+    )
+  }
+
+  #condemn(cause: StaleCause, reason: string): Promise<StorageError> {
+    this.#condemning ??= this.#record(cause, reason)
+    return this.#condemning
+  }
+
+  async #record(cause: StaleCause, reason: string): Promise<StorageError> {
+    const { world, identity, clusterId, transport } = this.#node
+    const peers = [...transport.links.map(({ address }) => address), ...this.#addresses()]
+    const record: RebuildRecord = {
+      clusterId: clusterId ?? '',
+      directoryId: identity.directoryId,
+      cause,
+      reason,
+      detectedMs: Math.max(0, Math.floor(world.clock.wallMs())),
+      peers: withoutAddresses(peers, [transport.address]),
+    }
+    await writeAdvice(world.disk, REBUILD_FILE, record).catch((error: unknown) =>
+      world.logger.error(`writing ${REBUILD_FILE} failed; the node cannot rebuild itself`, { error }),
+    )
+    return staleError(record)
+  }
+
+  #addresses(): readonly Address[] {
+    const { members = [], join } = this.#node.options
+    return [...this.#recalled, ...members, ...join]
+  }
+
+  async #watchEvidence(record: RebuildRecord): Promise<void> {
+    const { disk, clock, logger } = this.#node.world
+    this.#recalled = record.peers
+    const look = async (): Promise<void> => {
+      try {
+        const isKept = (await disk.exists(DATA_EVIDENCE)) && (await disk.list(DATA_EVIDENCE)).length > 0
+        this.#rebuild = isKept ? record : null
+      } catch (error) {
+        logger.warning('listing the quarantined data failed; retrying', { error })
+      }
+    }
+    await look()
+    this.#evidenceWatch = startPeriodicTask(clock, EVIDENCE_POLL_MS, look)
+  }
+}
+
+export function describeStale({ cause, reason }: Pick<RebuildRecord, 'cause' | 'reason'>): string {
+  return cause === 'rollback'
+    ? `the data directory is an old copy: ${reason}`
+    : `the cluster lost committed writes, probably because another node ran on an old copy of its data directory: ${reason}`
+}
+
+function staleError(record: RebuildRecord): StorageError {
+  return storageError('staleDataDirectory', { message: describeStale(record) })
+}
+
+function duplicateError(nodeId: string, address: Address): StorageError {
+  return storageError('invalidConfiguration', {
+    message: `node ${nodeId} is already running at ${addressText(address)}, on a copy of this data directory`,
+    hint: 'Run only one of the two. To add a node, start it with an empty data directory and another node-id.',
+  })
+}

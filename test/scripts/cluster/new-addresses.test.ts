@@ -1,0 +1,107 @@
+/** Nodes that return on other peer addresses find each other (docs/operations/moving-hosts.md). */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { PEER_PORT, type SimNode } from '../../../sim/cluster/sim-node.ts'
+import { makeNodeId } from '../../../src/base/ids.ts'
+import { begin, diagnose, increment, type Scenario, statusOf, UNCHECKED, untilWhole } from './hosts.ts'
+
+/** Stops all nodes, and starts `moved` on a new port. */
+function restartAll({ nodes }: Scenario, moved: readonly SimNode[], listed: readonly SimNode[]): void {
+  for (const node of nodes) node.crash('close', false)
+  for (const node of moved) node.changes = { peerPort: PEER_PORT + 1 }
+  const members = listed.map(({ peerAddress }) => peerAddress)
+  for (const node of nodes) {
+    node.changes = { ...node.changes, join: [], members }
+    node.start()
+  }
+}
+
+async function assertServes(story: Scenario): Promise<void> {
+  await untilWhole(story)
+  for (const [at, node] of story.nodes.entries()) assert.equal(await increment(story, node), at + 2)
+  const addresses = new Map(story.nodes.map((node) => [statusOf(node).nodeId, node.peerAddress]))
+  for (const node of story.nodes)
+    for (const { id, address } of statusOf(node).nodes) assert.deepEqual(address, addresses.get(id))
+  assert.deepEqual(diagnose(story.nodes), [])
+}
+
+for (const count of [1, 2, 3]) {
+  test(`${count} of three nodes return on new peer addresses`, async () => {
+    const story = await begin()
+    await increment(story, story.nodes[0])
+    restartAll(story, story.nodes.slice(0, count), story.nodes)
+    await assertServes(story)
+  })
+}
+
+test('five nodes move, and the list names only one that does not vote in the control group', async () => {
+  const story = await begin({ nodes: 5 })
+  await increment(story, story.nodes[0])
+  const learner = statusOf(story.nodes[0]).groups[0]?.replicas.find(({ role }) => role === 'learner')
+  restartAll(
+    story,
+    story.nodes,
+    story.nodes.filter(({ host }) => host === learner?.nodeId),
+  )
+  await assertServes(story)
+})
+
+test('data directories that rotate between the hosts need no member list', async () => {
+  const story = await begin({ node: { join: [], members: ['n1', 'n2', 'n3'].map(peerAddressOf) } })
+  const { nodes } = story
+  await increment(story, nodes[0])
+  for (const node of nodes) node.crash('close', false)
+  const copies = nodes.map((node) => ({ nodeId: makeNodeId(node.host), copy: node.copyDisk() }))
+  for (const [at, node] of nodes.entries()) {
+    const { nodeId, copy } = copies[(at + 1) % copies.length] ?? assert.fail()
+    node.restoreDisk(copy)
+    node.changes = { nodeId, members: [] }
+    node.start()
+  }
+  await assertServes(story)
+})
+
+test('a node that was down during two moves follows the catalog to the last address', async () => {
+  const story = await begin()
+  const [first, second, third] = story.nodes
+  await increment(story, first)
+  third.crash('close', false)
+  for (const peerPort of [PEER_PORT + 1, PEER_PORT + 2]) {
+    second.crash('close', false)
+    second.changes = { peerPort }
+    second.start()
+    await story.cluster.run(3_000)
+  }
+  third.start()
+  await assertServes(story)
+})
+
+test('without an updated list, doctor names the move instead of a partition', async () => {
+  const story = await begin()
+  restartAll(story, story.nodes, [])
+  await story.cluster.run(5_000)
+  const findings = diagnose(story.nodes).join('\n')
+  assert.match(findings, /node n1: not connected to n2, which has moved from n2:7400 to n2:7401\. .*members/)
+  assert.doesNotMatch(findings, /partition/)
+})
+
+test('the addresses of another cluster in the list are reported, and neither cluster is harmed', async () => {
+  const story = await begin({ nodes: 4 })
+  const [first, second, third, stranger = assert.fail()] = story.nodes
+  await increment(story, first)
+  stranger.crash('close', false)
+  stranger.wipe([])
+  stranger.changes = { peerPort: PEER_PORT + 9 }
+  stranger.start(UNCHECKED)
+  third.crash('close', false)
+  third.changes = { join: [], members: [stranger.peerAddress] }
+  third.start()
+  await story.cluster.run(8_000)
+  assert.match(diagnose([first, second, third]).join('\n'), /cluster ID mismatch/)
+  assert.equal(await increment(story, third), 2)
+  assert.equal(await increment(story, stranger), 1)
+})
+
+function peerAddressOf(host: string): { host: string; port: number } {
+  return { host, port: PEER_PORT }
+}
