@@ -15,7 +15,16 @@ export const JUDGE_NAMES = ['raft', 'log', 'rot', 'scrub', 'moves', 'snapshots',
 export type JudgeName = (typeof JUDGE_NAMES)[number]
 
 /** What only some seeds draw: see `PlanLimits`. */
-export const EXTRAS = ['balancing', 'collections', 'upgrades', 'leaps', 'losses', 'wipes', 'users'] as const
+export const EXTRAS = [
+  'balancing',
+  'collections',
+  'upgrades',
+  'leaps',
+  'losses',
+  'hosts',
+  'wipes',
+  'users',
+] as const
 export type Extra = (typeof EXTRAS)[number]
 
 const RAFT_STEPS = 4_000
@@ -46,6 +55,7 @@ export async function judge(name: JudgeName, seed: number, extra?: Extra): Promi
         upgrades: extra === 'upgrades',
         leaps: extra === 'leaps',
         losses: extra === 'losses',
+        hosts: extra === 'hosts',
         wipes: extra === 'wipes',
         users: extra === 'users',
       })

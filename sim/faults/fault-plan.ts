@@ -50,9 +50,11 @@ const FAULT_KINDS = [
   'loseEngine',
   'wipe',
 ] as const
-/** The last four are drawn by themselves, or asked for: see seed-plan.ts. */
+/** The additional kinds are drawn by themselves, or asked for: see seed-plan.ts. */
 export type FaultKind =
   | (typeof FAULT_KINDS)[number]
+  | 'addressChange'
+  | 'rollback'
   | 'oldProgram'
   | 'rollingUpgrade'
   | 'clockLeap'

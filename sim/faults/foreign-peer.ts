@@ -24,7 +24,7 @@ export function sendForeigner(harm: Harm): boolean {
   harm.note(target, 'a node of another cluster connects')
   const name = `foreign-${scheduler.eventCount}`
   const place = network.attach(name, createSimClock(scheduler))
-  const connection = place.connect({ host: target.host, port: PEER_PORT }, { timeoutMs: 1_000 })
+  const connection = place.connect(target.peerAddress, { timeoutMs: 1_000 })
   const splitter = new FrameSplitter()
   connection.handle({
     onOpen: () => {

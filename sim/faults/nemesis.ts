@@ -12,7 +12,7 @@ import type { Address } from '../../src/env/network.ts'
 import { isBug } from '../checkers/broken-assertions.ts'
 import { NEWEST_RELEASE } from '../cluster/releases.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'
-import { PEER_PORT, type SimNode } from '../cluster/sim-node.ts'
+import type { SimNode } from '../cluster/sim-node.ts'
 import type { SimRandom } from '../world/random.ts'
 import { eventTag } from '../world/scheduler.ts'
 import { Atlas } from './atlas.ts'
@@ -21,6 +21,7 @@ import { DAMAGE_FAULTS, ruinMachine } from './damage-faults.ts'
 import { DISK_FAULTS } from './disk-faults.ts'
 import { drawKind, type FaultKind, type FaultPlan } from './fault-plan.ts'
 import { freshFacts, type Harm, type MachineFacts, type Performers } from './harm.ts'
+import { HOST_FAULTS } from './host-faults.ts'
 import { NETWORK_FAULTS } from './network-faults.ts'
 import { PROCESS_FAULTS } from './process-faults.ts'
 import { RELEASE_FAULTS } from './release-faults.ts'
@@ -50,6 +51,7 @@ const PERFORMERS: Performers = {
   ...REPLICATION_FAULTS,
   ...CLOCK_FAULTS,
   ...DAMAGE_FAULTS,
+  ...HOST_FAULTS,
   ...SECOND_LOSS,
 }
 
@@ -226,7 +228,7 @@ export class Nemesis implements Harm {
     this.note(node, 'loses its disk and joins again')
     const facts = this.factsOf(node)
     const isFirst = node === this.cluster.nodes[0]
-    if (isFirst && !this.#wasFirstWiped && !facts.mayBeRemoved) {
+    if (isFirst && !this.#wasFirstWiped && !facts.mayBeRemoved && node.changes.members === undefined) {
       // Its unchanged config names no peer.
       node.wipe([])
       node.changes = { ...node.changes, formerPeerWaitMs: FORMER_PEER_WAIT_MS }
@@ -240,7 +242,7 @@ export class Nemesis implements Harm {
   }
 
   get #addresses(): readonly Address[] {
-    return this.cluster.nodes.map(({ host }) => ({ host, port: PEER_PORT }))
+    return this.cluster.nodes.map(({ peerAddress }) => peerAddress)
   }
 
   #giveMemberList(node: SimNode): void {

@@ -1,6 +1,6 @@
 /** Links between machines that are cut, flap, crawl, change bytes, or forget their connections. */
 
-import { PEER_PORT, type SimNode } from '../cluster/sim-node.ts'
+import type { SimNode } from '../cluster/sim-node.ts'
 import type { Recording } from '../network/network-frames.ts'
 import type { LinkConditions } from '../network/network-link.ts'
 import { createSimClock } from '../world/clock.ts'
@@ -117,11 +117,11 @@ export const NETWORK_FAULTS: Performers = {
   ),
 }
 
-function repeatConnection(harm: Harm, { host, frames }: Recording): void {
+function repeatConnection(harm: Harm, { host, port, frames }: Recording): void {
   const { network, scheduler } = harm.cluster
   const clock = createSimClock(scheduler)
   const echo = network.attach(`echo-${scheduler.eventCount}`, clock)
-  const connection = echo.connect({ host, port: PEER_PORT }, { timeoutMs: 1_000 })
+  const connection = echo.connect({ host, port }, { timeoutMs: 1_000 })
   connection.handle({
     onOpen: () => {
       for (const frame of frames) connection.write(frame)

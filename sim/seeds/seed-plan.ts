@@ -55,6 +55,8 @@ export type PlanLimits = {
   readonly leaps?: boolean
   /** The same: whether a machine loses more while it repairs a loss. */
   readonly losses?: boolean
+  /** The same: whether nodes change their peer addresses and return from old copies of their disks. */
+  readonly hosts?: boolean
   /** The same: whether a cluster of more than three nodes balances itself. */
   readonly balancing?: boolean
   /** The same: whether clients change users and log in. */
@@ -128,12 +130,14 @@ export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPl
   }
 }
 
-function drawFaults(random: SimRandom, { upgrades, leaps, losses, wipes }: PlanLimits): FaultPlan {
+function drawFaults(random: SimRandom, { upgrades, leaps, losses, hosts, wipes }: PlanLimits): FaultPlan {
   let faults = drawFaultPlan(random.fork('faults'))
   if (wipes === true) return { ...faults, weights: new Map([['wipe', 1]]), disturbsFormation: false }
   const share = faults.weights.size === 0 ? 0 : RARE_FAULT_SHARE
   if (upgrades ?? random.fork('upgrades').chance(2 * share))
     faults = withFault(faults, random.fork('upgrade kind').chance(0.5) ? 'oldProgram' : 'rollingUpgrade')
+  if (hosts ?? random.fork('addresses').chance(share)) faults = withFault(faults, 'addressChange')
+  if (hosts ?? random.fork('rollbacks').chance(share)) faults = withFault(faults, 'rollback')
   if (leaps ?? random.fork('leaps').chance(share)) faults = withFault(faults, 'clockLeap')
   if (losses ?? random.fork('losses').chance(share)) faults = withFault(faults, 'secondLoss')
   return faults
