@@ -24,6 +24,7 @@ export const EXTRAS = [
   'hosts',
   'wipes',
   'users',
+  'tenants',
 ] as const
 export type Extra = (typeof EXTRAS)[number]
 
@@ -58,6 +59,7 @@ export async function judge(name: JudgeName, seed: number, extra?: Extra): Promi
         hosts: extra === 'hosts',
         wipes: extra === 'wipes',
         users: extra === 'users',
+        tenants: extra === 'tenants',
       })
   }
 }

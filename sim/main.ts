@@ -15,7 +15,8 @@ npm run sim -- --seeds A..B [--minutes M] [--jobs J] [--keep-going] [--twice]
 Both: whatever the seed says, [--collections], with users of collections, [--upgrades], with programs that are too old
 for their cluster, [--leaps], with a clock that is wrong by days or years, [--losses], with more damage amid a repair,
 [--wipes], with wiped disks as the only fault, [--balancing], with automatic balancing where there are over three nodes,
-[--hosts], with new peer addresses and rolled-back disks, [--users], with changes of users and logins;
+[--hosts], with new peer addresses and rolled-back disks, [--users], with changes of users and logins,
+[--tenants], with grants on collections that are renamed and dropped;
 [--shrink-seconds S], how long to look for the smallest run that fails; 0: not at all`
 const SHRINK_SECONDS = '60'
 const REPORT_EVERY_MS = 10_000
@@ -38,6 +39,7 @@ async function main(): Promise<number> {
       balancing: { type: 'boolean', default: false },
       users: { type: 'boolean', default: false },
       hosts: { type: 'boolean', default: false },
+      tenants: { type: 'boolean', default: false },
       losses: { type: 'boolean', default: false },
       'shrink-seconds': { type: 'string', default: SHRINK_SECONDS },
       trace: { type: 'boolean', default: false },

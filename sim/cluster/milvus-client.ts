@@ -5,9 +5,10 @@
  * Failure model: an answer that no client should ever get is thrown.
  */
 import assert from 'node:assert/strict'
+import { Buffer } from 'node:buffer'
 import { StorageError } from '../../src/base/errors.ts'
 import type { Clock } from '../../src/env/clock.ts'
-import type { Status } from '../../src/milvus/status.ts'
+import { PermissionDenied, type Status } from '../../src/milvus/status.ts'
 import { REQUEST_ID_HEADER } from '../../src/server/milvus/request-tags.ts'
 import type { SimRandom } from '../world/random.ts'
 import type { SimNode } from './sim-node.ts'
@@ -29,14 +30,19 @@ export type MilvusAnswer<Reply> =
   /** Nobody knows. `late`: the client has stopped waiting; what the node answers after that, if it ever does. */
   | { readonly kind: 'unknown'; readonly text: string; readonly late?: Promise<MilvusAnswer<Reply>> }
 
+export const DENIED: MilvusAnswer<never> = { kind: 'refused', text: 'permission denied' }
+
 type AnyReply = { readonly status?: Status } & Partial<Status>
 
 export class MilvusClient {
   readonly #clock: Clock
   readonly #random: SimRandom
   readonly #timeoutMs: number
+  readonly #authorization: string | undefined
 
-  constructor(clock: Clock, random: SimRandom, timeoutMs: number) {
+  /** `token` is `user:password`. Only a client that has one may be denied. */
+  constructor(clock: Clock, random: SimRandom, timeoutMs: number, token?: string) {
+    this.#authorization = token === undefined ? undefined : Buffer.from(token).toString('base64')
     this.#clock = clock
     this.#random = random
     this.#timeoutMs = timeoutMs
@@ -53,6 +59,10 @@ export class MilvusClient {
     const { running, clock: process } = node
     if (running === null || process === null)
       return Promise.resolve({ kind: 'refused', text: 'the node does not serve' })
+    const headers: Record<string, string | undefined> = {
+      [REQUEST_ID_HEADER]: requestId,
+      authorization: this.#authorization,
+    }
     return new Promise((resolve, reject) => {
       const late = Promise.withResolvers<MilvusAnswer<Reply>>()
       const timer = this.#clock.setTimer(this.#timeoutMs, () =>
@@ -69,10 +79,15 @@ export class MilvusClient {
       }
       process.setTimer(this.#latencyMs(), () => {
         running.milvus
-          .call(method, request, (name) => (name === REQUEST_ID_HEADER ? requestId : undefined))
+          .call(method, request, (name) => headers[name])
           .then(
             (reply) => answer(readReply(method, reply as AnyReply, read)),
-            (error: unknown) => answer(readError(method, error)),
+            (error: unknown) =>
+              answer(
+                error instanceof PermissionDenied && this.#authorization !== undefined
+                  ? DENIED
+                  : readError(method, error),
+              ),
           )
           .catch(reject)
       })

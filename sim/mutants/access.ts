@@ -2,9 +2,14 @@
 import { type Edit, edit, type Mutant } from './mutant.ts'
 
 const DIRECTORY = 'src/server/access/user-directory.ts'
+const MAPPING = 'src/server/control/grant-mapping.ts'
 
 function bug(name: string, source: string, ...edits: readonly Edit[]): Mutant {
   return { name: `access-${name}`, source, edits, extra: 'users' }
+}
+
+function tenantBug(name: string, source: string, ...edits: readonly Edit[]): Mutant {
+  return { ...bug(name, source, ...edits), extra: 'tenants' }
 }
 
 export const ACCESS_MUTANTS: readonly Mutant[] = [
@@ -17,5 +22,20 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
     'revocation-misses-open-sessions',
     'deleting or disabling a user revokes its sessions',
     edit(DIRECTORY, 'principal.revoke()', ''),
+  ),
+  tenantBug(
+    'grant-outlives-its-collection',
+    'a grant ends with its collection',
+    edit(MAPPING, 'return to === null ? null :', 'return to === null ? grant :'),
+  ),
+  tenantBug(
+    'grant-stays-in-the-old-database',
+    'a grant follows its collection into another database',
+    edit(MAPPING, 'database: to.database, objectName', 'objectName'),
+  ),
+  tenantBug(
+    'new-catalog-checked-against-old-grants',
+    'a privilege check uses a catalog and grants that agree on names',
+    edit('src/server/milvus/rbac/authorize.ts', 'state.revision >= accessRevision &&', ''),
   ),
 ]

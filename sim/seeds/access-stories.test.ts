@@ -6,6 +6,7 @@ import type { AccessEdit } from '../../src/auth/edits.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import { beginStory } from '../cluster/story.ts'
 import { AccessClients } from '../workloads/access-clients.ts'
+import { TenantClients } from '../workloads/tenant-clients.ts'
 
 const ORIGIN = { protocol: 'redis', address: 'client' } as const
 
@@ -71,4 +72,18 @@ test('the workload of users holds through a long partition and a long pause', as
   await settle('the clients end', clients.done)
   await settle('every node checks logins', clients.verify())
   assert(accessOf(cluster.nodes[0] as SimNode).state.revision >= 20)
+})
+
+test('a tenant never sees the next collection of a name, also on a node whose replica lags', async () => {
+  const { cluster, settle } = await beginStory({
+    seed: 3,
+    nodes: 3,
+    node: { heartbeatMs: 100, electionTimeoutMs: 500 },
+    diskLatencyMs: (random, _operation, host) => (host === 'n3' ? 20 : 0.1) * random.next(),
+  })
+  const clients = new TenantClients(cluster)
+  await cluster.run(30_000)
+  clients.stop()
+  await settle('the clients end', clients.done)
+  assert(clients.completed >= 5, `only ${clients.completed} rounds completed`)
 })

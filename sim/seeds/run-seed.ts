@@ -47,6 +47,7 @@ import { SCRIPT_COUNTER, ScriptClients } from '../workloads/script-clients.ts'
 import { SerialClient, serialKey } from '../workloads/serial-client.ts'
 import { SlotOperator } from '../workloads/slot-operator.ts'
 import { SIM_SNAPSHOTS } from '../workloads/snapshot-user.ts'
+import { TenantClients } from '../workloads/tenant-clients.ts'
 import { TYPE_STEP_KEY, TYPES_SHARE, TypeClients } from '../workloads/type-clients.ts'
 import { ValueLimitClient } from '../workloads/value-limit-client.ts'
 import { createSimClock } from '../world/clock.ts'
@@ -199,6 +200,7 @@ class SeedRun {
   #bulk: BulkClient | null = null
   #access: AccessClients | null = null
   readonly #verifiedClients: (QueueUsers | LargeCommandClients)[] = []
+  #tenants: TenantClients | null = null
   #operator: SlotOperator | null = null
   #types: TypeClients | null = null
   #collections: CollectionUsers | null = null
@@ -391,6 +393,7 @@ class SeedRun {
       this.#movedKeys.push(BULK_KEY)
     }
     if (this.#plan.hasUsers) this.#access = new AccessClients(this.#cluster)
+    if (this.#plan.hasTenants) this.#tenants = new TenantClients(this.#cluster)
     if (this.#plan.hasQueue) {
       this.#verifiedClients.push(new QueueUsers(world, random.fork('queue')))
       this.#movedKeys.push(QUEUE_KEY)
@@ -455,6 +458,7 @@ class SeedRun {
       ...scripts,
       ...(this.#bulk === null ? [] : [this.#bulk]),
       ...(this.#access === null ? [] : [this.#access]),
+      ...(this.#tenants === null ? [] : [this.#tenants]),
       ...this.#clients,
       ...this.#serials,
       ...this.#verifiedClients,

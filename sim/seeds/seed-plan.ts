@@ -31,6 +31,8 @@ export type SeedPlan = {
   readonly hasQueue: boolean
   /** Changes of users, logins and open sessions: workloads/access-clients.ts. */
   readonly hasUsers: boolean
+  /** Grants on collections that are renamed and dropped: workloads/tenant-clients.ts. Never together with `hasUsers`. */
+  readonly hasTenants: boolean
   /** Clients of collections: workloads/collection-users.ts; null: there are none. */
   readonly collections: CollectionUsersWorkload | null
   readonly faults: FaultPlan
@@ -61,6 +63,8 @@ export type PlanLimits = {
   readonly balancing?: boolean
   /** The same: whether clients change users and log in. */
   readonly users?: boolean
+  /** The same: whether a tenant's collections are renamed and dropped. */
+  readonly tenants?: boolean
   /** Wiped disks replace the faults that the seed draws. */
   readonly wipes?: boolean
 }
@@ -76,9 +80,19 @@ const SLOW_SYNC_BYTES_MIN = 64 * KIB
 const COLLECTIONS_SHARE = 0.25
 const QUEUE_SHARE = 0.3
 const USERS_SHARE = 0.3
+const TENANTS_SHARE = 0.2
 const RARE_FAULT_SHARE = 0.1
 /** A seed with its healing takes no longer: what clocks drift apart by until then. */
 const RUN_SECONDS_MAX = 150
+
+/** The oracle of users expects to be the only writer of their record. */
+function drawUsers(
+  random: SimRandom,
+  { users, tenants }: PlanLimits,
+): Pick<SeedPlan, 'hasUsers' | 'hasTenants'> {
+  const hasUsers = users ?? (tenants !== true && random.fork('users').chance(USERS_SHARE))
+  return { hasUsers, hasTenants: !hasUsers && (tenants ?? random.fork('tenants').chance(TENANTS_SHARE)) }
+}
 
 export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPlan {
   const nodes = random.pick([1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7])
@@ -106,7 +120,7 @@ export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPl
     serialClients: random.between(1, 2),
     serials: drawSerials(random.fork('serials'), workload, faults),
     hasQueue: random.fork('queue').chance(QUEUE_SHARE),
-    hasUsers: limits.users ?? random.fork('users').chance(USERS_SHARE),
+    ...drawUsers(random, limits),
     collections: drawCollections(random.fork('collections'), limits.collections),
     faults,
     groupOptions: isSmall || mustCut ? smallGroupOptions(random.fork('limits'), mustCut) : {},

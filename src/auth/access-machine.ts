@@ -15,7 +15,14 @@ import {
 } from '../base/machine.ts'
 import { applyEdits, requireAtMost, type StoredEdit } from './apply-edits.ts'
 import { type AccessRefusal, AccessRefused } from './edits.ts'
-import { ACCESS_LIMITS, type AccessState, INITIAL_ACCESS } from './model.ts'
+import {
+  ACCESS_LIMITS,
+  type AccessState,
+  type Grant,
+  INITIAL_ACCESS,
+  isSameGrant,
+  type Role,
+} from './model.ts'
 
 export const ACCESS_KEY: ByteString = `${META_PREFIX}access`
 /** Separate from the state, so that confirming a revision does not parse all users. */
@@ -46,6 +53,12 @@ export type AccessReply =
     }
   | { readonly kind: 'accessRefused'; readonly refusal: AccessRefusal; readonly message: string }
 
+/** Returns the grant itself to keep it, or null to revoke it. */
+export type GrantMapping = (grant: Grant) => Grant | null
+
+/** Stands in the head for a revision that a catalog change produced. Real request IDs are hexadecimal. */
+const CATALOG_REQUEST = 'catalog'
+
 // A host may fetch only the first key of a `Need`, so a `Need` never lists a key that is already known.
 const NEED_STATE: Need = { kind: 'need', keys: [ACCESS_KEY], ranges: [] }
 const NEED_HEAD: Need = { kind: 'need', keys: [ACCESS_HEAD_KEY], ranges: [] }
@@ -55,7 +68,12 @@ export function isAccessCommand(command: { readonly kind: string }): command is 
   return command.kind === 'changeAccess' || command.kind === 'readAccess'
 }
 
-export function executeAccessCommand(view: MachineView, command: AccessCommand): Done<AccessReply> | Need {
+/** `catalogVersion`: the current version of the collection catalog, from `BOUND_GRANTS_VERSION` on. */
+export function executeAccessCommand(
+  view: MachineView,
+  command: AccessCommand,
+  catalogVersion?: number,
+): Done<AccessReply> | Need {
   const storedHead = view.get(ACCESS_HEAD_KEY)
   if (storedHead === undefined) return NEED_HEAD
   const head = storedHead === null ? INITIAL_HEAD : (JSON.parse(storedHead) as Head)
@@ -68,11 +86,50 @@ export function executeAccessCommand(view: MachineView, command: AccessCommand):
   if (command.baseRevision !== head.revision)
     return done({ kind: 'accessChanged', outcome: pastOutcome(head, command), state })
   try {
-    return change(head, state, command)
+    const changed = applyEdits(state, command.edits)
+    const next = catalogVersion === undefined ? changed : { ...changed, catalogVersion }
+    return done(
+      { kind: 'accessChanged', outcome: 'applied', state: next },
+      writesOf(head, next, command.request),
+    )
   } catch (error) {
     if (!(error instanceof AccessRefused)) throw error
     return done({ kind: 'accessRefused', refusal: error.kind, message: error.message })
   }
+}
+
+/**
+ * What the entry that produces `catalogVersion` must also write, and the revision after it. A new revision makes every change
+ * that was planned on the old grants conflict. Throws `AccessRefused` if longer names make the record too large.
+ */
+export function mapGrants(
+  view: MachineView,
+  mapping: GrantMapping,
+  catalogVersion: number,
+): { readonly kind: 'mapped'; readonly revision: number; readonly writes: readonly Write[] } | Need {
+  const storedHead = view.get(ACCESS_HEAD_KEY)
+  if (storedHead === undefined) return NEED_HEAD
+  const stored = storedHead === null ? null : view.get(ACCESS_KEY)
+  if (stored === undefined) return NEED_STATE
+  if (storedHead === null || stored === null) return { kind: 'mapped', revision: 0, writes: [] }
+  const before = decodeAccess(stored)
+  const roles = before.roles.map((role) => mapRole(role, mapping))
+  if (roles.every((role, at) => role === before.roles[at]))
+    return { kind: 'mapped', revision: before.revision, writes: [] }
+  const state = { ...before, revision: before.revision + 1, roles, catalogVersion }
+  const writes = writesOf(JSON.parse(storedHead) as Head, state, CATALOG_REQUEST)
+  return { kind: 'mapped', revision: state.revision, writes }
+}
+
+/** Returns `role` itself if no grant changes. A moved grant is dropped if the role already has the same one. */
+function mapRole(role: Role, mapping: GrantMapping): Role {
+  const mapped = role.grants.map(mapping)
+  if (mapped.every((grant, at) => grant === role.grants[at])) return role
+  const kept = role.grants.filter((grant, at) => grant === mapped[at])
+  const grants = mapped
+    .filter((grant, at) => grant === role.grants[at] || !kept.some((one) => grant && isSameGrant(one, grant)))
+    .filter((grant) => grant !== null)
+  return { ...role, grants }
 }
 
 export function decodeAccess(record: ByteString): AccessState {
@@ -86,13 +143,12 @@ export function encodeAccess(state: AccessState): ByteString {
   return record
 }
 
-function change(head: Head, before: AccessState, { edits, request }: ChangeCommand): Done<AccessReply> {
-  const state = applyEdits(before, edits)
+function writesOf(head: Head, state: AccessState, request: string): readonly Write[] {
   const next: Head = { revision: state.revision, requests: [...head.requests, request].slice(-REQUESTS_KEPT) }
-  return done({ kind: 'accessChanged', outcome: 'applied', state }, [
+  return [
     { partition: META_PARTITION, key: ACCESS_KEY, value: encodeAccess(state) },
     { partition: META_PARTITION, key: ACCESS_HEAD_KEY, value: JSON.stringify(next) },
-  ])
+  ]
 }
 
 function pastOutcome(

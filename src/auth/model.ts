@@ -3,6 +3,8 @@ import type { ByteString } from '../base/bytes.ts'
 
 /** The cluster version that introduced the record. */
 export const ACCESS_VERSION = 3
+/** From this cluster version, a grant on a named object follows its rename and ends with it. */
+export const BOUND_GRANTS_VERSION = 4
 
 /** These two are never stored. They have the admin role, and their password is the node's `password` option. */
 export const DEFAULT_USER = 'default'
@@ -47,7 +49,7 @@ export type User = {
   readonly description?: string
 }
 
-/** A Milvus grant. `privilege` names a privilege or a privilege group; the model does not interpret the fields. */
+/** A Milvus grant. `privilege` names a privilege or a privilege group. `database` and `objectName` are names or `*`. */
 export type Grant = {
   readonly objectType: string
   readonly objectName: string
@@ -64,6 +66,8 @@ export type PrivilegeGroup = { readonly name: string; readonly privileges: reado
 export type AccessState = {
   /** Rises by one with each change; 0 until the first. */
   readonly revision: number
+  /** The names in the grants are those of this version of the collection catalog. Absent before `BOUND_GRANTS_VERSION`. */
+  readonly catalogVersion?: number
   readonly users: readonly User[]
   /** Always includes the two built-in roles. */
   readonly roles: readonly Role[]
@@ -78,6 +82,18 @@ export const INITIAL_ACCESS: AccessState = {
     { name: PUBLIC_ROLE, grants: [] },
   ],
   privilegeGroups: [],
+}
+
+export type GrantScope = Omit<Grant, 'grantor'>
+
+/** Milvus' two grant APIs file a group under different object types, so the type matters only for the privilege `*`. */
+export function isSameGrant(left: GrantScope, right: GrantScope): boolean {
+  return (
+    left.privilege === right.privilege &&
+    left.database === right.database &&
+    left.objectName === right.objectName &&
+    (left.privilege !== '*' || left.objectType === right.objectType)
+  )
 }
 
 export function isBuiltInUser(name: string): boolean {

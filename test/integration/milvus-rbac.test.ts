@@ -159,6 +159,59 @@ async function noBypass(t: TestContext, node: RbacNode): Promise<void> {
   await succeeded(owner.renameCollection({ ...SECRET, new_collection_name: 'renamed' }))
 }
 
+async function grantsFollowObjects(t: TestContext, node: RbacNode): Promise<void> {
+  const asRoot = async (route: string, body: object): Promise<void> =>
+    assert.partialDeepStrictEqual(await rest(node, ROOT, route, body), { code: 0 })
+  const create = (dbName: string, collectionName: string): Promise<void> =>
+    asRoot('collections/create', { dbName, collectionName, dimension: 2 })
+  const tenant = await clientWith(t, node, 'tenant', ['CollectionReadOnly', 'default', 'mine'])
+  const query = (db_name: string, collection_name: string): Promise<object> =>
+    tenant.query({ db_name, collection_name, filter: 'id > 0' })
+  await create('default', 'mine')
+  await succeeded(query('default', 'mine'))
+
+  await asRoot('databases/create', { dbName: 'leased' })
+  await asRoot('collections/rename', {
+    collectionName: 'mine',
+    newDbName: 'leased',
+    newCollectionName: 'moved',
+  })
+  await create('default', 'mine')
+  await denied(query('default', 'mine'))
+  await succeeded(query('leased', 'moved'))
+
+  const moved = { db_name: 'leased', collection_name: 'moved' }
+  await succeeded(node.root.createSnapshot({ ...moved, snapshot_name: 'old' }))
+  await succeeded(node.root.dropCollection(moved))
+  await create('leased', 'moved')
+  await denied(query('leased', 'moved'))
+
+  const leaseDatabase = async (): Promise<void> => {
+    for (const privilege of ['CollectionAdmin', 'DatabaseAdmin', 'RestoreSnapshot'])
+      await succeeded(
+        node.root.grantPrivilegeV2({ role: 'tenant', privilege, db_name: 'leased', collection_name: '*' }),
+      )
+  }
+  await leaseDatabase()
+  await succeeded(tenant.dropCollection(moved))
+  await asRoot('databases/drop', { dbName: 'leased' })
+  await asRoot('databases/create', { dbName: 'leased' })
+  assert.equal((await rest(node, tokenOf('tenant'), 'databases/describe', { dbName: 'leased' })).status, 403)
+  assert.deepEqual((await node.root.listGrants({ roleName: 'tenant', db_name: '*' })).entities, [])
+
+  // The snapshot of the former database is still retained, but not for the tenant of the new one.
+  await leaseDatabase()
+  const restore = {
+    source_db_name: 'leased',
+    source_collection_name: 'moved',
+    snapshot_name: 'old',
+    target_db_name: 'leased',
+    target_collection_name: 'copy',
+  }
+  assert.match((await refusal(() => tenant.restoreSnapshot(restore))).reason, /collection not found/)
+  await succeeded(node.root.restoreSnapshot(restore))
+}
+
 async function noEscalation(t: TestContext, node: RbacNode): Promise<void> {
   const { root } = node
   const manager = await clientWith(
@@ -252,6 +305,9 @@ test('users, roles and grants', async (t) => {
   await t.test("failures have Milvus's codes", () => errorCodes(node))
   await t.test('aliases, IDs, databases, listings and renames do not bypass a grant', (t) =>
     noBypass(t, node),
+  )
+  await t.test('a grant follows its collection, and ends with its collection or database', (t) =>
+    grantsFollowObjects(t, node),
   )
   await t.test('a delegate cannot escalate', (t) => noEscalation(t, node))
   await t.test('BackupRBAC and RestoreRBAC', () => backupAndRestore(node))

@@ -1,5 +1,5 @@
 /** Validates the grants of Milvus' two grant APIs, and translates between them and stored grants. Throws `MilvusError`. */
-import type { Grant, PrivilegeGroup } from '../../auth/model.ts'
+import type { Grant, GrantScope, PrivilegeGroup } from '../../auth/model.ts'
 import { MilvusError } from '../status.ts'
 import { ANY, expandPrivilege, isPrivilege, type Level, levelOf, objectTypeOf } from './privileges.ts'
 
@@ -14,8 +14,6 @@ export type GrantEntity = {
   readonly grantor?: GrantorEntity
   readonly db_name: string
 }
-
-export type GrantScope = Omit<Grant, 'grantor'>
 
 const OBJECT_TYPES: readonly string[] = ['Global', 'Collection', 'User']
 
@@ -73,16 +71,6 @@ export function decodeGrantV2(
   if (database === ANY && collection !== ANY)
     throw invalid(`specify a database name for the collection[${collection}]`)
   return grant
-}
-
-/** The two APIs file a group under different object types, so the type matters only for `*`. */
-export function isSameGrant(left: GrantScope, right: GrantScope): boolean {
-  return (
-    left.privilege === right.privilege &&
-    left.database === right.database &&
-    left.objectName === right.objectName &&
-    (left.privilege !== ANY || left.objectType === right.objectType)
-  )
 }
 
 export function encodeGrant(role: string, grant: Grant): GrantEntity {

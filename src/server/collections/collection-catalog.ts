@@ -78,13 +78,22 @@ export class CollectionCatalog {
     return reply === undefined ? this.#ask(command, false) : this.#collectionsOf(reply)
   }
 
-  async change(change: CollectionsChange): Promise<Collections> {
+  /** With `collectionId`, which needs cluster version 4, the change applies only to that collection. */
+  async change(change: CollectionsChange, collectionId?: number): Promise<Collections> {
     if (toWideJson(change).length > CHANGE_CHARS_MAX)
       throw new ChangeRefused(
         'invalid',
         `names, descriptions and properties are limited to ${CHANGE_CHARS_MAX} characters in total`,
       )
-    return this.#ask({ kind: 'changeCollections', change, setsScope: true }, true)
+    return this.#ask(
+      {
+        kind: 'changeCollections',
+        change,
+        setsScope: true,
+        ...(collectionId === undefined ? {} : { collectionId }),
+      },
+      true,
+    )
   }
 
   /** The first of `count` consecutive unused row ids. A cached block that starts below `minRowId` is discarded. */

@@ -8,15 +8,25 @@ import {
   type AccessReply,
   executeAccessCommand,
   isAccessCommand,
+  mapGrants,
 } from '../../auth/access-machine.ts'
-import { type Done, type Machine, type MachineView, META_PARTITION, type Need } from '../../base/machine.ts'
+import { AccessRefused } from '../../auth/edits.ts'
+import { BOUND_GRANTS_VERSION } from '../../auth/model.ts'
+import {
+  type Context,
+  type Done,
+  type Machine,
+  type MachineView,
+  META_PARTITION,
+  type Need,
+} from '../../base/machine.ts'
 import {
   type ClusterCommand,
   type ClusterReply,
   createClusterMachine,
 } from '../../cluster/cluster-machine.ts'
-import type { CollectionsChange, Refusal } from '../../vector/catalog/change.ts'
-import { changeCollections } from '../../vector/catalog/change-collections.ts'
+import { type CollectionsChange, type Refusal, refuse } from '../../vector/catalog/change.ts'
+import { changeCollections, notFound } from '../../vector/catalog/change-collections.ts'
 import {
   COLLECTIONS_BYTES_MAX,
   COLLECTIONS_KEY,
@@ -26,6 +36,7 @@ import {
   encodeCollections,
 } from '../../vector/catalog/collections.ts'
 import type { GroupRouter } from '../routing/group-router.ts'
+import { grantMappingOf } from './grant-mapping.ts'
 import {
   executeSnapshotCommand,
   isSnapshotCommand,
@@ -34,9 +45,16 @@ import {
   writesForDrop,
 } from './snapshot-machine.ts'
 
+type ChangeCommand = {
+  readonly kind: 'changeCollections'
+  readonly change: CollectionsChange
+  /** Absent in entries of earlier builds, which must do what they did then. */
+  readonly setsScope?: true
+  /** The change is refused if its name means another collection than this one, on which it was authorized. */
+  readonly collectionId?: number
+}
 type CollectionsCommand =
-  /** `setsScope`: absent in entries of earlier builds, which must do what they did then. */
-  | { readonly kind: 'changeCollections'; readonly change: CollectionsChange; readonly setsScope?: true }
+  | ChangeCommand
   /** `known`: the version that the sender has, and need not be sent. */
   | { readonly kind: 'readCollections'; readonly known: number }
 type CollectionsReply =
@@ -48,6 +66,7 @@ export type ControlCommand = ClusterCommand | CollectionsCommand | SnapshotComma
 export type ControlReply = ClusterReply | CollectionsReply | SnapshotReply | AccessReply
 
 const NEED_COLLECTIONS: Need = { kind: 'need', keys: [COLLECTIONS_KEY], ranges: [] }
+const NO_GRANTS = { kind: 'mapped', revision: 0, writes: [] } as const
 const KNOWN: Done<ControlReply> = {
   kind: 'done',
   writes: [],
@@ -62,14 +81,12 @@ export function createControlMachine(): Machine<ControlCommand, ControlReply> {
     // Both are JSON, and what it reads it does not look at.
     encode: (command, writer) => cluster.encode(command as ClusterCommand, writer),
     execute: (view, command, context) => {
-      if (isAccessCommand(command)) return executeAccessCommand(view, command)
+      if (isAccessCommand(command)) return executeAccess(view, command, context)
       if (isSnapshotCommand(command)) return executeSnapshotCommand(view, command, context.timeMs)
       if (!isOfCollections(command)) return cluster.execute(view, command, context)
       const before = stateIn(view)
       if (before === undefined) return NEED_COLLECTIONS
-      return command.kind === 'readCollections'
-        ? reply(before)
-        : change(view, before, command, context.timeMs)
+      return command.kind === 'readCollections' ? reply(before) : change(view, before, command, context)
     },
     query: (view, command, context) => {
       if (isAccessCommand(command)) return executeAccessCommand(view, command)
@@ -95,22 +112,45 @@ function reply(collections: Collections): Done<ControlReply> {
   return { kind: 'done', writes: [], clearsData: false, reply: { kind: 'collections', collections } }
 }
 
+function refused(refusal: Refusal): Done<ControlReply> {
+  return { kind: 'done', writes: [], clearsData: false, reply: { kind: 'refusedChange', ...refusal } }
+}
+
+function executeAccess(
+  view: MachineView,
+  command: AccessCommand,
+  context: Context,
+): Done<ControlReply> | Need {
+  if (context.machineVersion < BOUND_GRANTS_VERSION) return executeAccessCommand(view, command)
+  const catalogVersion = context.scope === '' ? stateIn(view)?.version : Number(context.scope)
+  return catalogVersion === undefined ? NEED_COLLECTIONS : executeAccessCommand(view, command, catalogVersion)
+}
+
 function change(
   view: MachineView,
   before: Collections,
-  { change: wanted, setsScope }: Extract<CollectionsCommand, { readonly kind: 'changeCollections' }>,
-  timeMs: number,
+  { change: wanted, setsScope, collectionId }: ChangeCommand,
+  context: Context,
 ): Done<ControlReply> | Need {
+  const { timeMs } = context
+  if (collectionId !== undefined && 'collection' in wanted) {
+    const { database, collection } = wanted
+    if (collectionNamed(before, database, collection)?.id !== collectionId)
+      return refused(notFound(before, database, collection))
+  }
   const outcome = changeCollections(before, wanted, timeMs)
-  if ('refusal' in outcome)
-    return { kind: 'done', writes: [], clearsData: false, reply: { kind: 'refusedChange', ...outcome } }
+  if ('refusal' in outcome) return refused(outcome)
   if (outcome.collections === before) return reply(before)
-  const collections = { ...outcome.collections, version: before.version + 1 }
+  const changed = { ...outcome.collections, version: before.version + 1 }
+  const grants =
+    context.machineVersion < BOUND_GRANTS_VERSION ? NO_GRANTS : followGrants(view, wanted, before, changed)
+  if ('refusal' in grants) return refused(grants)
+  if (grants.kind === 'need') return grants
+  const collections = grants.revision === 0 ? changed : { ...changed, accessRevision: grants.revision }
   const value = encodeCollections(collections)
   if (value.length > COLLECTIONS_BYTES_MAX && value.length > encodeCollections(before).length) {
     const message = `all collections together are described by more than ${COLLECTIONS_BYTES_MAX} bytes: drop some, or shorten their properties`
-    const refusal = { refusal: 'limitExceeded', message } as const
-    return { kind: 'done', writes: [], clearsData: false, reply: { kind: 'refusedChange', ...refusal } }
+    return refused(refuse('limitExceeded', message))
   }
   const dropped =
     wanted.kind === 'dropCollection' ? collectionNamed(before, wanted.database, wanted.collection) : null
@@ -119,8 +159,26 @@ function change(
   const write = { partition: META_PARTITION, key: COLLECTIONS_KEY, value }
   return {
     ...reply(collections),
-    writes: [write, ...snapshots],
+    writes: [write, ...snapshots, ...grants.writes],
     scope: setsScope === true ? String(collections.version) : '',
+  }
+}
+
+function followGrants(
+  view: MachineView,
+  wanted: CollectionsChange,
+  before: Collections,
+  after: Collections,
+): ReturnType<typeof mapGrants> | Refusal {
+  const mapping = grantMappingOf(wanted, before, after)
+  try {
+    return mapping === null ? NO_GRANTS : mapGrants(view, mapping, after.version)
+  } catch (error) {
+    if (!(error instanceof AccessRefused)) throw error
+    return refuse(
+      'limitExceeded',
+      `the grants on the collection cannot follow it: ${error.message}; choose a shorter name, or revoke grants`,
+    )
   }
 }
 

@@ -69,6 +69,8 @@ export type Call = Omit<CollectionParts, 'catalog'> &
     readonly database: string
     readonly metadata: Metadata
     readonly earlySequences: EarlySequences
+    /** For a method that passes its collection's name on: the collection on which it was authorized, or null if there was none. */
+    readonly authorizedId?: number | null
   }
 
 /** Names are those of the protocol; a method reads those of its own request. */

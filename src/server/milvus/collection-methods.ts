@@ -248,8 +248,11 @@ export const createAlias: Method<OfCollection & { readonly alias: string }> = as
 export const alterAlias: Method<OfCollection & { readonly alias: string }> = (call, request) =>
   change(call, { kind: 'alterAlias', ...nameOf(call, request), alias: request.alias })
 
-export const dropAlias: Method<OfDatabase & { readonly alias: string }> = (call, request) =>
-  change(call, { kind: 'dropAlias', database: databaseOf(call, request), alias: request.alias })
+export const dropAlias: Method<OfDatabase & { readonly alias: string }> = async (call, request) => {
+  // Checks the privilege on the collection that the alias means now.
+  await call.catalog.read()
+  return change(call, { kind: 'dropAlias', database: databaseOf(call, request), alias: request.alias })
+}
 
 export const describeAlias: Method<OfDatabase & { readonly alias: string }> = async (call, request) => {
   const collections = await call.catalog.read()

@@ -42,7 +42,9 @@ export const dropSnapshot: Method<OfSnapshot> = async (call, request) => {
 export const listSnapshots: Method<OfCollection> = async (call, request) => {
   const name = nameOf(call, request)
   if (name.collection !== '') await requireCollection(call, request)
-  const found = await call.snapshots.list(name.collection === '' ? null : name)
+  const found = await call.snapshots.list(
+    name.collection === '' ? null : { ...name, authorizedId: call.authorizedId },
+  )
   const live = found.filter(
     ({ database, collection, expiresMs }) =>
       database === name.database &&
@@ -110,7 +112,12 @@ export const unpinSnapshotData: Method<{ readonly pin_id: string }> = async (cal
 
 function refOf(call: Call, request: OfSnapshot): SnapshotRef {
   checkName('snapshot', request.name)
-  return { ...nameOf(call, request), name: request.name, hidesReplaced: true }
+  return {
+    ...nameOf(call, request),
+    name: request.name,
+    hidesReplaced: true,
+    authorizedId: call.authorizedId,
+  }
 }
 
 async function requireCollection(call: Call, request: OfCollection): Promise<void> {

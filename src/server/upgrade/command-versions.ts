@@ -6,7 +6,7 @@
  * in their own table (kv/command-spec.ts).
  */
 
-import { ACCESS_VERSION } from '../../auth/model.ts'
+import { ACCESS_VERSION, BOUND_GRANTS_VERSION } from '../../auth/model.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { ClientCommand, KvCommand, TransactionCommand } from '../../kv/command.ts'
 import { namesDatabases } from '../../kv/command-codec.ts'
@@ -120,7 +120,8 @@ const CONTROL_COMMANDS: Table<ControlCommand> = {
   readAccess: ACCESS_VERSION,
   readSnapshots: 2,
   readSnapshotDescriptor: 2,
-  changeCollections: ({ change }) => lookUp(CATALOG_CHANGES, change),
+  changeCollections: ({ change, collectionId }) =>
+    Math.max(lookUp(CATALOG_CHANGES, change), collectionId === undefined ? 1 : BOUND_GRANTS_VERSION),
 }
 
 export function dataCommandVersion(command: KvCommand): number {

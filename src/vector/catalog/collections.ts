@@ -67,6 +67,8 @@ export type DroppedCollection = { readonly id: number; readonly shardCount: numb
 export type Collections = {
   /** Counts the changes: of two states the higher one is the later. */
   readonly version: number
+  /** Grants of an earlier revision may name objects that have since been dropped or renamed. Absent before cluster version 4. */
+  readonly accessRevision?: number
   /** Of collections, partitions, databases and indexes. */
   readonly nextId: number
   /** Rows whose keys the collection makes have lower ones. */

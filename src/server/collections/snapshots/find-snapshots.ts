@@ -1,7 +1,13 @@
 /** Validates and resolves the names by which clients refer to snapshots. Throws `ChangeRefused`. */
 
 import { notFound } from '../../../vector/catalog/change-collections.ts'
-import { type Collections, collectionNamed, collectionWithId } from '../../../vector/catalog/collections.ts'
+import {
+  type Collection,
+  type Collections,
+  collectionNamed,
+  collectionWithId,
+  databaseNamed,
+} from '../../../vector/catalog/collections.ts'
 import { isSameName } from '../../../vector/snapshot/change-restores.ts'
 import {
   isVisible,
@@ -16,6 +22,8 @@ const NAME_CHARS_MAX = 255
 export type CollectionRef = QualifiedName & {
   /** Milvus semantics: a new collection does not see the snapshots of a dropped one that had its name. */
   readonly hidesReplaced?: boolean
+  /** Set unless the caller is an administrator: the collection that had the name at the privilege check, or null if none had. */
+  readonly authorizedId?: number | null | undefined
 }
 /** `name` may also be the snapshot's id in decimal. */
 export type SnapshotRef = CollectionRef & { readonly name: string }
@@ -57,14 +65,31 @@ export function ownerOf(collections: Collections, { collectionId, dropped }: Sna
   return dropped ?? (live === null ? null : { database: live.database, collection: live.name })
 }
 
+/** Null if no collection has the name. Throws if the name has passed to another one since the privilege check. */
+export function liveCollection(collections: Collections, ref: CollectionRef): Collection | null {
+  const live = collectionNamed(collections, ref.database, ref.collection)
+  if (ref.authorizedId !== undefined && ref.authorizedId !== (live?.id ?? null))
+    throw collectionNotFound(collections, ref)
+  return live
+}
+
 /** The snapshots of dropped collections with this name, oldest first, and then those of the existing collection. */
 export function snapshotsOf({ collections, state }: Catalogs, ref: CollectionRef): readonly Snapshot[] {
-  const live = collectionNamed(collections, ref.database, ref.collection)
+  const live = liveCollection(collections, ref)
   const visible = state.snapshots.filter(isVisible)
   const own = visible.filter(({ collectionId }) => collectionId === live?.id)
   if (live !== null && ref.hidesReplaced === true) return own
+  // Grants on a database do not reach what a dropped database of the same name has left behind.
+  const sinceMs =
+    ref.authorizedId === undefined
+      ? 0
+      : (databaseNamed(collections, ref.database)?.createdMs ?? Number.POSITIVE_INFINITY)
   const retained = visible.filter(
-    (one) => one.dropped !== null && isSameName(one.dropped, ref) && !own.includes(one),
+    (one) =>
+      one.dropped !== null &&
+      isSameName(one.dropped, ref) &&
+      one.dropped.atMs >= sinceMs &&
+      !own.includes(one),
   )
   if (live === null && retained.length === 0) throw collectionNotFound(collections, ref)
   return [...retained, ...own]

@@ -3,7 +3,6 @@
  *
  * Failure model: rejects with `ChangeRefused` for a bad request, and otherwise with a `StorageError`.
  */
-import { collectionNamed } from '../../../vector/catalog/collections.ts'
 import { countTasks, isActive } from '../../../vector/jobs/job.ts'
 import { parseCut, SnapshotStep } from '../../../vector/shard/snapshot-steps.ts'
 import {
@@ -26,6 +25,7 @@ import {
   collectionNotFound,
   findSnapshot,
   invalid,
+  liveCollection,
   ownerOf,
   requireSnapshot,
   type SnapshotRef,
@@ -69,7 +69,7 @@ export class SnapshotApi {
     if (description.length > DESCRIPTION_CHARS_MAX)
       throw invalid(`a snapshot description is limited to ${DESCRIPTION_CHARS_MAX} characters`)
     const collections = await this.#context.collections.read()
-    const collection = collectionNamed(collections, ref.database, ref.collection)
+    const collection = liveCollection(collections, ref)
     if (collection === null) throw collectionNotFound(collections, ref)
     stores.assertWritable()
     const { id: collectionId, shardCount } = collection

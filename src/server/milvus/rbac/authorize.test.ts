@@ -41,6 +41,7 @@ function callWith(
     principal: { name: 'anna', status: 'active', permissions },
     origin: { protocol: 'milvus', address: '' },
     database: 'default',
+    clusterVersion: () => 4,
     catalog: { known, read: async () => current },
     ...more,
   } as unknown as Call
@@ -66,6 +67,64 @@ test('the check follows an alias that this node has not seen move', async () => 
     await resolve(callWith(grants, catalogWith(THEIRS), catalogWith(MINE)), ALIASED),
     { id: MINE },
   )
+})
+
+/** A node whose copy of the grants is `stale` until it reads them. */
+function withLaggingGrants(call: Call, stale: object, current: object, grants: readonly Grant[]): Call {
+  const principal = { ...call.principal }
+  const access = {
+    state: stale,
+    audit: () => {},
+    read: async () => {
+      access.state = current
+      principal.permissions = { ...principal.permissions, grants }
+    },
+  }
+  return { ...call, principal, access } as unknown as Call
+}
+
+test('a catalog in which a name has a new owner is not checked against older grants', async () => {
+  const request = { db_name: '', collection_name: 'mine' }
+  const old = catalogWith(MINE)
+  const reused = { ...old, version: 2, accessRevision: 2 }
+  const run = (known: Collections, method: Method<unknown>): Promise<object> => {
+    const call = callWith([grant('Search')], known, reused)
+    return authorized('Search', method)(
+      withLaggingGrants(call, { revision: 1 }, { revision: 2 }, []),
+      request,
+    )
+  }
+  await assert.rejects(run(reused, echo), PermissionDenied)
+  await assert.rejects(
+    run(old, (call) => describedCollection(call, request)),
+    PermissionDenied,
+  )
+  const call = withLaggingGrants(callWith([grant('Search')], old), { revision: 1 }, { revision: 2 }, [])
+  const learning: Method<unknown> = async (guarded) => {
+    Object.assign(call.catalog, { known: reused })
+    return guarded.catalog.known
+  }
+  assert.equal(await authorized('Search', learning)(call, request), old)
+})
+
+test('newer grants are not checked against a catalog in which the name has its old owner', async () => {
+  const [old, renamed] = [catalogWith(MINE), { ...catalogWith(MINE), version: 5 }]
+  const state = { revision: 2, catalogVersion: 5 }
+  const grants = [grant('Search', 'theirs')]
+  const call = withLaggingGrants(callWith(grants, old, renamed), state, state, grants)
+  const staleRead = authorized('Search', async ({ catalog }) => catalog.known)
+  assert.equal(await staleRead(call, { db_name: '', collection_name: 'theirs' }), renamed)
+})
+
+test('a change names the ID of the collection that was checked, from cluster version 4', async () => {
+  const proposedIds = async (clusterVersion: number): Promise<unknown> => {
+    const known = catalogWith(MINE)
+    const catalog = { known, read: async () => known, change: async (_: unknown, id?: number) => id }
+    const call = callWith([grant('Release')], known, known, { catalog, clusterVersion: () => clusterVersion })
+    const release = { kind: 'release', database: 'default', collection: 'mine', partitions: null } as const
+    return authorized('ReleaseCollection', (guarded) => guarded.catalog.change(release))(call, ALIASED)
+  }
+  assert.deepEqual([await proposedIds(3), await proposedIds(4)], [undefined, MINE])
 })
 
 test('a change is proposed for the collection that was checked, not for its alias', async () => {

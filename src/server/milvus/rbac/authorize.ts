@@ -2,17 +2,24 @@
  * Authenticates a call and enforces `METHOD_PRIVILEGES`.
  *
  * Failure model: a denial does not depend on whether the object exists. Every catalog that a method reads is checked first,
- * so an alias that moves during the call cannot lead it to another user's collection.
+ * so an alias that moves during the call cannot lead it to another user's collection. A node learns of the catalog and of
+ * the grants separately, and never checks one against a copy of the other in which a name means another object.
  */
+import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import type { Access, Login, Origin } from '../../../auth/access.ts'
+import { BOUND_GRANTS_VERSION } from '../../../auth/model.ts'
+import { storageError } from '../../../base/errors.ts'
 import { levelOf } from '../../../milvus/rbac/privileges.ts'
 import { rightsOf } from '../../../milvus/rbac/rights.ts'
 import { PermissionDenied } from '../../../milvus/status.ts'
+import type { CollectionsChange } from '../../../vector/catalog/change.ts'
 import { type Collections, collectionNamed } from '../../../vector/catalog/collections.ts'
 import { type Call, databaseOf, type Method, type OfCollection } from '../call.ts'
 import { objectOf } from './audit-calls.ts'
 import { ADMIN, METHOD_PRIVILEGES, type Requirement } from './method-privileges.ts'
+
+const READS_MAX = 16
 
 /** `authorization` is base64 of `user:password`. */
 export function logIn(
@@ -48,53 +55,92 @@ async function callAuthorized(
       { principal, rights: rightsOf(principal.permissions), collections, database },
       request as never,
     )
-  let checked = catalog.known
-  const check = (collections: Collections): Collections => {
-    if (collections !== checked && !isMet(collections)) throw denial(call, name, requirement, request)
-    checked = collections
-    return collections
+  const requireMet = (collections: Collections): void => {
+    if (!isMet(collections)) throw denial(call, name, requirement, request)
   }
-  if (!isMet(checked)) {
-    // The grant or the alias may have been created a moment ago, through another node.
-    ;[checked] = await Promise.all([catalog.read(), call.access.read()])
-    if (!isMet(checked)) throw denial(call, name, requirement, request)
-  }
-  const guarded: Call = { ...call, catalog: new CheckedCatalog(catalog, check) }
+  const checked = new CheckedCatalog(call, requireMet)
+  const { known } = catalog
+  if (agreesWithGrants(call, known) && isMet(known)) checked.accept(known)
+  // The grant or the alias may have been created a moment ago, through another node.
+  else await checked.reread()
+  if (!requirement.forwardsName) return method({ ...call, catalog: checked }, request)
+  const named = request as OfCollection
+  const found = collectionNamed(await checked.read(), databaseOf(call, named), named.collection_name)
+  if (found !== null && call.clusterVersion() >= BOUND_GRANTS_VERSION) checked.restrictChangesTo(found.id)
   return method(
-    guarded,
-    requirement.forwardsName ? await withoutAlias(guarded, request as OfCollection) : request,
+    { ...call, catalog: checked, authorizedId: found?.id ?? null },
+    found === null ? named : { ...named, collection_name: found.name },
   )
 }
 
+/** Whether a name means the same object in this catalog and in this node's copy of the grants. */
+function agreesWithGrants(
+  { access: { state } }: Call,
+  { version, accessRevision = 0 }: Collections,
+): boolean {
+  return state.revision >= accessRevision && version >= (state.catalogVersion ?? 0)
+}
+
+/** Returns only catalogs on which the call is authorized. */
 class CheckedCatalog {
-  readonly #catalog: Call['catalog']
-  readonly #check: (collections: Collections) => Collections
+  readonly #call: Call
+  /** Throws the denial. */
+  readonly #requireMet: (collections: Collections) => void
+  #checked: Collections | null = null
+  #collectionId: number | undefined
 
-  constructor(catalog: Call['catalog'], check: (collections: Collections) => Collections) {
-    this.#catalog = catalog
-    this.#check = check
+  constructor(call: Call, requireMet: (collections: Collections) => void) {
+    this.#call = call
+    this.#requireMet = requireMet
   }
 
+  /** Falls back to the last catalog that passed, while the newest cannot be checked. */
   get known(): Collections {
-    return this.#check(this.#catalog.known)
+    this.#check(this.#call.catalog.known)
+    return this.#checked ?? assert.fail('the call was not authorized')
   }
 
-  read(): Promise<Collections> {
-    return this.#catalog.read().then(this.#check)
+  async read(): Promise<Collections> {
+    const collections = await this.#call.catalog.read()
+    return this.#check(collections) ? collections : this.reread()
   }
 
-  change(...args: Parameters<Call['catalog']['change']>): Promise<Collections> {
-    return this.#catalog.change(...args)
+  /** Reads both the catalog and the grants linearizably. They disagree only if a change commits between the two reads. */
+  async reread(): Promise<Collections> {
+    const { catalog, access } = this.#call
+    for (let reads = 0; reads < READS_MAX; reads++) {
+      const [collections] = await Promise.all([catalog.read(), access.read()])
+      if (this.#check(collections)) return collections
+    }
+    throw storageError('overloaded', {
+      message: 'collections and grants keep changing, so the privileges could not be checked',
+    })
+  }
+
+  accept(collections: Collections): void {
+    this.#checked = collections
+  }
+
+  restrictChangesTo(collectionId: number): void {
+    this.#collectionId = collectionId
+  }
+
+  change(change: CollectionsChange): Promise<Collections> {
+    return this.#call.catalog.change(change, this.#collectionId)
   }
 
   allocateIds(count: number, minRowId?: number): Promise<number> {
-    return this.#catalog.allocateIds(count, minRowId)
+    return this.#call.catalog.allocateIds(count, minRowId)
   }
-}
 
-async function withoutAlias(call: Call, request: OfCollection): Promise<OfCollection> {
-  const found = collectionNamed(await call.catalog.read(), databaseOf(call, request), request.collection_name)
-  return found === null ? request : { ...request, collection_name: found.name }
+  /** False if the catalog and the grants disagree. */
+  #check(collections: Collections): boolean {
+    if (collections === this.#checked) return true
+    if (!agreesWithGrants(this.#call, collections)) return false
+    this.#requireMet(collections)
+    this.accept(collections)
+    return true
+  }
 }
 
 /** Applications match on the beginning of Milvus' message. */

@@ -12,6 +12,7 @@ import {
   findNamed,
   type Grant,
   isBuiltInUser,
+  isSameGrant,
   type PrivilegeGroup,
   PUBLIC_ROLE,
   type Role,
@@ -21,7 +22,6 @@ import {
   type Entity,
   encodeGrant,
   type GrantEntity,
-  isSameGrant,
   nameIn,
 } from '../../../milvus/rbac/grant-codec.ts'
 import { MilvusError } from '../../../milvus/status.ts'

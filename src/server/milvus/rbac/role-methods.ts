@@ -1,5 +1,13 @@
 /** Milvus' methods for roles, their members and their grants. */
-import { type AccessState, ADMIN_ROLE, findNamed, isBuiltInUser, PUBLIC_ROLE } from '../../../auth/model.ts'
+import {
+  type AccessState,
+  ADMIN_ROLE,
+  findNamed,
+  type GrantScope,
+  isBuiltInUser,
+  isSameGrant,
+  PUBLIC_ROLE,
+} from '../../../auth/model.ts'
 import {
   decodeGrantV1,
   decodeGrantV2,
@@ -7,8 +15,6 @@ import {
   encodeGrant,
   type GrantEntity,
   type GrantorEntity,
-  type GrantScope,
-  isSameGrant,
   nameIn,
 } from '../../../milvus/rbac/grant-codec.ts'
 import { ANY } from '../../../milvus/rbac/privileges.ts'

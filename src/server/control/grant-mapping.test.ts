@@ -1,0 +1,174 @@
+/** Grants through changes of the catalog, on the control group's state machine. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { ACCESS_KEY, decodeAccess } from '../../auth/access-machine.ts'
+import { ACCESS_LIMITS, type AccessState, findNamed } from '../../auth/model.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import type { CollectionsChange } from '../../vector/catalog/change.ts'
+import { COLLECTIONS_KEY, type Collections, decodeCollections } from '../../vector/catalog/collections.ts'
+import { controlCommandVersion } from '../upgrade/command-versions.ts'
+import { type ControlCommand, type ControlReply, createControlMachine } from './control-machine.ts'
+
+/** Names are `database.collection`. */
+function nameOf(name: string): { readonly database: string; readonly collection: string } {
+  const [database = '', collection = ''] = name.split('.')
+  return { database, collection }
+}
+
+class Control {
+  machineVersion = 4
+  readonly #machine = createControlMachine()
+  readonly #records = new Map<ByteString, ByteString | null>()
+  #scope = ''
+
+  constructor(...names: readonly string[]) {
+    this.change({ kind: 'createDatabase', database: 'other', properties: {}, request: 'other' })
+    for (const name of names) this.create(name)
+  }
+
+  get access(): AccessState {
+    return decodeAccess(this.#records.get(ACCESS_KEY) ?? assert.fail('there are no users'))
+  }
+
+  get catalog(): Collections {
+    return decodeCollections(this.#records.get(COLLECTIONS_KEY) ?? null)
+  }
+
+  get granted(): readonly string[] | undefined {
+    return findNamed(this.access.roles, 'role')?.grants.map((one) => `${one.database}.${one.objectName}`)
+  }
+
+  /** Every record starts outside the cache. */
+  execute(command: ControlCommand): ControlReply {
+    const cache = new Map<ByteString, ByteString | null>()
+    const view = { get: (key: ByteString) => cache.get(key), range: () => undefined }
+    const context = { timeMs: 0, seed: 0, machineVersion: this.machineVersion, scope: this.#scope }
+    for (;;) {
+      const outcome = this.#machine.execute(view, command, context)
+      if (outcome.kind === 'done') {
+        for (const { key, value } of outcome.writes) this.#records.set(key, value)
+        this.#scope = outcome.scope ?? this.#scope
+        return outcome.reply
+      }
+      for (const key of outcome.keys) cache.set(key, this.#records.get(key) ?? null)
+    }
+  }
+
+  grant(names: readonly string[], baseRevision = 0): ControlReply {
+    const grants = names.map(nameOf).map(({ database, collection: objectName }) => ({
+      objectType: 'Collection',
+      objectName,
+      database,
+      privilege: 'Query',
+      grantor: 'root',
+    }))
+    const edits = [{ kind: 'putRole', name: 'role', grants }] as const
+    return this.execute({ kind: 'changeAccess', baseRevision, request: names.join(), edits })
+  }
+
+  change(change: CollectionsChange, more: { readonly collectionId?: number } = {}): ControlReply {
+    return this.execute({ kind: 'changeCollections', change, setsScope: true, ...more })
+  }
+
+  create(name: string): void {
+    const shape = { description: '', fields: [], shardCount: 1, partitionCount: 1, consistencyLevel: 0 }
+    this.change({ kind: 'createCollection', ...nameOf(name), ...shape, properties: {}, request: name })
+  }
+
+  drop(name: string): void {
+    this.change({ kind: 'dropCollection', ...nameOf(name) })
+  }
+
+  rename(from: string, to: string): ControlReply {
+    const { database: toDatabase, collection } = nameOf(to)
+    return this.change({ kind: 'renameCollection', ...nameOf(from), toDatabase, to: collection })
+  }
+}
+
+test('a drop ends the grants on that collection and no others', () => {
+  const control = new Control('default.mine', 'other.mine')
+  const others = ['other.mine', 'default.*', '*.mine', 'default.future']
+  control.grant(['default.mine', ...others])
+  control.drop('default.mine')
+  control.drop('default.future')
+  assert.deepEqual(control.granted, others)
+})
+
+test('grants follow a rename, also by alias and into another database', () => {
+  const control = new Control('default.a')
+  control.grant(['default.a', 'default.*', 'other.c'])
+  control.change({ kind: 'createAlias', ...nameOf('default.a'), alias: 'alias' })
+  control.rename('default.alias', 'default.b')
+  control.rename('default.b', 'default.b')
+  control.rename('default.b', 'absent.b')
+  assert.deepEqual(control.granted, ['default.b', 'default.*', 'other.c'])
+  control.change({ kind: 'dropAlias', database: 'default', alias: 'alias' })
+  control.rename('default.b', 'other.c')
+  assert.deepEqual(control.granted, ['default.*', 'other.c'])
+})
+
+test('dropping a database or an alias ends the grants that name it, if it existed', () => {
+  const control = new Control('default.mine')
+  const kept = ['default.mine', '*.*', 'default.future', 'future.*']
+  control.grant(['other.*', 'other.future', 'default.alias', ...kept])
+  control.change({ kind: 'createAlias', ...nameOf('default.mine'), alias: 'alias' })
+  for (const alias of ['alias', 'future', 'mine'])
+    control.change({ kind: 'dropAlias', database: 'default', alias })
+  for (const database of ['other', 'future', 'default']) control.change({ kind: 'dropDatabase', database })
+  assert.deepEqual(control.granted, kept)
+})
+
+test('version 3 leaves grants alone, and version 4 binds the grants that it stored', () => {
+  const control = new Control('default.a', 'default.b')
+  control.machineVersion = 3
+  control.grant(['default.a', 'default.b'])
+  const { access } = control
+  control.drop('default.a')
+  assert.deepEqual(control.access, access)
+  assert(!('catalogVersion' in access) && !('accessRevision' in control.catalog))
+  control.machineVersion = 4
+  control.rename('default.b', 'default.c')
+  assert.deepEqual(control.granted, ['default.a', 'default.c'])
+})
+
+test('a change that was planned before a drop conflicts instead of restoring the grant', () => {
+  const control = new Control('default.mine')
+  control.grant(['default.mine'])
+  control.drop('default.mine')
+  assert.partialDeepStrictEqual(control.grant(['default.mine', 'default.more'], 1), { outcome: 'conflict' })
+  assert.partialDeepStrictEqual(control.grant(['default.mine']), { outcome: 'applied' })
+  assert.deepEqual(control.granted, [])
+})
+
+test('each record names the oldest version of the other that it agrees with', () => {
+  const control = new Control('default.mine', 'default.theirs')
+  control.grant(['default.mine'])
+  assert.equal(control.access.catalogVersion, control.catalog.version)
+  control.drop('default.theirs')
+  assert.deepEqual([control.catalog.accessRevision, control.access.revision], [1, 1])
+  control.drop('default.mine')
+  assert.equal(control.access.catalogVersion, control.catalog.version)
+  control.create('default.mine')
+  assert.deepEqual([control.catalog.accessRevision, control.access.revision], [2, 2])
+})
+
+test('a change does not reach the collection that has taken the name since it was authorized', () => {
+  const control = new Control('default.mine')
+  const partition = { kind: 'createPartition', ...nameOf('default.mine'), partition: 'part' } as const
+  const authorized = { collectionId: control.catalog.collections[0]?.id ?? assert.fail() }
+  assert.equal(controlCommandVersion({ kind: 'changeCollections', change: partition, ...authorized }), 4)
+  assert.equal(control.change(partition, authorized).kind, 'collections')
+  control.drop('default.mine')
+  control.create('default.mine')
+  assert.partialDeepStrictEqual(control.change(partition, authorized), { refusal: 'collectionNotFound' })
+})
+
+test('a rename is refused as a whole if its grants would not fit', () => {
+  const control = new Control('default.a')
+  control.grant(Array.from({ length: ACCESS_LIMITS.grantsPerRole }, () => 'default.a'))
+  const { access, catalog } = control
+  assert.partialDeepStrictEqual(control.rename('default.a', `default.${'a'.repeat(255)}`), {
+    refusal: 'limitExceeded',
+  })
+  assert.deepEqual([control.access, control.catalog], [access, catalog])
+})
