@@ -12,7 +12,7 @@ import { createRaftChecker, type RaftChecker } from '../raft/raft-checker.ts'
 import { createSimLog, type SimLog } from '../world/logger.ts'
 import { createSimRandom, type SimRandom } from '../world/random.ts'
 import { createScheduler, type Scheduler } from '../world/scheduler.ts'
-import { type MachineClock, PEER_PORT, SimNode } from './sim-node.ts'
+import { type MachineClock, PEER_PORT, SimNode, type SimProgram } from './sim-node.ts'
 
 export type SimClusterOptions = {
   readonly seed: number | string
@@ -97,8 +97,8 @@ export function createSimCluster(options: SimClusterOptions): SimCluster {
 }
 
 /** Starts all machines and waits until every group has all its voters. */
-export async function formCluster(cluster: SimCluster): Promise<void> {
-  for (const node of cluster.nodes) node.start()
+export async function formCluster(cluster: SimCluster, program?: SimProgram): Promise<void> {
+  for (const node of cluster.nodes) node.start(program)
   const voters = Math.min(3, cluster.nodes.length)
   await cluster.runUntil(
     'the cluster forms',

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { createSimClock } from '../world/clock.ts'
 import { RedisClient } from './redis-client.ts'
 import { createSimCluster, formCluster, type SimCluster, type SimClusterOptions } from './sim-cluster.ts'
-import { REDIS_PORT, type SimNode } from './sim-node.ts'
+import { REDIS_PORT, type SimNode, type SimProgram } from './sim-node.ts'
 
 export type Story = {
   readonly cluster: SimCluster
@@ -12,9 +12,12 @@ export type Story = {
   readonly settle: <Value>(what: string, promise: Promise<Value>, limitMs?: number) => Promise<Value>
 }
 
-export async function beginStory(options: SimClusterOptions): Promise<Story> {
-  const cluster = createSimCluster(options)
-  await formCluster(cluster)
+export function beginStory(options: SimClusterOptions): Promise<Story> {
+  return beginStoryOn(createSimCluster(options))
+}
+
+export async function beginStoryOn(cluster: SimCluster, program?: SimProgram): Promise<Story> {
+  await formCluster(cluster, program)
   // The last change of members reaches the followers.
   await cluster.run(500)
   let clients = 0

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
+import { CONTROL_GROUP } from '../../src/base/ids.ts'
 import { sleep } from '../../src/env/clock.ts'
 import type { SnapshotApi } from '../../src/server/collections/snapshots/snapshot-api.ts'
 import type { RestoreInfo } from '../../src/server/collections/snapshots/snapshot-info.ts'
@@ -126,6 +127,45 @@ story('a restore waits beyond its timeout for a retried export that is advancing
   const startedMs = clock.monotonicMs()
   await restoresExactly(scene, snapshot)
   assert(clock.monotonicMs() - startedMs > TIMEOUT_MS)
+})
+
+story('a restore times out on an export that stalls without an error', async (scene) => {
+  const { bucket, user } = scene
+  bucket.setFaults(({ operation }) => (operation === 'put' ? { kind: 'stall' } : null))
+  const snapshot = await user.snapshot()
+  assert.match((await failure(scene, await start(scene, snapshot))).reason, /^timed out.*not advancing/)
+  bucket.setFaults(null)
+  bucket.releaseStalls()
+  await restoresExactly(scene, snapshot)
+})
+
+story('a restore waits beyond its timeout behind other exports that are advancing', async (scene) => {
+  const { bucket, user, clock } = scene
+  bucket.setFaults(({ operation }) => (operation === 'put' ? { kind: 'delay', delayMs: 4_000 } : null))
+  const [, , queued] = [await user.snapshot(), await user.snapshot(), await user.snapshot()]
+  const id = await start(scene, queued)
+  await sleep(clock, TIMEOUT_MS + 2_000)
+  assert.partialDeepStrictEqual(await scene.api.describe(queued.ref), { state: 'PENDING', progress: 0 })
+  assert.equal((await user.checkRestore(id, queued)).state, 'Completed')
+})
+
+story('a snapshot whose manifest is gone is listed as missing, and cannot be pinned', async (scene) => {
+  const { bucket, api, clock } = scene
+  const { ref } = await committed(scene)
+  const manifest = bucket.names()[0] as string
+  const bytes = await bucket.connect().get(manifest)
+  const states = async (): Promise<string> => (await api.list(null)).map(({ state }) => state).join()
+  bucket.lose(manifest)
+  api.known()
+  await sleep(clock, 100)
+  assert.equal(api.known().snapshots[0]?.state, 'MISSING')
+  await assert.rejects(api.pin(ref, 0), /objects of snapshot_1 are missing/)
+  await bucket.connect().put(manifest, bytes)
+  bucket.setFaults(() => ({ kind: 'stall' }))
+  assert.equal(await states(), 'MISSING')
+  bucket.setFaults(null)
+  bucket.releaseStalls()
+  assert.equal(await states(), 'COMMITTED')
 })
 
 story('a disk that fills during a restore fails it', async (scene) => {
@@ -280,6 +320,26 @@ test('an export that takes longer than any leader lasts still commits', async ()
     return elections
   }
   assert((await world.settle('the export', play())) > 2)
+})
+
+test('a restore times out while the export that it waits for has no quorum', async (t) => {
+  const world = await createSnapshotWorld(1, 3, { restoreTimeoutMs: TIMEOUT_MS })
+  const { cluster, user, bucket } = world
+  const play = async (): Promise<void> => {
+    await user.createCollection(2)
+    await user.insert()
+    bucket.setFaults(() => ({ kind: 'delay', delayMs: 1_000 }))
+    const snapshot = await user.snapshot()
+    for (const { group, raft } of cluster.nodes.flatMap(({ replicas }) => replicas))
+      if (group !== CONTROL_GROUP) t.mock.method(raft, 'step', () => {})
+    bucket.setFaults(null)
+    const { reason } = await user.checkRestore(await user.restore(snapshot), snapshot)
+    assert.match(reason, /^timed out after 20 s.*a leader for every group/)
+    t.mock.restoreAll()
+    assert.equal((await user.checkRestore(await user.restore(snapshot), snapshot)).state, 'Completed')
+  }
+  await world.settle('both restores', play(), 3 * TIMEOUT_MS)
+  await checkNothingRemains(world)
 })
 
 test('a cluster without a shared store names the option', async () => {

@@ -9,8 +9,9 @@ import { compareRecords } from '../checkers/collection-rows.ts'
 import { compareEngines } from '../checkers/engine-records.ts'
 import { checkProcesses } from '../checkers/leftovers.ts'
 import { MilvusClient } from '../cluster/milvus-client.ts'
-import type { SimNode } from '../cluster/sim-node.ts'
-import { beginStory, type Story } from '../cluster/story.ts'
+import { createSimCluster } from '../cluster/sim-cluster.ts'
+import type { SimNode, SimProgram } from '../cluster/sim-node.ts'
+import { beginStoryOn, type Story } from '../cluster/story.ts'
 import { createSimObjectStore, type SimObjectStore } from '../object-store/object-store.ts'
 import { SIM_SNAPSHOTS, SnapshotUser } from '../workloads/snapshot-user.ts'
 import { createSimClock, type SimClock } from '../world/clock.ts'
@@ -34,6 +35,7 @@ export async function createSnapshotWorld(
   seed: number | string,
   nodes: number,
   options: Partial<SnapshotOptions> = {},
+  program?: SimProgram,
 ): Promise<SnapshotWorld> {
   // The store must exist before the cluster, whose scheduler drives its clock.
   const bucket: SimObjectStore = createSimObjectStore({
@@ -51,9 +53,10 @@ export async function createSnapshotWorld(
     electionTimeoutMs: 300,
     snapshots: { ...SIM_SNAPSHOTS, ...options },
   }
-  const story = await beginStory({ seed, nodes, bucket, node, remembersFrames: false })
-  const { scheduler, random } = story.cluster
+  const cluster = createSimCluster({ seed, nodes, bucket, node, remembersFrames: false })
+  const { scheduler, random } = cluster
   const clock: SimClock = createSimClock(scheduler)
+  const story = await beginStoryOn(cluster, program)
   const shards: string[] = []
   const milvus = new MilvusClient(clock, random.fork('latency'), REQUEST_TIMEOUT_MS)
   const world = { clock, milvus, nodes: story.cluster.nodes, onShard: (shard: string) => shards.push(shard) }

@@ -8,6 +8,7 @@ const TONES: Readonly<Record<string, Tone>> = {
   committed: 'good',
   completed: 'good',
   failed: 'critical',
+  missing: 'critical',
   running: 'active',
 }
 

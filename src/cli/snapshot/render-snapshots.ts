@@ -99,8 +99,10 @@ export function sizeOf({ storedBytes }: SnapshotInfo): string {
   return storedBytes === null ? '-' : showBytes(storedBytes)
 }
 
-function noteOf({ problem, expiresMs, pins }: SnapshotInfo): string {
+function noteOf({ state, inheritedFrom, problem, expiresMs, pins }: SnapshotInfo): string {
   const notes = problem === '' ? [] : [`export failing: ${problem}`]
+  if (state === 'MISSING') notes.push('its objects are not in the store; copy them back, or drop it')
+  else if (inheritedFrom !== null) notes.push(`cluster ${inheritedFrom} owns its objects and can delete them`)
   if (expiresMs !== null)
     notes.unshift(
       `collection dropped; kept ${pins.length > 0 ? 'while pinned' : `until ${showTime(expiresMs)}`}`,

@@ -52,6 +52,10 @@ const ACTIONS: Readonly<Record<SnapshotAction, Run>> = {
       () => session.ask<SnapshotDetails>('describe', database, collection, String(id)),
       ({ state, problem }) => (state === 'PENDING' && problem === '' ? 'exporting' : null),
     )
+    if (snapshot.state === 'MISSING')
+      throw storageError('snapshotCorrupt', {
+        message: `snapshot ${name} was exported, but this node does not find it at ${snapshot.url}`,
+      })
     const detail =
       snapshot.state === 'COMMITTED'
         ? `${sizeOf(snapshot)} at ${snapshot.url}`

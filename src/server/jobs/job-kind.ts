@@ -21,6 +21,10 @@ export type Prerequisite = {
   readonly problem: string
   /** Percent completed by the current attempt. */
   readonly progress: number
+  /** Changes whenever the work advances, or work that it is queued behind does. Constant while there is a `problem`. */
+  readonly activity: string
+  /** Why a job failed, if the work stopped advancing without a `problem`. */
+  readonly stallReason: string
 }
 
 export interface JobKind<Kind extends Job> {

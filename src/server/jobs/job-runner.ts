@@ -18,7 +18,7 @@ const PARALLEL_JOBS = 2
 export type JobRunnerOptions = {
   readonly clock: Clock
   readonly logger: Logger
-  /** A job fails after this long without progress under one leader. Time in the queue does not count. */
+  /** A job fails after this long without progress under one leader. Time in the queue for a worker does not count. */
   readonly timeoutMs: number
   readonly onTaskCompleted: (tookMs: number) => void
 }
@@ -28,6 +28,7 @@ type Liveness = {
   readonly problem: string
   /** The prerequisite's highest progress, so that attempts which keep failing at the same point do not extend the timeout. */
   readonly awaitedProgress: number
+  readonly awaitedActivity: string
 }
 
 export class JobRunner<Kind extends Job> {
@@ -72,16 +73,17 @@ export class JobRunner<Kind extends Job> {
     const timedOut = new Map<Kind, string>()
     this.#liveness = new Map()
     for (const job of active) {
-      const { problem: blocker, progress } = this.#kind.waitsFor(job) ?? { problem: '', progress: 0 }
-      if (blocker === '' && !running.includes(job)) continue
+      const awaited = this.#kind.waitsFor(job)
+      if (awaited === null && !running.includes(job)) continue
+      const { progress = 0, activity = '' } = awaited ?? {}
       const known = before.get(job.id)
       const liveness =
-        known !== undefined && progress <= known.awaitedProgress
+        known !== undefined && progress <= known.awaitedProgress && activity === known.awaitedActivity
           ? known
-          : { progressedMs: nowMs, problem: '', awaitedProgress: progress }
+          : { progressedMs: nowMs, problem: '', awaitedProgress: progress, awaitedActivity: activity }
       this.#liveness.set(job.id, liveness)
       if (nowMs - liveness.progressedMs < timeoutMs) continue
-      const cause = blocker || liveness.problem
+      const cause = awaited === null ? liveness.problem : awaited.problem || awaited.stallReason
       timedOut.set(
         job,
         `timed out after ${timeoutMs / 1_000} s without progress${cause === '' ? '' : `: ${cause}`}`,

@@ -10,6 +10,7 @@ import {
   checkName,
   checkSeconds,
   collectionNotFound,
+  objectsMissing,
   type SnapshotRef,
 } from '../collections/snapshots/find-snapshots.ts'
 import type { RestoreInfo, RestoreState } from '../collections/snapshots/snapshot-info.ts'
@@ -46,9 +47,10 @@ export const listSnapshots: Method<OfCollection> = async (call, request) => {
     name.collection === '' ? null : { ...name, authorizedId: call.authorizedId },
   )
   const live = found.filter(
-    ({ database, collection, expiresMs }) =>
+    ({ database, collection, state, expiresMs }) =>
       database === name.database &&
       expiresMs === null &&
+      state !== 'MISSING' &&
       callerRights(call).allows('ListSnapshots', database, collection),
   )
   return { status: OK, snapshots: live.map((snapshot) => snapshot.name) }
@@ -57,7 +59,9 @@ export const listSnapshots: Method<OfCollection> = async (call, request) => {
 export const describeSnapshot: Method<OfSnapshot> = async (call, request) => {
   const ref = refOf(call, request)
   await requireCollection(call, request)
-  const { name, description, collection, partitions, createdMs, url } = await call.snapshots.describe(ref)
+  const { name, description, collection, state, partitions, createdMs, url } =
+    await call.snapshots.describe(ref)
+  if (state === 'MISSING') throw objectsMissing({ name, url })
   return {
     status: OK,
     name,

@@ -59,6 +59,19 @@ export function collectionNotFound(
   return new ChangeRefused(refusal, message)
 }
 
+export function objectsMissing({
+  name,
+  url,
+}: {
+  readonly name: string
+  readonly url: string
+}): ChangeRefused {
+  return new ChangeRefused(
+    'snapshotNotFound',
+    `snapshot not found: the objects of ${name} are missing from ${url}; copy them back, or drop the snapshot`,
+  )
+}
+
 /** The current name of a snapshot's collection, or its last one. Null if the collection is newer than `collections`. */
 export function ownerOf(collections: Collections, { collectionId, dropped }: Snapshot): QualifiedName | null {
   const live = collectionWithId(collections, collectionId)

@@ -12,6 +12,9 @@ import { copySegmentTask, verifyShard } from './copy-segment.ts'
 import { openInput } from './restore-input.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 
+const EXPORT_STALLED =
+  'the export of the snapshot is not advancing. It is retried; check the object store, and that holdfast status shows a leader for every group, then restore again.'
+
 export function restoreJobs(context: SnapshotContext): JobKind<RestoreJob> {
   const { catalog, router } = context
   return {
@@ -42,8 +45,12 @@ export function restoreJobs(context: SnapshotContext): JobKind<RestoreJob> {
 
 /** Null unless the job's snapshot is still being exported. Exports are queued, so a failing one delays those behind it. */
 export function awaitedExport(state: SnapshotState, { source }: RestoreJob): Prerequisite | null {
-  if (source.kind !== 'snapshot' || visibleSnapshot(state, source.snapshot)?.phase !== 'PENDING') return null
-  return blockingExport(state, source.snapshot)
+  const own = source.kind === 'snapshot' ? visibleSnapshot(state, source.snapshot) : null
+  if (own?.phase !== 'PENDING') return null
+  const { problem, progress } = blockingExport(state, own.id) ?? own
+  const exports = state.snapshots.filter(({ id, phase }) => phase === 'PENDING' && id <= own.id)
+  const activity = problem === '' ? exports.map(({ id, heartbeat }) => `${id}:${heartbeat}`).join() : ''
+  return { problem, progress, activity, stallReason: EXPORT_STALLED }
 }
 
 /** The last failure of a pending snapshot's export, or of an export that it may be queued behind. */

@@ -26,11 +26,13 @@ import {
   findSnapshot,
   invalid,
   liveCollection,
+  objectsMissing,
   ownerOf,
   requireSnapshot,
   type SnapshotRef,
   snapshotsOf,
 } from './find-snapshots.ts'
+import { MissingSnapshots } from './missing-snapshots.ts'
 import { findInBackup } from './restore-input.ts'
 import { awaitedExport, exportProblem } from './restore-jobs.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
@@ -56,10 +58,12 @@ type ResolvedOrigin = Pick<RestoreJob, 'source' | 'sourceName' | 'shardCount'>
 export class SnapshotApi {
   readonly #context: SnapshotContext
   readonly #stopping: AbortSignal
+  readonly #missing: MissingSnapshots
 
   constructor(context: SnapshotContext, stopping: AbortSignal) {
     this.#context = context
     this.#stopping = stopping
+    this.#missing = new MissingSnapshots(context, stopping)
   }
 
   /** Resolves once every shard is pinned. From then on the snapshot is durable; the export follows in the background. */
@@ -99,6 +103,7 @@ export class SnapshotApi {
   async list(ref: CollectionRef | null): Promise<readonly SnapshotInfo[]> {
     const catalogs = await this.#read()
     const snapshots = ref === null ? catalogs.state.snapshots.filter(isVisible) : snapshotsOf(catalogs, ref)
+    await this.#missing.check(snapshots)
     return this.#infos(catalogs, snapshots)
   }
 
@@ -106,8 +111,10 @@ export class SnapshotApi {
   known(): { readonly snapshots: readonly SnapshotInfo[]; readonly jobs: readonly RestoreInfo[] } {
     const state = this.#context.catalog.known
     const catalogs = { collections: this.#context.collections.known, state }
+    const snapshots = state.snapshots.filter(isVisible)
+    this.#missing.refresh(snapshots)
     return {
-      snapshots: this.#infos(catalogs, state.snapshots.filter(isVisible)),
+      snapshots: this.#infos(catalogs, snapshots),
       jobs: state.jobs.map((job) => this.#jobInfo(state, job)),
     }
   }
@@ -116,6 +123,7 @@ export class SnapshotApi {
     const catalogs = await this.#read()
     const snapshot = requireSnapshot(catalogs, ref)
     const { collection } = await this.#context.catalog.descriptor(snapshot.id)
+    await this.#missing.check([snapshot])
     return {
       ...this.#info(catalogs, snapshot, ref),
       partitions: collection.partitions.map(({ name }) => name),
@@ -129,13 +137,19 @@ export class SnapshotApi {
     return snapshot !== null
   }
 
-  /** Returns the pin's id. A TTL of 0 never expires. */
+  /** Returns the pin's id. A TTL of 0 never expires. A pin that could not protect the snapshot's objects is refused. */
   async pin(ref: SnapshotRef, ttlSeconds: number): Promise<number> {
     checkSeconds('ttl_seconds', ttlSeconds, PIN_SECONDS_MAX)
-    const { id } = requireSnapshot(await this.#read(), ref)
+    const snapshot = requireSnapshot(await this.#read(), ref)
+    await this.#requireObjects(snapshot)
+    const owner = this.#inheritedFrom(snapshot)
+    if (owner !== null)
+      throw invalid(
+        `cannot pin snapshot ${snapshot.name}: its objects belong to cluster ${owner}, which can delete them; pin it there, or restore it and take a snapshot of the copy`,
+      )
     return this.#context.catalog.allocate({
       kind: 'pin',
-      snapshot: id,
+      snapshot: snapshot.id,
       ttlMs: ttlSeconds === 0 ? null : ttlSeconds * 1_000,
     })
   }
@@ -184,6 +198,8 @@ export class SnapshotApi {
     if (origin.kind === 'snapshot') {
       const snapshot = requireSnapshot(await this.#read(), origin)
       stores.requireUrl()
+      // The loss of an own snapshot is corruption, which the job reports and alerts on.
+      if (this.#inheritedFrom(snapshot) !== null) await this.#requireObjects(snapshot)
       return ownSnapshot(snapshot)
     }
     if (origin.url.length > URL_CHARS_MAX)
@@ -208,6 +224,18 @@ export class SnapshotApi {
     })
   }
 
+  async #requireObjects(snapshot: Snapshot): Promise<void> {
+    await this.#missing.check([snapshot])
+    if (this.#missing.has(snapshot.id))
+      throw objectsMissing({ name: snapshot.name, url: this.#urlOf(snapshot) })
+  }
+
+  #inheritedFrom({ exported }: Snapshot): string | null {
+    return exported !== null && this.#context.stores.isOwnedElsewhere(exported.clusterId)
+      ? exported.clusterId
+      : null
+  }
+
   async #read(): Promise<Catalogs> {
     const collections = await this.#context.collections.read()
     return { collections, state: await this.#context.catalog.read() }
@@ -229,6 +257,7 @@ export class SnapshotApi {
     const { clock, options } = this.#context
     const { id, name, description, progress, createdMs, exported, dropped } = snapshot
     const { database, collection } = ownerOf(collections, snapshot) ?? requested
+    const exportedState = this.#missing.has(id) ? 'MISSING' : 'COMMITTED'
     const pins = state.pins.filter((pin) => pin.snapshot === id && isPinActive(pin, clock.wallMs()))
     return {
       id,
@@ -236,7 +265,8 @@ export class SnapshotApi {
       description,
       database,
       collection,
-      state: exported === null ? 'PENDING' : 'COMMITTED',
+      state: exported === null ? 'PENDING' : exportedState,
+      inheritedFrom: this.#inheritedFrom(snapshot),
       progress,
       problem: exportProblem(state, id),
       createdMs,

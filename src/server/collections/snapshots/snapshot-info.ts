@@ -6,15 +6,17 @@ export type SnapshotInfo = {
   readonly description: string
   readonly database: string
   readonly collection: string
-  /** A PENDING snapshot is durable in the cluster; a COMMITTED one is complete in the object store. */
-  readonly state: 'PENDING' | 'COMMITTED'
+  /** A PENDING snapshot is durable in the cluster; a COMMITTED one is complete in the object store; a MISSING one is no longer there. */
+  readonly state: 'PENDING' | 'COMMITTED' | 'MISSING'
+  /** The cluster that this one was restored from, if that cluster can still delete the snapshot; otherwise null. */
+  readonly inheritedFrom: string | null
   /** Percent exported. */
   readonly progress: number
   /** Why the export is failing; otherwise empty. */
   readonly problem: string
   /** Times are in milliseconds since 1970. */
   readonly createdMs: number
-  /** Null until it is COMMITTED. */
+  /** Null while it is PENDING. */
   readonly storedBytes: number | null
   /** Restores the snapshot in another cluster. */
   readonly url: string

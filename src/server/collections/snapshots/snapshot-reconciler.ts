@@ -7,7 +7,6 @@
  */
 import type { Timer } from '../../../env/clock.ts'
 import { startPeriodicTask } from '../../../env/periodic-task.ts'
-import { formatUnpin } from '../../../vector/shard/snapshot-steps.ts'
 import { expire } from '../../../vector/snapshot/change-snapshots.ts'
 import type { RestoreJob, Snapshot } from '../../../vector/snapshot/snapshot-state.ts'
 import { JobRunner } from '../../jobs/job-runner.ts'
@@ -15,7 +14,8 @@ import { type Activity, pause, Workers } from '../../jobs/workers.ts'
 import { collectGarbage, isCollectable } from './collect-garbage.ts'
 import { exportSnapshot } from './export-snapshot.ts'
 import { restoreJobs } from './restore-jobs.ts'
-import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
+import { OrphanedPinSweep, releaseShardPins } from './shard-pins.ts'
+import type { SnapshotContext } from './snapshot-context.ts'
 
 const POLL_MS = 1_000
 const PARALLEL_EXPORTS = 2
@@ -37,6 +37,7 @@ export class SnapshotReconciler {
   readonly #sources: ReconcilerSources
   readonly #workers: Workers
   readonly #restores: JobRunner<RestoreJob>
+  readonly #orphanedPins: OrphanedPinSweep
   /** The snapshots that this node is exporting now. */
   readonly #exporting = new Set<number>()
   #poll: Timer | null = null
@@ -50,6 +51,7 @@ export class SnapshotReconciler {
     this.#context = context
     this.#sources = sources
     this.#workers = new Workers(clock, logger, () => this.wake())
+    this.#orphanedPins = new OrphanedPinSweep(context)
     this.#restores = new JobRunner(restoreJobs(context), {
       clock,
       logger,
@@ -112,6 +114,7 @@ export class SnapshotReconciler {
     for (const snapshot of state.snapshots)
       if (snapshot.phase !== 'PENDING' && snapshot.pinsShards)
         yield [`snapshot ${snapshot.id} unpin`, () => this.#unpin(snapshot)]
+    if (!this.#orphanedPins.isDone) yield ['orphaned shard pins', (signal) => this.#orphanedPins.run(signal)]
     if (expire(state, clock.wallMs(), options.keepDroppedMs) !== state)
       yield ['snapshot expiry', (signal) => this.#expire(signal)]
     const isGcDue = stores.url !== null && clock.monotonicMs() >= this.#gcDueMs
@@ -136,16 +139,9 @@ export class SnapshotReconciler {
     }
   }
 
-  /** A stale state is safe here: it keeps more pins, and snapshots that it lacks lie beyond its horizon. */
   async #unpin(snapshot: Snapshot): Promise<void> {
-    const { catalog, router } = this.#context
-    const { nextId, snapshots } = catalog.known
-    const kept = snapshots.filter(
-      ({ phase, collectionId }) => phase === 'PENDING' && collectionId === snapshot.collectionId,
-    )
-    const step = formatUnpin({ horizon: nextId, kept: kept.map(({ id }) => id) })
-    await Promise.all(shardsOf(snapshot).map((shard) => router.ask(shard, step, true)))
-    await catalog.change({ kind: 'shardsUnpinned', snapshot: snapshot.id })
+    await releaseShardPins(this.#context, snapshot)
+    await this.#context.catalog.change({ kind: 'shardsUnpinned', snapshot: snapshot.id })
   }
 
   async #expire(signal: AbortSignal): Promise<void> {

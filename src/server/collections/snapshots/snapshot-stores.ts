@@ -45,6 +45,11 @@ export class SnapshotStores {
     return options.store ?? (cluster()?.nodes.length === 1 ? options.localStore : null)
   }
 
+  /** Whether the cluster `ownerId` may delete its objects from under this one. No other cluster uses this node's data directory. */
+  isOwnedElsewhere(ownerId: string): boolean {
+    return this.#sources.options.store !== null && ownerId !== this.clusterId
+  }
+
   requireUrl(): string {
     const { url } = this
     if (url !== null) return url
