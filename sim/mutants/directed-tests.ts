@@ -12,6 +12,10 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'src/kv/slots/moves.test.ts',
     title: 'cannot restart a finished move',
   },
+  'access-new-catalog-checked-against-old-grants': {
+    file: 'src/server/milvus/rbac/authorize.test.ts',
+    title: 'is not checked against older grants',
+  },
   'applied-while-a-snapshot-is-installed': {
     file: 'src/replica/ready-runner.test.ts',
     title: 'the applier is paused',
