@@ -25,6 +25,7 @@ import {
   partOf,
   type QueryContext,
   type RangePart,
+  type Steps,
   type Walk,
   type WalkSource,
   type Write,
@@ -64,9 +65,7 @@ export function createMachineHost<Command, Reply>(
   options: MachineHostOptions = {},
 ): MachineHost<Command, Reply> {
   const records = new Map<ByteString, ByteString>()
-  let rounds = 0
-  let pauses = 0
-  let reads = 0
+  let [rounds, pauses, reads] = [0, 0, 0]
   let blindWrites: readonly ByteString[] = []
   let scope: ByteString = ''
   let timeMs = 0
@@ -85,31 +84,13 @@ export function createMachineHost<Command, Reply>(
     throw new Error(`more than ${NEED_ROUNDS_MAX} rounds`)
   }
 
-  function walk({ source, take, finish }: Walk<Reply>): Done<Reply> | NeedTime {
-    const shown = show(records, source)
-    for (let at = 0; at < shown.length; at += WALK_PAGE_RECORDS) {
-      const needTime = take(shown.slice(at, at + WALK_PAGE_RECORDS))
-      if (needTime !== null) return needTime
-    }
-    for (let calls = 0; calls < WALK_FINISH_CALLS_MAX; calls++) {
-      const reply = finish()
-      if (reply !== undefined) return { kind: 'done', reply, writes: [], clearsData: false }
-    }
-    throw new Error('a walk does not end')
-  }
-
   return {
     execute(command, context) {
       const asked = newView()
       const steps = machine.executeInSteps?.(asked, command, context) ?? null
       pauses = 0
-      const resume = (view: MachineView): Done<Reply> | Need => {
-        if (steps === null) return machine.execute(view, command, context)
-        for (; ; pauses++) {
-          const { value } = steps.next()
-          if (value !== null) return value
-        }
-      }
+      const resume = (view: MachineView): Done<Reply> | Need =>
+        steps === null ? machine.execute(view, command, context) : nextOutcome(steps, () => pauses++)
       const done = run<Done<Reply>>(resume, asked)
       reads = asked.reads
       blindWrites = writtenBlindly(done.writes, asked.keysRead)
@@ -121,7 +102,7 @@ export function createMachineHost<Command, Reply>(
     query(command, context) {
       blindWrites = []
       const asked = run<Done<Reply> | NeedTime | Walk<Reply>>((view) => machine.query(view, command, context))
-      const outcome = asked.kind === 'walk' ? walk(asked) : asked
+      const outcome = asked.kind === 'walk' ? walk(records, asked) : asked
       if (outcome.kind === 'done') assert(outcome.writes.length === 0 && !outcome.clearsData)
       return outcome
     },
@@ -145,6 +126,29 @@ export function createMachineHost<Command, Reply>(
     get timeMs() {
       return timeMs
     },
+  }
+}
+
+function walk<Reply>(
+  records: ReadonlyMap<ByteString, ByteString>,
+  { source, take, finish }: Walk<Reply>,
+): Done<Reply> | NeedTime {
+  const shown = show(records, source)
+  for (let at = 0; at < shown.length; at += WALK_PAGE_RECORDS) {
+    const needTime = take(shown.slice(at, at + WALK_PAGE_RECORDS))
+    if (needTime !== null) return needTime
+  }
+  for (let calls = 0; calls < WALK_FINISH_CALLS_MAX; calls++) {
+    const reply = finish()
+    if (reply !== undefined) return { kind: 'done', reply, writes: [], clearsData: false }
+  }
+  throw new Error('a walk does not end')
+}
+
+function nextOutcome<Reply>(steps: Steps<Done<Reply>>, onPause: () => void): Done<Reply> | Need {
+  for (; ; onPause()) {
+    const { value } = steps.next()
+    if (value !== null) return value
   }
 }
 

@@ -6,7 +6,7 @@ import { readDump } from './dump/dump-reader.ts'
 import { KV_MACHINE_VERSION } from './machine.ts'
 import { isError, type Reply } from './reply.ts'
 import { VALUE_BYTES_MAX } from './value-limit.ts'
-import { LONG_READ_RECORDS, TRANSACTION_READ_RECORDS_MAX } from './whole-range.ts'
+import { LONG_READ_RECORDS } from './whole-range.ts'
 
 const MANY = LONG_READ_RECORDS * 2 + 7
 const FIELDS_PER_CALL = 1_000
@@ -88,14 +88,17 @@ test('HRANDFIELD of a large hash: as many as asked for, different ones unless re
 
 test('inside a transaction reads have a limit, and say what to do instead', () => {
   const client = createKvClient()
-  const keys = Array.from({ length: TRANSACTION_READ_RECORDS_MAX }, (_, at) => [`k${at}`, ''])
+  client.machineVersion = 3
+  const keys = Array.from({ length: 10_000 }, (_, at) => [`k${at}`, ''])
   client.log(['mset', ...keys.flat()])
   const [fine] = client.transact([['keys', '*']]) as readonly Reply[]
-  assert.equal((fine as string[]).length, TRANSACTION_READ_RECORDS_MAX)
+  assert.equal((fine as string[]).length, 10_000)
   client.call('set', 'one', 'more')
   const [refused, other] = client.transact([['keys', '*'], ['dbsize']]) as readonly Reply[]
   assert(isError(refused as Reply) && /outside of MULTI/.test((refused as { text: string }).text))
-  assert.equal(other, TRANSACTION_READ_RECORDS_MAX + 1)
+  assert.equal(other, 10_001)
+  client.machineVersion = 4
+  assert.equal((client.transact([['keys', '*']]) as string[][])[0]?.length, 10_001)
 })
 
 test('a machine of another limit on values keeps to it in a long DUMP', () => {

@@ -11,23 +11,30 @@ import type { ByteString } from '../base/bytes.ts'
 import type { Found, KeyRange, KeyValue, WalkSource } from '../base/machine.ts'
 import { error, type Reply } from './reply.ts'
 import type { KvTransaction, KvWalk } from './transaction.ts'
+import { LARGE_COMMANDS_VERSION } from './transaction-limits.ts'
 
 /** From here on a walk; below, one page costs less. */
 export const LONG_READ_RECORDS = 2_000
 /** Of one answer: it is built in memory as a whole, as in Redis. */
 const LONG_READ_RECORDS_MAX = 16_000_000
 const LONG_READ_BYTES_MAX = 512 * 1024 * 1024
-/** What a command of a transaction may read: so much is read and answered in a few milliseconds. */
-export const TRANSACTION_READ_RECORDS_MAX = 10_000
+
+/** The records that one command of a transaction or script may read without yielding. */
+function transactionReadRecordsMax(machineVersion: number): number {
+  return machineVersion < LARGE_COMMANDS_VERSION ? 10_000 : 250_000
+}
 
 const TOO_LONG = error(
   `ERR the answer has more than ${LONG_READ_RECORDS_MAX} elements or ${LONG_READ_BYTES_MAX} bytes: ` +
     'read it in parts, with SCAN or HSCAN',
 )
-const TOO_LONG_IN_TRANSACTION = error(
-  `ERR a command of a transaction reads at most ${TRANSACTION_READ_RECORDS_MAX} keys or fields: ` +
-    'send it outside of MULTI, or read in parts with SCAN or HSCAN',
-)
+
+function tooLongInTransaction(recordsMax: number): Reply {
+  return error(
+    `ERR a command of a transaction reads at most ${recordsMax} keys or fields: ` +
+      'send it outside of MULTI, or read in parts with SCAN or HSCAN',
+  )
+}
 
 /** Records of one range read. */
 const PAGE_RECORDS_MAX = 1_048_576
@@ -79,10 +86,11 @@ export function answerRange(
   if (isLongRead(transaction, expectedCount)) {
     return transaction.beginWalk(makeWalk(range, take, finish))
   }
-  if (expectedCount > TRANSACTION_READ_RECORDS_MAX) return TOO_LONG_IN_TRANSACTION
+  const recordsMax = transactionReadRecordsMax(transaction.machineVersion)
+  if (expectedCount > recordsMax) return tooLongInTransaction(recordsMax)
   const records = readAll(transaction, range, expectedCount)
   if (records === undefined) return undefined
-  if (records === null) return TOO_LONG_IN_TRANSACTION
+  if (records === null) return tooLongInTransaction(recordsMax)
   for (const record of records) take(record)
   return finishNow(finish)
 }

@@ -197,6 +197,11 @@ export class Group<Command, Reply> {
     return isStaying(this.raft)
   }
 
+  /** Rises with every applied entry, and with every step of a large command. */
+  get applyProgress(): number {
+    return this.raft.appliedIndex + this.#applier.progress
+  }
+
   /** Accepted writes that have not reached the engine. */
   get backlogBytes(): number {
     if (!this.#isFit) return 0

@@ -29,12 +29,12 @@ function createLargeMachine(): Machine<TinyCommand, string> {
   }
 }
 
-async function createWorld() {
+async function createWorld(cacheBytes = 0) {
   const clock = new HandClock()
   clock.stepMs = 10
   const machine = createLargeMachine()
   const engine = await createMemoryEngineStore().open('e')
-  const store = freshStore(engine, { cacheBytes: 0 }, { onFlushed: () => applier.run() })
+  const store = freshStore(engine, { cacheBytes }, { onFlushed: () => applier.run() })
   const applier = new Applier(machine, store, clock, {
     takeLocal: () => null,
     takeMarked: () => null,
@@ -68,23 +68,24 @@ async function createWorld() {
   return { machine, store, applier, setAll, runUntil, read }
 }
 
-test('a large command yields, and no read sees a part of its writes', async () => {
-  const { machine, store, setAll, runUntil, read } = await createWorld()
-  const reads: Promise<unknown[]>[] = []
-  for (const [at, value] of ['old', 'new'].entries()) {
-    setAll(at + 1, value)
-    const turns = await runUntil(
-      () => store.applied.position.index > at,
-      () => void reads.push(read()),
-    )
-    assert.ok(turns >= STEPS + 2, `${turns} turns`)
-  }
-  const seen = new Set((await Promise.all(reads)).map((values) => values.join()))
-  assert.deepEqual([...seen].sort(), [',', 'new,new', 'old,old'])
-  const expected = new StateHash()
-  for (const key of KEYS) expected.add(machine.partitionOf(key), key, 'new')
-  assert.equal(store.hashes(0, 16_384), expected.lanesOf(0, 16_384))
-})
+for (const cacheBytes of [0, 16 * 1024 * 1024])
+  test(`a large command yields, and no read sees a part of its writes (cache of ${cacheBytes} bytes)`, async () => {
+    const { machine, store, setAll, runUntil, read } = await createWorld(cacheBytes)
+    const reads: Promise<unknown[]>[] = []
+    for (const [at, value] of ['old', 'new'].entries()) {
+      setAll(at + 1, value)
+      const turns = await runUntil(
+        () => store.applied.position.index > at,
+        () => void reads.push(read()),
+      )
+      assert.ok(turns >= STEPS + 2, `${turns} turns`)
+    }
+    const seen = new Set((await Promise.all(reads)).map((values) => values.join()))
+    assert.deepEqual([...seen].sort(), [',', 'new,new', 'old,old'])
+    const expected = new StateHash()
+    for (const key of KEYS) expected.add(machine.partitionOf(key), key, 'new')
+    assert.equal(store.hashes(0, 16_384), expected.lanesOf(0, 16_384))
+  })
 
 test('a command that is interrupted between its writes is never read or flushed', async () => {
   const { store, applier, setAll, runUntil, read } = await createWorld()

@@ -13,7 +13,7 @@ import { askStatus } from '../../src/cli/status/fetch-status.ts'
 import { DumpWriter, RdbType } from '../../src/kv/dump/dump-writer.ts'
 import { writeListpack } from '../../src/kv/dump/listpack.ts'
 import { makeId } from '../../src/kv/types/stream/stream-ids.ts'
-import { connectResp } from '../nemesis/resp-connection.ts'
+import { connectResp, type TestConnection } from '../nemesis/resp-connection.ts'
 import { count, startOne } from './counting-clients.ts'
 import { readEndpointsJson } from './holdfast-process.ts'
 
@@ -62,6 +62,33 @@ async function startCluster(t: TestContext) {
   return { addresses: endpoints.map(({ redis }) => redis), leadership, settled }
 }
 
+/** `send` encodes its request before it returns, so the PINGs do not measure this process. */
+async function measure(
+  t: TestContext,
+  pinger: TestConnection,
+  what: string,
+  send: () => Promise<unknown>,
+): Promise<unknown> {
+  const result = send()
+  const startMs = performance.now()
+  let [isDone, longestMs] = [false, 0]
+  result
+    .finally(() => {
+      isDone = true
+    })
+    .catch(() => {})
+  while (!isDone) {
+    const sentMs = performance.now()
+    await pinger.call('PING')
+    if (!isDone) longestMs = Math.max(longestMs, performance.now() - sentMs)
+    await sleep(2)
+  }
+  t.diagnostic(
+    `${what}: ${Math.round(performance.now() - startMs)} ms, longest PING ${Math.round(longestMs)} ms`,
+  )
+  return result
+}
+
 test('large commands succeed, cause no election and fail no other client', async (t) => {
   const { addresses, leadership, settled } = await startCluster(t)
   const [one = assert.fail(), two = assert.fail(), three = assert.fail()] = addresses
@@ -77,27 +104,7 @@ test('large commands succeed, cause no election and fail no other client', async
   counting.catch(() => {
     isOver = true
   })
-  /** `send` encodes its request before it returns, so the PINGs do not measure this process. */
-  const run = async (what: string, send: () => Promise<unknown>): Promise<unknown> => {
-    const result = send()
-    const startMs = performance.now()
-    let [isDone, longestMs] = [false, 0]
-    result
-      .finally(() => {
-        isDone = true
-      })
-      .catch(() => {})
-    while (!isDone) {
-      const sentMs = performance.now()
-      await pinger.call('PING')
-      if (!isDone) longestMs = Math.max(longestMs, performance.now() - sentMs)
-      await sleep(2)
-    }
-    t.diagnostic(
-      `${what}: ${Math.round(performance.now() - startMs)} ms, longest PING ${Math.round(longestMs)} ms`,
-    )
-    return result
-  }
+  const run = (what: string, send: () => Promise<unknown>): Promise<unknown> => measure(t, pinger, what, send)
   const exec = (commands: string[][]) => async () =>
     (await redis.multi(commands).exec())?.filter(([error]) => error === null).length
 

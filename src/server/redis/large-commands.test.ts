@@ -30,3 +30,19 @@ test('a transaction above 16,384 commands is refused until the cluster version a
     assert.equal(await call('GET n'), expected)
   }
 })
+
+test('a command that takes longer than the request timeout fails no client', async () => {
+  let engineMs = 0
+  const story = await beginStory({ seed: 'slow', nodes: 1, engineLatencyMs: () => engineMs })
+  const { scheduler } = story.cluster
+  const [bulk, other] = [
+    await connectStoryClient(story, leaderOf(story)),
+    await connectStoryClient(story, leaderOf(story)),
+  ]
+  engineMs = 120
+  const startMs = scheduler.nowMs
+  const deleted = bulk.send(`DEL ${Array.from({ length: 20_000 }, (_, at) => `cold${at}`).join(' ')}`)
+  await story.cluster.run(100)
+  assert.deepEqual(await story.settle('both', Promise.all([deleted, other.send('INCR n')])), [0, 1])
+  assert.ok(scheduler.nowMs - startMs > 11_000, `it took ${scheduler.nowMs - startMs} ms of simulated time`)
+})

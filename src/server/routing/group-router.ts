@@ -116,7 +116,7 @@ export class GroupRouter<Command, Reply> {
     this.#options = options
     this.#progress = new SlowProgress(
       options.operationTimeoutMs,
-      (id) => options.localGroup(id)?.raft.appliedIndex ?? null,
+      (id) => options.localGroup(id)?.applyProgress ?? null,
     )
   }
 

@@ -1,6 +1,7 @@
 /**
  * Makes the request timeout measure a group's lack of progress, and not the length of its queue. An operation gets a full timeout
- * again whenever the group answers an operation that was submitted before it, or applies an entry while it is queued there.
+ * again whenever the group answers an operation that was submitted before it, or applies an entry or a step of a large command
+ * while it is queued there.
  */
 import type { GroupId } from '../../base/ids.ts'
 import type { Operation } from './operation.ts'
@@ -12,17 +13,17 @@ const SLOW_SHARE = 0.05
 
 export class SlowProgress<Command, Reply> {
   readonly #timeoutMs: number
-  readonly #appliedIndexOf: (group: GroupId) => number | null
+  readonly #applyProgressOf: (group: GroupId) => number | null
   /** Operations with an earlier deadline are slow, as of the last sweep. */
   #slowBeforeMs = Number.NEGATIVE_INFINITY
   /** By group: the lowest serial among the slow operations that were answered since the last sweep. */
   readonly #answered = new Map<GroupId, number>()
-  /** By group with slow operations: the local replica's applied index at the last sweep. */
+  /** By group with slow operations: the local replica's apply progress at the last sweep. */
   #applied = new Map<GroupId, number | null>()
 
-  constructor(timeoutMs: number, appliedIndexOf: (group: GroupId) => number | null) {
+  constructor(timeoutMs: number, applyProgressOf: (group: GroupId) => number | null) {
     this.#timeoutMs = timeoutMs
-    this.#appliedIndexOf = appliedIndexOf
+    this.#applyProgressOf = applyProgressOf
   }
 
   answered({ group, serial, deadlineMs }: Operation<Command, Reply>): void {
@@ -37,7 +38,7 @@ export class SlowProgress<Command, Reply> {
     this.#slowBeforeMs = renewedMs - SLOW_SHARE * this.#timeoutMs
     for (let next = oldest; next !== null && next.deadlineMs < this.#slowBeforeMs; next = next.next) {
       const { group } = next
-      if (!applied.has(group)) applied.set(group, this.#appliedIndexOf(group))
+      if (!applied.has(group)) applied.set(group, this.#applyProgressOf(group))
       const hasApplied = (applied.get(group) ?? 0) > (this.#applied.get(group) ?? Number.POSITIVE_INFINITY)
       if (next.serial > (this.#answered.get(group) ?? next.serial)) next.extendTo(renewedMs)
       else if (hasApplied && isQueued(next))
