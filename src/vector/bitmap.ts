@@ -1,9 +1,8 @@
 /**
- * Sets of rows: row i is in it when bit i % 8 of byte i / 8 is set. Bits behind the last row mean nothing, and are not
- * counted.
+ * Row bitmaps: row i is in the set if bit i % 8 of byte i / 8 is set. Bits after the last row are ignored.
  */
 
-/** Puts rows [from, to) in. */
+/** Sets the bits of rows [from, to). */
 export function setBits(bits: Uint8Array, from: number, to: number): void {
   for (let bit = from; bit < to; ) {
     if ((bit & 7) === 0 && bit + 8 <= to) {
@@ -25,7 +24,7 @@ export function hasBit(bits: Uint8Array, row: number): boolean {
   return ((bits[row >>> 3] as number) & (1 << (row & 7))) !== 0
 }
 
-/** Rows that are in both, of `count`. */
+/** The rows among the first `count` that are in both bitmaps. */
 export function intersect(left: Uint8Array, right: Uint8Array, count: number): Uint8Array {
   const both = new Uint8Array(Math.ceil(count / 8))
   const [leftWords, rightWords, words] = [wordsOf(left, count), wordsOf(right, count), wordsOf(both, count)]
@@ -35,7 +34,7 @@ export function intersect(left: Uint8Array, right: Uint8Array, count: number): U
   return both
 }
 
-/** Of the first `count` rows. */
+/** Counts the set bits among the first `count` rows. */
 export function countBits(bits: Uint8Array, count: number): number {
   let found = 0
   const whole = count >>> 3
@@ -46,7 +45,7 @@ export function countBits(bits: Uint8Array, count: number): number {
   return rest === 0 ? found : found + (ONES[(bits[whole] as number) & ((1 << rest) - 1)] as number)
 }
 
-/** Of the first `count` rows, ascending. */
+/** The set rows among the first `count`, ascending. */
 export function rowsOfBits(bits: Uint8Array, count: number): Uint32Array {
   const rows = new Uint32Array(countBits(bits, count))
   let next = 0

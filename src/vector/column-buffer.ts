@@ -1,6 +1,6 @@
 /**
- * A column that rows are added to. Room doubles when it is used up, so a row is copied about once more on average; what
- * `column` answered before stays what it was.
+ * An appendable column. Capacity doubles when it runs out, so each row is copied about once more on average.
+ * Views that `column` returned earlier stay unchanged.
  */
 
 import assert from 'node:assert/strict'
@@ -13,7 +13,7 @@ type Growable = NumberValues | Uint8Array | BigInt64Array
 
 const FIRST_ROWS = 16
 
-/** What decides how the values of a column lie. */
+/** The properties that determine a column's memory layout. */
 export type ColumnType = Pick<Field, 'type' | 'elementType' | 'dimension'>
 
 export class ColumnBuffer {
@@ -22,7 +22,7 @@ export class ColumnBuffer {
   #validity: Uint8Array | null = null
   #offsets: Int32Array | null
   #values: Growable
-  /** Of texts and of items. */
+  /** The number of text bytes or list items. */
   #bytes = 0
   readonly #items: ColumnBuffer | null
 
@@ -46,7 +46,7 @@ export class ColumnBuffer {
     return own + (this.#items?.memoryBytes ?? 0)
   }
 
-  /** Views of what is there now. */
+  /** Views of the current rows. */
   get column(): Column {
     const length = this.#length
     const validity = this.#validity === null ? null : this.#validity.subarray(0, Math.ceil(length / 8))
@@ -82,7 +82,7 @@ export class ColumnBuffer {
     }
   }
 
-  /** All rows of a column of the same type. */
+  /** Appends all rows of a column of the same type. */
   append(column: Column): void {
     assert(column.kind === kindOf(this.#type.type), `a column of ${column.kind}`)
     const before = this.#length
@@ -104,7 +104,7 @@ export class ColumnBuffer {
         break
       }
       case 'vectors':
-        assert(column.width === this.#width, 'vectors of one dimension')
+        assert(column.width === this.#width, 'appended vectors must have the same dimension')
         this.#write(column.values, before * column.width)
         break
       default:
@@ -113,12 +113,12 @@ export class ColumnBuffer {
     this.#length = before + column.length
   }
 
-  /** Rows that have no value: of a field that did not exist when they were written. */
+  /** Appends null rows, for a field that did not exist when they were written. */
   appendNulls(count: number): void {
     const first = this.#length
     this.#appendValidity(new Uint8Array(Math.ceil(count / 8)), count)
     if (this.#offsets !== null) this.#appendOffsets(new Int32Array(count + 1), count)
-    else this.#values = withRoom(this.#values, (first + count) * this.#width)
+    else this.#values = withCapacity(this.#values, (first + count) * this.#width)
     this.#length = first + count
   }
 
@@ -127,13 +127,13 @@ export class ColumnBuffer {
   }
 
   #write(values: Growable, at: number): void {
-    this.#values = withRoom(this.#values, at + values.length)
-    // Both are of one type: the column's kind says so.
+    this.#values = withCapacity(this.#values, at + values.length)
+    // The column's kind guarantees that both arrays have the same type.
     this.#values.set(values as never, at)
   }
 
   #appendOffsets(offsets: Int32Array, count: number): void {
-    const grown = withRoom(this.#offsets as Int32Array, this.#length + count + 1) as Int32Array
+    const grown = withCapacity(this.#offsets as Int32Array, this.#length + count + 1) as Int32Array
     const from = this.#length
     const base = grown[from] as number
     for (let row = 1; row <= count; row++) grown[from + row] = base + (offsets[row] as number)
@@ -148,7 +148,7 @@ export class ColumnBuffer {
     if (own === null) {
       own = new Uint8Array(Math.max(FIRST_ROWS, bytes))
       setBits(own, 0, this.#length)
-    } else own = withRoom(own, bytes) as Uint8Array
+    } else own = withCapacity(own, bytes) as Uint8Array
     if (validity === null) setBits(own, this.#length, end)
     else
       for (let row = 0; row < count; row++)
@@ -163,8 +163,8 @@ function makeValues(type: DataType, length: number): Growable {
   return kind === 'longs' ? new BigInt64Array(length) : new Uint8Array(length)
 }
 
-/** What was there before stays as it is: others may look at it. */
-function withRoom(values: Growable | Int32Array, length: number): Growable | Int32Array {
+/** Grows into a new array, because earlier views may still refer to the old one. */
+function withCapacity(values: Growable | Int32Array, length: number): Growable | Int32Array {
   if (length <= values.length) return values
   const grown = allocateLike(values, Math.max(FIRST_ROWS, length, values.length * 2))
   grown.set(values as never)

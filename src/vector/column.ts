@@ -1,6 +1,6 @@
 /**
- * One field of consecutive rows. Values lie side by side as Arrow lays them out (little-endian, UTF-8 with offsets), so
- * rows travel and are searched without an object for each.
+ * One field of consecutive rows. Values are stored contiguously in Arrow's layout (little-endian, UTF-8
+ * with offsets), so rows are transferred and searched without an object per row.
  *
  *   Bool                          booleans   one byte a row, 0 or 1
  *   Int8, Int16, Int32            numbers    Int8Array, Int16Array, Int32Array
@@ -12,7 +12,7 @@
  *   dense vectors                 vectors    their bytes, little-endian; a binary vector's first bit is the highest of its first byte
  *   SparseFloatVector             texts      bytes: index:u32 value:f32, ascending by index
  *
- * A row without a value has a cleared bit in `validity`, and anything in `values` (an empty text, an empty list).
+ * A null row has a cleared bit in `validity`, and an arbitrary value (such as an empty text or list).
  */
 import assert from 'node:assert/strict'
 import { DataType, isDenseVector } from './schema.ts'
@@ -35,7 +35,7 @@ export type Column = { readonly length: number; readonly validity: Validity } & 
 
 export type ColumnKind = Column['kind']
 
-/** Rows of a collection: columns of equal length by the id of their field. */
+/** Rows of a collection, as equally long columns keyed by field ID. */
 export type Rows = { readonly count: number; readonly columns: ReadonlyMap<number, Column> }
 
 export function hasValue(validity: Validity, row: number): boolean {
@@ -63,7 +63,7 @@ export function kindOf(type: DataType): ColumnKind {
   }
 }
 
-/** Room for `length` values of a `numbers` column. */
+/** Allocates `length` values for a `numbers` column. */
 export function makeNumbers(type: DataType, length: number): NumberValues {
   switch (type) {
     case DataType.int8:

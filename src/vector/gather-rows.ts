@@ -1,8 +1,8 @@
-/** Some rows of a column, in any order, as a column of their own: for results, and for cutting what is written. */
+/** Copies selected rows of a column into a new column. Used to build results and to split writes. */
 import { allocateLike } from './allocate-like.ts'
 import { type Column, hasValue, type Rows, type Validity } from './column.ts'
 
-/** `rows`: which, in the order wanted; a row may come twice. */
+/** `rows` lists the row numbers in output order, and may contain duplicates. */
 export function gatherColumn(column: Column, rows: Uint32Array): Column {
   const { length } = rows
   const validity = gatherValidity(column.validity, rows)
@@ -75,7 +75,7 @@ export function gatherRows({ columns }: Rows, rows: Uint32Array): Rows {
   return { count: rows.length, columns: gathered }
 }
 
-/** `count` rows from `from` on: views of the same values where they lie side by side. */
+/** Returns `count` rows starting at `from`. Fixed-width columns share memory with the input. */
 export function sliceRows(rows: Rows, from: number, count: number): Rows {
   if (from === 0 && count === rows.count) return rows
   const columns = new Map<number, Column>()

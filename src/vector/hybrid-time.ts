@@ -1,6 +1,6 @@
 /**
- * Milvus' hybrid timestamps: milliseconds since 1970 in the upper 46 bits, a counter in the lower 18. They order writes, and
- * clients send them back to say what a read must have seen.
+ * Milvus hybrid timestamps: Unix time in milliseconds in the upper 46 bits, and a counter in the lower 18.
+ * They order writes, and clients send them back to specify which writes a read must observe.
  */
 export type HybridTime = bigint
 
@@ -10,13 +10,13 @@ export function hybridTime(timeMs: number): HybridTime {
   return BigInt(Math.floor(timeMs)) << LOGICAL_BITS
 }
 
-/** Greater than `last`, and that of `timeMs` where possible. */
+/** The timestamp of `timeMs`, or `last` + 1 if that is greater. */
 export function nextHybridTime(last: HybridTime, timeMs: number): HybridTime {
   const now = hybridTime(timeMs)
   return now > last ? now : last + 1n
 }
 
-/** Since 1970, whole: what the age of rows is told by. */
+/** Unix time in whole seconds, which is the resolution of row ages. */
 export function secondsOf(time: HybridTime): number {
   return Math.floor(Number(time >> LOGICAL_BITS) / 1_000)
 }

@@ -1,4 +1,4 @@
-/** Columns of one field behind each other, as one: what many small writes brought becomes one stretch of memory. */
+/** Concatenates columns, so that the rows of many small writes become contiguous in memory. */
 
 import assert from 'node:assert/strict'
 import { allocateLike } from './allocate-like.ts'
@@ -8,10 +8,10 @@ import { type Column, hasValue, type Rows, type Validity } from './column.ts'
 type Of<Kind extends Column['kind']> = Extract<Column, { readonly kind: Kind }>
 type Values = { readonly length: number; set(from: never, at: number): void }
 
-/** All have the same fields. */
+/** All parts must have the same fields. */
 export function joinRows(parts: readonly Rows[]): Rows {
   const [first] = parts
-  assert(first !== undefined, 'nothing to join')
+  assert(first !== undefined, 'no rows to join')
   if (parts.length === 1) return first
   const columns = new Map<number, Column>()
   for (const field of first.columns.keys())
@@ -20,12 +20,15 @@ export function joinRows(parts: readonly Rows[]): Rows {
 }
 
 function columnOf({ columns }: Rows, field: number): Column {
-  return columns.get(field) ?? assert.fail(`rows without field ${field}`)
+  return columns.get(field) ?? assert.fail(`the rows lack field ${field}`)
 }
 
 function joinColumns(parts: readonly Column[]): Column {
   const [first] = parts
-  assert(first !== undefined && parts.every(({ kind }) => kind === first.kind), 'columns of one kind')
+  assert(
+    first !== undefined && parts.every(({ kind }) => kind === first.kind),
+    'joined columns must be of the same kind',
+  )
   const length = parts.reduce((sum, part) => sum + part.length, 0)
   const validity = joinValidity(parts, length)
   switch (first.kind) {
@@ -44,7 +47,7 @@ function joinColumns(parts: readonly Column[]): Column {
       const vectors = parts as readonly Of<'vectors'>[]
       assert(
         vectors.every((part) => part.width === width),
-        'vectors of one dimension',
+        'joined vectors must have the same dimension',
       )
       return {
         kind: 'vectors',
@@ -68,7 +71,7 @@ function joinValues<Type extends Values>(parts: readonly Type[]): Type {
   )
   let at = 0
   for (const part of parts) {
-    // All are of one type: the kind of the columns says so.
+    // The columns are of the same kind, so the arrays have the same type.
     joined.set(part as never, at)
     at += part.length
   }
@@ -80,7 +83,7 @@ function joinOffsets(parts: readonly Of<'texts' | 'lists'>[], length: number): I
   let next = 1
   let base = 0
   for (const { offsets, length: rows } of parts) {
-    assert(offsets[0] === 0, 'the first value begins at 0')
+    assert(offsets[0] === 0, 'the first offset must be 0')
     for (let row = 1; row <= rows; row++) joined[next++] = base + (offsets[row] as number)
     base = joined[next - 1] as number
   }

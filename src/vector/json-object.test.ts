@@ -7,7 +7,7 @@ import { DataType } from './schema.ts'
 
 const rejoined = (text: string): string => Buffer.from(joinObject(splitObject(Buffer.from(text)))).toString()
 
-test('objects of any content come back as they were', () => {
+test('any object survives splitting and joining', () => {
   fc.assert(
     fc.property(
       fc.dictionary(fc.string({ unit: 'grapheme' }), fc.jsonValue()),
@@ -20,7 +20,7 @@ test('objects of any content come back as they were', () => {
   )
 })
 
-test('numbers keep their digits, and depth is no matter', () => {
+test('numbers keep their digits, and nesting depth is unlimited', () => {
   const deep = `${'['.repeat(30_000)}${']'.repeat(30_000)}`
   const text = `{"id":9007199254740993,"price":1.10,"deep":${deep}}`
   assert.equal(rejoined(text), text)
@@ -28,7 +28,7 @@ test('numbers keep their digits, and depth is no matter', () => {
   assert.equal(rejoined('{}'), '{}')
 })
 
-test('only some members are picked, as they are written', () => {
+test('pickMembers copies only the requested members, verbatim', () => {
   const column = makeColumn(makeField(100, 'all', DataType.json), [
     '{ "a" : 9007199254740993, "b": {"a": 1}, "c": [1, 2] }',
     '{"c":3,"\\u0061":"x"}',

@@ -1,23 +1,23 @@
 /**
- * JSON objects taken apart and put together as they are written: numbers keep all their digits, some of which JavaScript's own would
- * lose, and no depth is too much.
+ * Splits and joins JSON objects without parsing their values. Unlike with `JSON.parse`, numbers keep all
+ * their digits and nesting depth is unlimited.
  */
 import { Buffer } from 'node:buffer'
 import type { Column } from './column.ts'
 import { findJson, isJsonString, nextItem, readString, skipJson, skipSpace } from './filter/read-json.ts'
 
-/** Texts of values by their keys. */
+/** The JSON text of each value, by key. */
 export type JsonObject = ReadonlyMap<string, Uint8Array>
 
-/** Of a key that occurs twice the first counts, as for filters. */
+/** For a duplicate key the first value wins, as in filters. */
 export function splitObject(bytes: Uint8Array): JsonObject {
   const end = bytes.length
   const members = new Map<string, Uint8Array>()
-  // Past the brace.
+  // Skip the brace.
   let at = skipSpace(bytes, skipSpace(bytes, 0, end) + 1, end)
   while (at < end && isJsonString(bytes, at)) {
     const keyEnd = skipJson(bytes, at, end)
-    // Past the colon.
+    // Skip the colon.
     const start = skipSpace(bytes, skipSpace(bytes, keyEnd, end) + 1, end)
     const key = readString(bytes, at, keyEnd)
     if (!members.has(key)) members.set(key, bytes.subarray(start, skipJson(bytes, start, end)))
@@ -34,7 +34,7 @@ export function joinObject(members: JsonObject): Uint8Array {
   return Buffer.from(`{${texts.join()}}`)
 }
 
-/** Of each object in a column only the members with these keys, which are plain words. */
+/** Keeps only the given keys of each object in the column. The keys must not need escaping. */
 export function pickMembers(column: Column & { readonly kind: 'texts' }, keys: readonly string[]): Column {
   const { length, offsets, values } = column
   const wanted = Array.from(new Set(keys), (key) => ({
@@ -42,7 +42,7 @@ export function pickMembers(column: Column & { readonly kind: 'texts' }, keys: r
     name: Buffer.from(`"${key}":`),
   }))
   const pickedOffsets = new Int32Array(length + 1)
-  // A part of an object is no longer than all of it; what has none gets an empty one.
+  // The output of a row is no longer than its input, except that an empty input becomes `{}`.
   const picked = new Uint8Array(values.length + 2 * length)
   let to = 0
   for (let row = 0; row < length; row++) {

@@ -1,4 +1,4 @@
-/** Rows that were written without a field, as when it is younger than they are, have its default, or no value. */
+/** Fills in the default value, or null, for rows written without the field, such as rows older than it. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { type Column, kindOf, makeNumbers } from './column.ts'
@@ -12,7 +12,7 @@ export function appendMissing(buffer: ColumnBuffer, { type, defaultValue }: Fiel
   else buffer.append(gatherColumn(columnOf(type, defaultValue), new Uint32Array(count)))
 }
 
-/** Of one row. */
+/** Returns a column with a single row. */
 function columnOf(type: DataType, value: ScalarValue): Column {
   const base = { length: 1, validity: null }
   const kind = kindOf(type)
@@ -31,6 +31,6 @@ function columnOf(type: DataType, value: ScalarValue): Column {
       return { ...base, kind, offsets: Int32Array.of(0, values.length), values }
     }
     default:
-      return assert.fail(`${kind} have no default`)
+      return assert.fail(`${kind} columns cannot have a default value`)
   }
 }

@@ -3,15 +3,15 @@ import { test } from 'node:test'
 import type { Column } from './column.ts'
 import { encodePiece, type Piece } from './piece.ts'
 
-test('a piece has the same bytes whatever was written before it', () => {
+test('the encoding of a record batch does not depend on the previous one', () => {
   const short = pieceOf('a')
   const before = encodePiece(short)
-  // Where the short one has nothing, between its columns, this one has bytes.
+  // This batch fills the scratch buffer where the short one has padding.
   encodePiece(pieceOf('\xff'.repeat(1_000)))
   assert.equal(encodePiece(short), before)
 })
 
-test('a piece may be larger than what is kept for the next one', () => {
+test('a record batch may be larger than the scratch buffer', () => {
   const text = 'long'.repeat(1_000_000)
   assert(encodePiece(pieceOf(text)).includes(text))
 })

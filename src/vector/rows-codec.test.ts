@@ -11,7 +11,7 @@ import { decodeRows, encodeRows } from './rows-codec.ts'
 
 const rows = arbitraryRows(ALL_FIELDS)
 
-test('rows come back as they were, wherever their bytes lie', () => {
+test('rows round-trip at any byte alignment', () => {
   fc.assert(
     fc.property(rows, fc.integer({ min: 0, max: 9 }), (before, shift) => {
       const bytes = encodeRows(before)
@@ -22,7 +22,7 @@ test('rows come back as they were, wherever their bytes lie', () => {
   )
 })
 
-test('rows that end too soon are refused', () => {
+test('truncated rows are rejected', () => {
   fc.assert(
     fc.property(rows, fc.double({ min: 0, max: 0.999, noNaN: true }), (before, share) => {
       const bytes = encodeRows(before)
@@ -31,7 +31,7 @@ test('rows that end too soon are refused', () => {
   )
 })
 
-test('a piece comes back as it was stored, behind its time', () => {
+test('a record batch round-trips with its sequence and timestamp', () => {
   fc.assert(
     fc.property(rows, (before) => {
       const [piece] = piecesOf(before, 7)
@@ -46,7 +46,7 @@ test('a piece comes back as it was stored, behind its time', () => {
   )
 })
 
-test('many rows are cut into pieces of about 256 KiB, and none is lost', () => {
+test('many rows are split into batches of about 256 KiB, and none is lost', () => {
   const [vector] = ALL_FIELDS.filter(({ name }) => name === 'text')
   assert(vector !== undefined)
   const count = 5_000
@@ -62,20 +62,20 @@ test('many rows are cut into pieces of about 256 KiB, and none is lost', () => {
   )
 })
 
-test('columns that grow hold all that was added, and what was looked at before stays', () => {
+test('a column buffer holds all appended rows, and earlier views of it stay valid', () => {
   fc.assert(
     fc.property(fc.array(rows, { maxLength: 8 }), fc.nat({ max: 5 }), (parts, nulls) => {
       for (const field of ALL_FIELDS) {
         const buffer = new ColumnBuffer(field)
         const expected = []
-        const looks = []
+        const views = []
         for (const part of parts) {
           buffer.append(part.columns.get(field.id)!)
           expected.push(...tableOf(part)[field.id]!)
-          looks.push({ column: buffer.column, expected: [...expected] })
+          views.push({ column: buffer.column, expected: [...expected] })
         }
         buffer.appendNulls(nulls)
-        for (const look of looks) assert.deepEqual(tableOfColumn(look.column), look.expected)
+        for (const view of views) assert.deepEqual(tableOfColumn(view.column), view.expected)
         assert.deepEqual(tableOfColumn(buffer.column), [
           ...expected,
           ...Array.from({ length: nulls }, () => null),

@@ -1,16 +1,17 @@
 /**
- * Rows as bytes: docs/internals/formats/collections.md, "Rows", in code. Reading them copies nothing where the bytes are aligned:
- * the columns are views of them.
+ * Encodes and decodes rows: docs/internals/formats/collections.md, "Rows". If the input is aligned, decoding
+ * copies nothing and the columns are views of it.
  *
- * Bytes that are none of this throw `MalformedBytes`: they passed a checksum, so a newer build wrote them.
+ * Input that does not match the format throws `MalformedBytes`. It passed a checksum, so a newer build wrote
+ * it.
  */
 import assert from 'node:assert/strict'
 import { MalformedBytes } from '../base/byte-reader.ts'
 import type { Column, NumberValues, Rows } from './column.ts'
 
-const ROWS_HEAD_BYTES = 8
-const FIELD_HEAD_BYTES = 8
-const COLUMN_HEAD_BYTES = 16
+const ROWS_HEADER_BYTES = 8
+const FIELD_HEADER_BYTES = 8
+const COLUMN_HEADER_BYTES = 16
 const ALIGNMENT = 8
 
 const Tag = {
@@ -29,8 +30,8 @@ const Tag = {
 type View = { readonly buffer: ArrayBufferLike; readonly byteOffset: number; readonly byteLength: number }
 
 export function rowsBytes({ columns }: Rows): number {
-  let bytes = ROWS_HEAD_BYTES
-  for (const column of columns.values()) bytes += FIELD_HEAD_BYTES + columnBytes(column)
+  let bytes = ROWS_HEADER_BYTES
+  for (const column of columns.values()) bytes += FIELD_HEADER_BYTES + columnBytes(column)
   return bytes
 }
 
@@ -40,25 +41,25 @@ export function encodeRows(rows: Rows): Uint8Array {
   return target
 }
 
-/** Into `target` from `start` on, a multiple of 8, where it has zeros and room for `rowsBytes`. */
+/** Writes at `start`, a multiple of 8. `target` must have `rowsBytes` zeroed bytes there. */
 export function writeRows(rows: Rows, target: Uint8Array, start: number): void {
   assert(start % ALIGNMENT === 0)
-  const head = new DataView(target.buffer, target.byteOffset, target.length)
-  head.setUint32(start, rows.count, true)
-  head.setUint32(start + 4, rows.columns.size, true)
-  let at = start + ROWS_HEAD_BYTES
+  const header = new DataView(target.buffer, target.byteOffset, target.length)
+  header.setUint32(start, rows.count, true)
+  header.setUint32(start + 4, rows.columns.size, true)
+  let at = start + ROWS_HEADER_BYTES
   for (const [field, column] of rows.columns) {
-    assert(column.length === rows.count, 'columns of equal length')
-    head.setUint32(at, field, true)
-    at = writeColumn(column, target, head, at + FIELD_HEAD_BYTES)
+    assert(column.length === rows.count, 'all columns must have the same length')
+    header.setUint32(at, field, true)
+    at = writeColumn(column, target, header, at + FIELD_HEADER_BYTES)
   }
   assert(at === start + rowsBytes(rows))
 }
 
-/** Views of `bytes`, which must not change any more. */
+/** The columns are views of `bytes`, which must not be modified afterwards. */
 export function decodeRows(bytes: Uint8Array): Rows {
   const { buffer, byteOffset, length } = bytes
-  // Never a Buffer: its parts would be Buffers too, which are slow to make.
+  // Avoid a Buffer: its subarrays would be Buffers too, which are slow to create.
   const aligned =
     byteOffset % ALIGNMENT === 0 ? new Uint8Array(buffer, byteOffset, length) : new Uint8Array(bytes)
   const reader = new RowsReader(aligned)
@@ -77,32 +78,32 @@ export function decodeRows(bytes: Uint8Array): Rows {
 
 function columnBytes(column: Column): number {
   const validity = column.validity === null ? 0 : alignedTo8(Math.ceil(column.length / 8))
-  const head = COLUMN_HEAD_BYTES + validity
+  const header = COLUMN_HEADER_BYTES + validity
   if (column.kind === 'texts') {
-    return head + alignedTo8((column.length + 1) * 4) + alignedTo8(textBytes(column.offsets, column.length))
+    return header + alignedTo8((column.length + 1) * 4) + alignedTo8(textBytes(column.offsets, column.length))
   }
-  if (column.kind === 'lists') return head + alignedTo8((column.length + 1) * 4) + columnBytes(column.items)
-  return head + alignedTo8(column.values.byteLength)
+  if (column.kind === 'lists') return header + alignedTo8((column.length + 1) * 4) + columnBytes(column.items)
+  return header + alignedTo8(column.values.byteLength)
 }
 
 function textBytes(offsets: Int32Array, length: number): number {
-  assert(offsets[0] === 0, 'texts begin at their first byte')
+  assert(offsets[0] === 0, 'the first offset must be 0')
   return offsets[length] as number
 }
 
-/** Answers where the next thing begins. */
-function writeColumn(column: Column, target: Uint8Array, head: DataView, at: number): number {
+/** Returns the offset after the column. */
+function writeColumn(column: Column, target: Uint8Array, header: DataView, at: number): number {
   const { kind, length, validity } = column
   target[at] = tagOf(column)
   target[at + 1] = validity === null ? 0 : 1
-  if (kind === 'vectors') head.setUint32(at + 4, column.width, true)
-  head.setUint32(at + 8, length, true)
-  let next = at + COLUMN_HEAD_BYTES
+  if (kind === 'vectors') header.setUint32(at + 4, column.width, true)
+  header.setUint32(at + 8, length, true)
+  let next = at + COLUMN_HEADER_BYTES
   if (validity !== null) next = writeBuffer(validity, Math.ceil(length / 8), target, next)
   if (kind === 'texts' || kind === 'lists') next = writeBuffer(column.offsets, (length + 1) * 4, target, next)
-  if (kind === 'lists') return writeColumn(column.items, target, head, next)
+  if (kind === 'lists') return writeColumn(column.items, target, header, next)
   const bytes = kind === 'texts' ? textBytes(column.offsets, length) : column.values.byteLength
-  head.setUint32(at + 12, bytes, true)
+  header.setUint32(at + 12, bytes, true)
   return writeBuffer(column.values, bytes, target, next)
 }
 
@@ -143,7 +144,7 @@ class RowsReader {
   }
 
   column(isItems: boolean = false): Column {
-    const at = this.#take(COLUMN_HEAD_BYTES)
+    const at = this.#take(COLUMN_HEADER_BYTES)
     const tag = this.#bytes[at] as number
     const width = this.#view.getUint32(at + 4, true)
     const length = this.#view.getUint32(at + 8, true)

@@ -1,6 +1,6 @@
 /**
- * What a collection is: its fields and what they may hold. Numbers of types and of reserved fields are Milvus' own
- * (milvus-proto, schema.proto), because they travel through its protocol and lie in our records.
+ * Collection schemas. The numbers of data types and reserved fields are those of Milvus (milvus-proto,
+ * schema.proto), because they appear in its protocol and in stored records.
  */
 import assert from 'node:assert/strict'
 
@@ -18,7 +18,7 @@ export const DataType = {
   /** Well-known text (WKT). */
   geometry: 24,
   text: 25,
-  /** Microseconds since 1970, with a zone in the text form only. */
+  /** Unix time in microseconds. Only the text form has a time zone. */
   timestamptz: 26,
   binaryVector: 100,
   floatVector: 101,
@@ -29,22 +29,22 @@ export const DataType = {
 } as const
 export type DataType = (typeof DataType)[keyof typeof DataType]
 
-/** As a client writes it; a 64-bit integer is a bigint when it needs to be. */
+/** A value as a client supplies it. A 64-bit integer is a bigint if a number cannot represent it. */
 export type ScalarValue = boolean | number | bigint | string
 
 export type Field = {
-  /** Unique in its collection, never used again; users' fields begin at `FIRST_FIELD_ID`. */
+  /** Unique in its collection and never reused. User fields start at `FIRST_FIELD_ID`. */
   readonly id: number
   readonly name: string
   readonly description: string
   readonly type: DataType
-  /** Of an array's items; null for all other types. */
+  /** The element type of an array; null for all other types. */
   readonly elementType: DataType | null
-  /** Of a dense vector; 0 for all other types. */
+  /** The dimension of a dense vector; 0 for all other types. */
   readonly dimension: number
-  /** Bytes of UTF-8 of a text, or of each text in an array; 0: no limit. */
+  /** The maximum UTF-8 length in bytes of a string, or of each string in an array. 0 means no limit. */
   readonly maxLength: number
-  /** Items of an array; 0 for all other types. */
+  /** The maximum number of elements of an array; 0 for all other types. */
   readonly maxCapacity: number
   readonly isPrimaryKey: boolean
   readonly isAutoId: boolean
@@ -53,9 +53,9 @@ export type Field = {
   /** Stored for DescribeCollection; neither affects a result. */
   readonly isClusteringKey?: true
   readonly hints?: Readonly<Record<string, string>>
-  /** The JSON object of all that rows have beyond the schema. */
+  /** Marks the JSON field that holds all values not declared in the schema. */
   readonly isDynamic: boolean
-  /** Taken by rows that lack the field; null: there is none. */
+  /** The value of rows that lack the field; null if there is no default. */
   readonly defaultValue: ScalarValue | null
   /** Present if the field has `enable_analyzer`: the JSON text of `analyzer_params`, or empty for the default. */
   readonly analyzerParams?: string
@@ -65,7 +65,7 @@ export type Field = {
 }
 
 export type Schema = {
-  /** In the order in which they were declared. */
+  /** In declaration order. */
   readonly fields: readonly Field[]
 }
 
@@ -90,7 +90,7 @@ export function isVector(type: DataType): boolean {
   return type >= DataType.binaryVector
 }
 
-/** Bytes of one dense vector. */
+/** The size of one dense vector. */
 export function vectorBytes({ type, dimension }: Pick<Field, 'type' | 'dimension'>): number {
   assert(isDenseVector(type))
   if (type === DataType.binaryVector) return dimension / 8
@@ -99,7 +99,7 @@ export function vectorBytes({ type, dimension }: Pick<Field, 'type' | 'dimension
 }
 
 export function primaryKeyOf({ fields }: Schema): Field {
-  return fields.find(({ isPrimaryKey }) => isPrimaryKey) ?? assert.fail('a collection has a primary key')
+  return fields.find(({ isPrimaryKey }) => isPrimaryKey) ?? assert.fail('the collection has no primary key')
 }
 
 export function dynamicFieldOf({ fields }: Schema): Field | null {

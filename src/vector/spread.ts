@@ -1,13 +1,13 @@
 /**
- * Which shard a row belongs to, by its primary key, and which partition, by its partition key. For ever: rows are looked for
- * where this says.
+ * Maps a row to its shard by primary key, and to its partition by partition key. The hash must never change,
+ * because stored rows are looked up by it.
  */
 import assert from 'node:assert/strict'
 import { type Column, hasValue } from './column.ts'
 
 const MULTIPLIER = 0x0100_0193
 
-/** 32 bits; equal for equal values. A row without a value is like one with an empty text. */
+/** A 32-bit hash. A null hashes like an empty string, or like 0 in a numeric column. */
 export function hashOfValue(column: Column, row: number): number {
   let hash = 0x811c_9dc5
   if (column.kind === 'texts') {
@@ -27,10 +27,10 @@ export function hashOfValue(column: Column, row: number): number {
   return (hash ^ (hash >>> 16)) >>> 0
 }
 
-/** The rows of each of `count` places. */
+/** Distributes the row numbers over `count` buckets. */
 export function spreadRows(column: Column, count: number): readonly Uint32Array[] {
   if (count === 1) return [Uint32Array.from({ length: column.length }, (_, row) => row)]
-  const places: number[][] = Array.from({ length: count }, () => [])
-  for (let row = 0; row < column.length; row++) places[hashOfValue(column, row) % count]?.push(row)
-  return places.map((rows) => Uint32Array.from(rows))
+  const buckets: number[][] = Array.from({ length: count }, () => [])
+  for (let row = 0; row < column.length; row++) buckets[hashOfValue(column, row) % count]?.push(row)
+  return buckets.map((rows) => Uint32Array.from(rows))
 }

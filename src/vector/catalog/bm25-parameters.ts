@@ -3,8 +3,8 @@ import type { Bm25Parameters } from '../text/bm25.ts'
 import type { Properties } from './collections.ts'
 
 const RANGES = {
-  bm25_k1: { usual: 1.2, max: 3 },
-  bm25_b: { usual: 0.75, max: 1 },
+  bm25_k1: { fallback: 1.2, max: 3 },
+  bm25_b: { fallback: 0.75, max: 1 },
 } as const
 
 /** Null if they are valid, and otherwise the reason. */
@@ -20,11 +20,14 @@ export function bm25ParametersOf(parameters: Properties): Bm25Parameters {
   return { k1: valueOf(parameters, 'bm25_k1'), b: valueOf(parameters, 'bm25_b') }
 }
 
-/** Clients send a parameter by itself or inside the JSON object `params`. NaN: malformed. */
+/**
+ * Clients send a parameter either directly or inside the JSON object `params`. Returns NaN if it is
+ * malformed.
+ */
 function valueOf(parameters: Properties, name: keyof typeof RANGES): number {
   try {
     const nested = JSON.parse(parameters['params'] || '{}') as Readonly<Record<string, unknown>> | null
-    const value = parameters[name] ?? nested?.[name] ?? RANGES[name].usual
+    const value = parameters[name] ?? nested?.[name] ?? RANGES[name].fallback
     return typeof value === 'number' || (typeof value === 'string' && value !== '')
       ? Number(value)
       : Number.NaN

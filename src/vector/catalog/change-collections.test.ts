@@ -21,7 +21,7 @@ const GENRE = makeField(101, 'genre', DataType.varChar, { maxLength: 64 })
 const PLACE = makeField(102, 'place', DataType.floatVector, { dimension: 4 })
 const FLAT = { index_type: 'FLAT', metric_type: 'L2' }
 
-test('a repeated request finds what its first copy did', () => {
+test('a repeated request succeeds without changing anything', () => {
   const create = createOf('films', 'request 1')
   const before = changed(NO_COLLECTIONS, create)
   assert.equal(changed(before, create), before)
@@ -33,7 +33,7 @@ test('a repeated request finds what its first copy did', () => {
   assert.equal(changed(dropped, drop), dropped)
 })
 
-test('numbers are never given twice', () => {
+test('IDs are never reused', () => {
   let state = changed(NO_COLLECTIONS, createOf('films', '1'))
   const first = collection(state)
   state = changed(changed(state, { kind: 'dropCollection', ...films }), createOf('films', '2'))
@@ -43,7 +43,7 @@ test('numbers are never given twice', () => {
   assert.equal(rows.nextRowId, state.nextRowId + 50)
 })
 
-test('an alias is another name, and goes with its collection', () => {
+test('an alias resolves to its collection, and can be moved and dropped', () => {
   let state = changed(NO_COLLECTIONS, createOf('films', '1'), createOf('books', '2'))
   const alias = 'shown'
   state = changed(state, { kind: 'createAlias', ...films, alias })
@@ -58,7 +58,7 @@ test('an alias is another name, and goes with its collection', () => {
   assert.equal(collectionNamed(state, DATABASE, alias), null)
 })
 
-test('partitions: a new one is searched when all were, a loaded one stays', () => {
+test('a new partition is loaded if all others are, and a loaded partition cannot be dropped', () => {
   let state = changed(NO_COLLECTIONS, createOf('films', '1'))
   const old = { kind: 'createPartition', ...films, partition: 'old' } as const
   state = changed(state, old)
@@ -81,7 +81,7 @@ test('partitions: a new one is searched when all were, a loaded one stays', () =
   refused(state, { kind: 'dropPartition', ...films, partition: '_default' }, 'invalid')
 })
 
-test('one index a field, by any of its two names', () => {
+test('a field has one index, addressed by the index name or the field name', () => {
   let state = changed(NO_COLLECTIONS, createOf('films', '1'))
   const index = { kind: 'createIndex', ...films, field: 'place', index: 'near', parameters: FLAT } as const
   state = changed(state, index)
@@ -100,7 +100,7 @@ test('one index a field, by any of its two names', () => {
   assert.deepEqual(collection(state).indexes, [])
 })
 
-test('a collection has up to 64 fields, however they came', () => {
+test('a collection has at most 64 fields, including added ones', () => {
   let state = changed(NO_COLLECTIONS, createOf('films', '1'))
   const add = (id: number): CollectionsChange => ({
     kind: 'addField',
@@ -112,7 +112,7 @@ test('a collection has up to 64 fields, however they came', () => {
   assert.equal(changed(state, add(63)), state)
 })
 
-test('databases keep collections of the same name apart, and go when they are empty', () => {
+test('databases separate collections of the same name, and can be dropped only when empty', () => {
   const archive = 'archive'
   let state = changed(NO_COLLECTIONS, {
     kind: 'createDatabase',
@@ -139,7 +139,7 @@ test('databases keep collections of the same name apart, and go when they are em
   assert.equal(collectionNamed(state, archive, 'films')?.database, archive)
 })
 
-test('the age at which rows expire is a number of seconds', () => {
+test('the row TTL must be a whole number of seconds', () => {
   const life = (seconds: string) => ({ 'collection.ttl.seconds': seconds })
   const create = createOf('films', '1')
   for (const wrong of ['', 'day', '1.5', '1e3', '4000000000'])
@@ -152,7 +152,7 @@ test('the age at which rows expire is a number of seconds', () => {
   assert.equal(lifeSecondsOf(collection(state).properties), null)
 })
 
-test('what is stored is what was', () => {
+test('the catalog round-trips through its encoding', () => {
   const state = changed(NO_COLLECTIONS, createOf('films', '1'), { kind: 'allocateRowIds', count: 1_000_000 })
   assert.deepEqual(decodeCollections(encodeCollections(state)), state)
   assert.deepEqual(decodeCollections(null), NO_COLLECTIONS)

@@ -1,6 +1,6 @@
 /**
- * Carries out changes of databases and collections. Pure: the same on every replica. A change that was made already, by an
- * earlier copy of the same request, is answered as if it were made now.
+ * Applies changes to databases and collections. It is pure, so every replica gets the same result. A retry of
+ * a request that has already been applied succeeds without changing anything.
  */
 import { unreachable } from '../../base/unreachable.ts'
 import { DataType, FIRST_FIELD_ID, type Field } from '../schema.ts'
@@ -17,10 +17,10 @@ import {
 } from './collections.ts'
 import { refuseLife } from './row-life.ts'
 
-/** The catalog is one record, written anew by each change. */
+/** The catalog is a single record that every change rewrites. */
 export const COLLECTIONS_MAX = 4_096
 const DATABASES_MAX = 64
-/** Without the dynamic one. */
+/** Excludes the dynamic field. */
 export const FIELDS_MAX = 64
 
 export function changeCollections(
@@ -58,7 +58,7 @@ export function changeCollections(
   }
 }
 
-type ChangeOfCollection = Exclude<
+type CollectionChange = Exclude<
   CollectionsChange,
   {
     readonly kind:
@@ -81,7 +81,7 @@ export function notFound(collections: Collections, database: string, collection:
 function changeCollection(
   collections: Collections,
   collection: Collection,
-  change: ChangeOfCollection,
+  change: CollectionChange,
   timeMs: number,
 ): Outcome {
   switch (change.kind) {
@@ -289,11 +289,11 @@ function alterField(
 
 function putAlias(collections: Collections, collection: Collection, name: string, mayMove: boolean): Outcome {
   const { database, id } = collection
-  const isThere = (one: { readonly database: string; readonly name: string }): boolean =>
+  const hasName = (one: { readonly database: string; readonly name: string }): boolean =>
     one.database === database && one.name === name
-  if (collections.collections.some(isThere))
+  if (collections.collections.some(hasName))
     return refuse('aliasIsCollection', `${name} is the name of a collection; choose another alias`)
-  const known = collections.aliases.find(isThere)
+  const known = collections.aliases.find(hasName)
   if (known === undefined && mayMove) return refuse('aliasNotFound', `alias not found[alias=${name}]`)
   if (known !== undefined && !mayMove && known.collection !== id)
     return refuse('aliasExists', `alias ${name} is that of another collection; alter it to move it`)

@@ -1,4 +1,4 @@
-/** Indexes of a collection, as clients declare them. One for each field. */
+/** Changes to the indexes that clients declare on a collection. Each field has at most one. */
 import { fieldNamed, isVector } from '../schema.ts'
 import { type CollectionsChange, type Outcome, put, refuse, withProperties } from './change.ts'
 import { type Collection, type Collections, fieldWithId, type Index, type Properties } from './collections.ts'
@@ -7,7 +7,7 @@ import { checkIndex } from './index-types.ts'
 type IndexChange = Extract<CollectionsChange, { readonly kind: 'createIndex' | 'dropIndex' | 'alterIndex' }>
 type Created = Extract<IndexChange, { readonly kind: 'createIndex' }>
 
-/** Searches and graphs count on them. */
+/** Searches and built graphs depend on these. */
 const FIXED_PARAMETERS = ['index_type', 'metric_type']
 
 export function changeIndex(collections: Collections, collection: Collection, change: IndexChange): Outcome {
@@ -44,7 +44,7 @@ export function changeIndex(collections: Collections, collection: Collection, ch
   return put(collections, { ...collection, indexes })
 }
 
-/** Under its name or that of its field. */
+/** Finds an index by its own name or its field's name. */
 export function indexNamed(collection: Collection, name: string): Index | null {
   const field = fieldNamed(collection.schema, name)
   const { indexes } = collection

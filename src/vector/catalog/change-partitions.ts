@@ -1,4 +1,4 @@
-/** Partitions of a collection: which there are, and which are searched. */
+/** Creates, drops, loads and releases the partitions of a collection. */
 import { type CollectionsChange, type Outcome, put, refuse } from './change.ts'
 import {
   type Collection,
@@ -39,15 +39,15 @@ function createPartition(
   if (collection.partitions.length >= PARTITIONS_MAX)
     return refuse('limitExceeded', `collection ${collection.name} has ${PARTITIONS_MAX} partitions already`)
   const { loaded, partitions } = collection
-  const isWhole = loaded !== null && loaded.length === partitions.length
+  const isFullyLoaded = loaded !== null && loaded.length === partitions.length
   const partition: Partition = { id: collections.nextId, name, createdMs }
   return put(
     { ...collections, nextId: partition.id + 1 },
     {
       ...collection,
       partitions: [...partitions, partition],
-      // Who searches all of it goes on searching all of it.
-      loaded: isWhole ? [...loaded, partition.id] : loaded,
+      // A fully loaded collection stays fully loaded.
+      loaded: isFullyLoaded ? [...loaded, partition.id] : loaded,
       updatedMs: createdMs,
     },
   )

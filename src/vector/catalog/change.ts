@@ -1,4 +1,7 @@
-/** What can be changed about databases and collections, and why it may not be. Names are those that clients use. */
+/**
+ * The possible changes to databases and collections, and the reasons for rejecting one. Objects are
+ * identified by their client-visible names.
+ */
 import type { Field } from '../schema.ts'
 import type { Collection, Collections, Properties } from './collections.ts'
 
@@ -25,7 +28,7 @@ export type CollectionsChange =
       readonly shardCount: number
       readonly consistencyLevel: number
       readonly properties: Properties
-      /** Of a collection with a partition key: how many. */
+      /** The number of partitions, if the collection has a partition key. */
       readonly partitionCount: number
       readonly request: string
     })
@@ -55,11 +58,11 @@ export type CollectionsChange =
   | (OfCollection & {
       readonly kind: 'createIndex'
       readonly field: string
-      /** Empty: that of the field. */
+      /** If empty, the field's name is used. */
       readonly index: string
       readonly parameters: Properties
     })
-  /** `index`: its name, or that of its field. */
+  /** `index` is the name of the index or of its field. */
   | (OfCollection & { readonly kind: 'dropIndex'; readonly index: string })
   | (OfCollection & {
       readonly kind: 'alterIndex'
@@ -67,12 +70,12 @@ export type CollectionsChange =
       readonly set: Properties
       readonly remove: readonly string[]
     })
-  /** `partitions`: null: all, also those to come. */
+  /** Null `partitions` means all, including future ones. */
   | (OfCollection & { readonly kind: 'load'; readonly partitions: readonly string[] | null })
   | (OfCollection & { readonly kind: 'release'; readonly partitions: readonly string[] | null })
-  /** Takes numbers for rows: those up to the new `nextRowId`. */
+  /** Reserves the row IDs up to the new `nextRowId`. */
   | { readonly kind: 'allocateRowIds'; readonly count: number }
-  /** Told by whoever has removed the records of all its shards. */
+  /** Reported once the records of all the dropped collection's shards have been removed. */
   | { readonly kind: 'forgetDropped'; readonly id: number }
 
 export type RefusalKind =
@@ -100,7 +103,7 @@ export function refuse(refusal: RefusalKind, message: string): Refusal {
   return { refusal, message }
 }
 
-/** In the place of what it was. */
+/** Replaces the collection that has the same ID. */
 export function put(collections: Collections, changed: Collection): Outcome {
   return {
     collections: {

@@ -1,6 +1,6 @@
 /**
- * Names of indexes that Milvus' clients ask for, and what there is here in their place. An approximate search is one over a
- * graph (HNSW) whatever it was called; FLAT is exact. The name that was asked for is kept, and shown.
+ * Maps the index types that Milvus clients request to Holdfast's implementations. Every approximate type uses
+ * an HNSW graph, and FLAT is exact. The requested name is stored and reported back.
  */
 
 import type { Metric } from '../distance/metric.ts'
@@ -8,7 +8,7 @@ import { DataType, type Field, isDenseVector, isVector } from '../schema.ts'
 import { checkBm25Parameters } from './bm25-parameters.ts'
 import type { Properties } from './collections.ts'
 
-/** How rows are searched by an index. */
+/** How an index searches its rows. */
 export type SearchKind = 'graph' | 'exact'
 
 const FLOAT_INDEXES: Readonly<Record<string, SearchKind>> = {
@@ -67,7 +67,7 @@ function indexesOf({ type }: Field): Readonly<Record<string, SearchKind>> {
   return type === DataType.sparseFloatVector ? SPARSE_INDEXES : FLOAT_INDEXES
 }
 
-/** Null: the index can be made. Otherwise why not. */
+/** Returns why the index cannot be created, or null if it can. */
 export function checkIndex(field: Field, parameters: Properties): string | null {
   const type = parameters['index_type'] ?? ''
   if (!isVector(field.type)) {
@@ -89,7 +89,7 @@ export function searchKindOf(field: Field, parameters: Properties): SearchKind {
   return indexesOf(field)[parameters['index_type'] || 'AUTOINDEX'] ?? 'exact'
 }
 
-/** That of the index, or the one that Milvus takes. */
+/** The index's metric, or Milvus' default for the field. */
 export function metricOf(field: Field, parameters: Properties | null): Metric {
   const [first] = metricsOf(field)
   return (parameters?.['metric_type']?.toUpperCase() ?? first) as Metric

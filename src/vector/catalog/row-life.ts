@@ -9,13 +9,13 @@ export const EXPIRY_FIELD_PROPERTY = 'ttl_field'
 /** A hundred years. */
 const LIFE_SECONDS_MAX = 3_155_760_000
 
-/** Null: for ever. */
+/** Null means that rows never expire. */
 export function lifeSecondsOf(properties: Properties): number | null {
   const seconds = Number(properties[LIFE_PROPERTY] ?? 0)
   return seconds > 0 ? seconds : null
 }
 
-/** Null: there is nothing wrong with the property. As in Milvus 0 and less mean: for ever. */
+/** Returns null if the TTL property is valid. As in Milvus, zero or less means that rows never expire. */
 export function refuseLife(properties: Properties): Refusal | null {
   const text = properties[LIFE_PROPERTY]
   if (text === undefined || (/^-?\d+$/.test(text) && Number(text) <= LIFE_SECONDS_MAX)) return null
@@ -25,7 +25,7 @@ export function refuseLife(properties: Properties): Refusal | null {
   )
 }
 
-/** Rows that were written before this second since 1970 have expired. */
+/** Rows written before this Unix time, in seconds, have expired. */
 export function expiredBefore(lifeSeconds: number | null, wallMs: number): number {
   return lifeSeconds === null ? 0 : Math.max(0, Math.floor(wallMs / 1_000) - lifeSeconds)
 }

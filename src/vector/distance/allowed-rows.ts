@@ -1,10 +1,10 @@
 /**
- * Walks a bitmap of rows by 32 at a time, so that a filter that leaves few rows costs little more than those.
- * Little-endian machines only, as WebAssembly's memory is: Node runs on no other that has SIMD.
+ * Walks a row bitmap 32 rows at a time, so that the cost of a selective filter is close to that of its
+ * matches. It assumes a little-endian host, like WebAssembly memory; Node supports SIMD on no other.
  */
 import assert from 'node:assert/strict'
 
-/** The bitmap of `count` rows as words; copied only when it does not lie as they must. */
+/** The bitmap of `count` rows as 32-bit words. It is copied only if it is unaligned or too short. */
 export function toWords(bitmap: Uint8Array, count: number): Uint32Array {
   assert(bitmap.length * 8 >= count, `a bitmap of ${bitmap.length} bytes for ${count} rows`)
   const words = Math.ceil(count / 32)

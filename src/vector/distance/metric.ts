@@ -1,5 +1,5 @@
 /**
- * How near two vectors are, by Milvus' names and with the scores it reports:
+ * Vector similarity metrics, with Milvus' names and scores:
  *
  *   L2        the squared distance                        smaller is nearer
  *   IP        the product                                 larger
@@ -17,12 +17,12 @@ export const METRICS = ['L2', 'IP', 'COSINE', 'HAMMING', 'JACCARD'] as const
 export type Metric = (typeof METRICS)[number] | 'BM25'
 
 /**
- * What a range search returns: `radius` is the far end and excluded, `rangeFilter` the near one and included; null: there is no such
- * end. A search with bounds is exact, also when both are null.
+ * The bounds of a range search. `radius` is the exclusive far bound and `rangeFilter` the inclusive near one;
+ * null is unbounded. A search with bounds is exact, even if both are null.
  */
 export type Bounds = { readonly radius: number | null; readonly rangeFilter: number | null }
 
-/** Best first; equal scores by row, or in the order that was asked for. */
+/** Best first. Equal scores are ordered by row, or by the caller's order. */
 export type Hits = { readonly rows: Uint32Array; readonly scores: Float32Array }
 
 export function isLargerCloser(metric: Metric): boolean {

@@ -1,4 +1,4 @@
-/** Exact search as one would write it down: what the kernel must agree with in tests. */
+/** A naive exact search, which tests use as the reference for the kernel. */
 import { type DataType, vectorBytes } from '../schema.ts'
 import { type Hits, isCloser, type Metric } from './metric.ts'
 import { toNumbers } from './to-numbers.ts'

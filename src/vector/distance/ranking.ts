@@ -1,31 +1,32 @@
 /**
- * The best `limit` of many scores. A heap with the worst on top: nearly all scores fail one comparison with it.
+ * Selects the best `limit` of many scores, using a heap with the worst on top, so that most scores are
+ * rejected by one comparison.
  *
- * Of equal scores the row stays that is first in an order of the caller's, whichever came first: so the best ten are the beginning of the
- * best twenty. A score that is no number never gets in.
+ * Ties are broken by the caller's row order, not by arrival, so the best ten are always a prefix of the best
+ * twenty. NaN scores are never selected.
  */
 import assert from 'node:assert/strict'
 import { type Bounds, type Hits, isLargerCloser, type Metric } from './metric.ts'
 
-/** Below 0: the left row comes first. */
+/** Negative if the left row comes first. */
 export type RowOrder = (left: number, right: number) => number
 
 const BY_NUMBER: RowOrder = (left, right) => left - right
 
 export class Ranking {
   readonly #limit: number
-  /** Turns a score into a key of which less is better, and back. */
+  /** Converts between a score and a key for which smaller is better. */
   readonly #sign: 1 | -1
   readonly #keys: Float32Array
   readonly #rows: Uint32Array
   readonly #compareRows: RowOrder
-  /** Keys below it are too good for a range search. */
+  /** Keys below this are outside the near bound of a range search. */
   readonly #keyMin: number
-  /** Keys must be less, or once it is full as good; NaN: there is room for any. */
+  /** Keys must be smaller than this, or equal once the heap is full. NaN accepts any key. */
   #keyEnd: number
   #size = 0
 
-  /** `count`: of the rows that will be offered, at most. */
+  /** `count` is an upper bound on the rows that will be offered. */
   constructor(
     metric: Metric,
     limit: number,
@@ -39,14 +40,14 @@ export class Ranking {
     this.#sign = isLargerCloser(metric) ? -1 : 1
     this.#keys = new Float32Array(this.#limit)
     this.#rows = new Uint32Array(this.#limit)
-    // Scores are f32, and a bound that was made from one must compare as it does.
+    // Scores are f32, so round the bounds too: a bound taken from a score must compare equal to it.
     const radius = bounds?.radius ?? null
     this.#keyEnd = radius === null ? Number.NaN : this.#sign * Math.fround(radius)
     const rangeFilter = bounds?.rangeFilter ?? null
     this.#keyMin = rangeFilter === null ? Number.NEGATIVE_INFINITY : this.#sign * Math.fround(rangeFilter)
   }
 
-  /** `scores[i]` is that of row `first + i`, or of row `first + picks[i]`. */
+  /** `scores[i]` belongs to row `first + i`, or to row `first + picks[i]` if `picks` is set. */
   offer(scores: Float32Array, count: number, first: number, picks: Uint32Array | null): void {
     const sign = this.#sign
     let keyEnd = this.#keyEnd
@@ -66,7 +67,7 @@ export class Ranking {
       const last = --this.#size
       rows[last] = this.#rows[0] as number
       scores[last] = this.#sign * (this.#keys[0] as number)
-      this.#sink(this.#keys[last] as number, this.#rows[last] as number)
+      this.#siftDown(this.#keys[last] as number, this.#rows[last] as number)
     }
     return { rows, scores }
   }
@@ -74,15 +75,15 @@ export class Ranking {
   #take(key: number, row: number): void {
     if (!(key >= this.#keyMin)) return
     if (this.#size < this.#limit) {
-      this.#rise(key, row)
+      this.#siftUp(key, row)
       if (this.#size === this.#limit) this.#keyEnd = this.#keys[0] as number
     } else if (!this.#isWorse(key, row, 0)) {
-      this.#sink(key, row)
+      this.#siftDown(key, row)
       this.#keyEnd = this.#keys[0] as number
     }
   }
 
-  #rise(key: number, row: number): void {
+  #siftUp(key: number, row: number): void {
     let at = this.#size++
     while (at > 0) {
       const parent = (at - 1) >>> 1
@@ -94,8 +95,8 @@ export class Ranking {
     this.#rows[at] = row
   }
 
-  /** Puts a row in the place of the worst one. */
-  #sink(key: number, row: number): void {
+  /** Replaces the worst row with this one and restores the heap order. */
+  #siftDown(key: number, row: number): void {
     let at = 0
     for (;;) {
       let child = 2 * at + 1

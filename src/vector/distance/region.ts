@@ -1,11 +1,11 @@
 /**
- * One WebAssembly.Memory of up to 1 GiB, shared out in blocks, with the kernel that computes in it.
+ * One WebAssembly.Memory of up to 1 GiB, allocated in blocks, and the kernel instance that computes in it.
  *
- * V8 sets aside 8 GiB of addresses when it makes a memory, so growing moves nothing; but for the same reason there must not
- * be one for each table. The memory is a shared one: views of it stay valid when it grows, and scan threads read it.
- * The system gets nothing back before the whole region is dropped, hence not the 4 GiB that a memory may have.
+ * V8 reserves 8 GiB of address space per memory, so growing never moves data, but tables cannot each have
+ * their own. The memory is shared, so views stay valid when it grows and scan threads can read it. Nothing is
+ * returned to the operating system until the whole region is dropped, so it is kept below the 4 GiB maximum.
  *
- * Blocks are powers of two and begin at multiples of their size: two free halves become the whole again.
+ * Blocks come from a buddy allocator: sizes are powers of two, and two free halves are merged.
  */
 import assert from 'node:assert/strict'
 import { storageError } from '../../base/errors.ts'
@@ -17,13 +17,13 @@ export const REGION_BYTES_MAX = 1024 ** 3
 
 /** Rows that are scored by one call into the kernel. */
 export const BATCH_ROWS = 4096
-/** Of the longest vector, 32,768 numbers, as f32. */
+/** The size of the longest vector, 32,768 components, as f32. */
 export const QUERY_BYTES_MAX = 32_768 * 4
 
 const PAGE_BYTES = 65_536
 const PAGES_MAX = REGION_BYTES_MAX / PAGE_BYTES
 
-/** Where the kernel finds the query, a row made wider, the chosen rows, and where it leaves scores. */
+/** The kernel's scratch areas: the query, one widened row, the selected rows and the output scores. */
 export const QUERY_ADDRESS = 0
 export const WIDE_ADDRESS = QUERY_ADDRESS + QUERY_BYTES_MAX
 export const PICKS_ADDRESS = WIDE_ADDRESS + QUERY_BYTES_MAX
@@ -33,8 +33,8 @@ export const LANE_COUNT = 16
 export const LANE_WIDE_BYTES: number = 3_072 * 4
 const LANES_ADDRESS = SCORES_ADDRESS + BATCH_ROWS * 4
 const LANE_BYTES = LANE_WIDE_BYTES + 2 * BATCH_ROWS * 4
-const DESK_BYTES = 1024 * 1024
-assert(LANES_ADDRESS + LANE_COUNT * LANE_BYTES <= DESK_BYTES)
+const SCRATCH_BYTES = 1024 * 1024
+assert(LANES_ADDRESS + LANE_COUNT * LANE_BYTES <= SCRATCH_BYTES)
 
 export type Lane = {
   readonly wideAddress: number
@@ -84,7 +84,7 @@ export class Region {
   readonly lanes: readonly Lane[]
   readonly memory: WebAssembly.Memory
   #bytes: Uint8Array
-  /** Addresses of free blocks by the logarithm of their size. */
+  /** The addresses of free blocks, indexed by log2 of their size. */
   readonly #free: readonly Set<number>[] = Array.from({ length: 23 }, () => new Set<number>())
   #usedBytes = 0
 
@@ -94,7 +94,7 @@ export class Region {
     this.#bytes = new Uint8Array(this.memory.buffer)
     this.kernel = createKernel(this.memory)
     this.#free[sizeClass(BLOCK_BYTES_MAX)]?.add(0)
-    assert.equal(this.allocate(DESK_BYTES), 0)
+    assert.equal(this.allocate(SCRATCH_BYTES), 0)
     this.#usedBytes = 0
     this.picks = new Uint32Array(this.memory.buffer, PICKS_ADDRESS, BATCH_ROWS)
     this.scores = new Float32Array(this.memory.buffer, SCORES_ADDRESS, BATCH_ROWS)
@@ -106,7 +106,7 @@ export class Region {
     })
   }
 
-  /** All of the memory, as far as it was grown; what it was before stays valid too. */
+  /** A view of the whole memory at its current size. Earlier views stay valid. */
   get bytes(): Uint8Array {
     return this.#bytes
   }
@@ -115,7 +115,7 @@ export class Region {
     return this.#usedBytes
   }
 
-  /** The address of a block of `sizeBytes`, a power of two; null when the region is full. Its bytes may be anything. */
+  /** Allocates an uninitialised block of `sizeBytes`, a power of two. Returns null if the region is full. */
   allocate(sizeBytes: number): number | null {
     const wanted = sizeClass(sizeBytes)
     let found = wanted
@@ -128,7 +128,7 @@ export class Region {
     const [address] = this.#freeOf(found)
     assert(address !== undefined)
     this.#freeOf(found).delete(address)
-    // The rest is free: a half, a quarter …
+    // Split the block, freeing its unused halves.
     while (found > wanted) {
       found--
       this.#freeOf(found).add(address + 2 ** found)
@@ -142,9 +142,9 @@ export class Region {
     let size = sizeClass(sizeBytes)
     const largest = this.#free.length - 1
     while (size < largest) {
-      const neighbour = at % 2 ** (size + 1) === 0 ? at + 2 ** size : at - 2 ** size
-      if (!this.#freeOf(size).delete(neighbour)) break
-      at = Math.min(at, neighbour)
+      const buddy = at % 2 ** (size + 1) === 0 ? at + 2 ** size : at - 2 ** size
+      if (!this.#freeOf(size).delete(buddy)) break
+      at = Math.min(at, buddy)
       size++
     }
     assert(!this.#freeOf(size).has(at), 'a block is freed twice')

@@ -1,10 +1,10 @@
-/** Vectors of all types as f32, for those who take nothing else: an approximate index does. */
+/** Converts vectors of any type to f32, the only type that an approximate index accepts. */
 import assert from 'node:assert/strict'
 import { DataType } from '../schema.ts'
 
-/** The numbers of vectors that lie side by side as in a column; 0 and 1 for the bits of binary ones. */
+/** The components of consecutive vectors in column layout. Bits of binary vectors become 0 and 1. */
 export function toNumbers(type: DataType, values: Uint8Array): Float32Array<ArrayBuffer> {
-  // A copy, since the values may begin anywhere and may lie in shared memory.
+  // Copy, because the values may be unaligned or in shared memory.
   const bytes = new Uint8Array(values)
   switch (type) {
     case DataType.floatVector:

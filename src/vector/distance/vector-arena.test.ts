@@ -6,7 +6,7 @@ import { BLOCK_BYTES_MAX, REGION_BYTES_MAX } from './region.ts'
 import { type Block, VectorArena } from './vector-arena.ts'
 import { VectorTable } from './vector-table.ts'
 
-it('never gives out a byte twice, and joins what was freed', () => {
+it('never allocates overlapping blocks, and merges freed ones', () => {
   const sizes = fc.integer({ min: 1, max: BLOCK_BYTES_MAX * 2 })
   const steps = fc.array(
     fc.record({ bytes: fc.oneof(sizes, fc.integer({ min: 1, max: 5000 })), frees: fc.nat(3) }),
@@ -29,7 +29,7 @@ it('never gives out a byte twice, and joins what was freed', () => {
       }
       for (const block of blocks) arena.free(block)
       assert.equal(arena.usedBytes, 0)
-      // Nothing is left of the pieces: the largest blocks fit where they were.
+      // All free blocks were merged, so the largest blocks fit without growing.
       const { grownBytes } = arena
       for (let bytes = 2 * BLOCK_BYTES_MAX; bytes <= grownBytes; bytes += BLOCK_BYTES_MAX)
         arena.allocate(BLOCK_BYTES_MAX, 1)
@@ -39,7 +39,7 @@ it('never gives out a byte twice, and joins what was freed', () => {
   )
 })
 
-it('holds thousands of small tables in the memory of one', () => {
+it('holds thousands of small tables in one small region', () => {
   const arena = new VectorArena()
   const tables = Array.from({ length: 5000 }, (_, index) => {
     const table = new VectorTable(arena, DataType.floatVector, 8)
@@ -53,7 +53,7 @@ it('holds thousands of small tables in the memory of one', () => {
   assert.equal(arena.usedBytes, 0)
 })
 
-it('goes on in another region when one is full, and lets go of empty ones', () => {
+it('adds a region when one is full, and releases empty regions', () => {
   const arena = new VectorArena()
   const blocks = Array.from({ length: REGION_BYTES_MAX / BLOCK_BYTES_MAX + 1 }, () =>
     arena.allocate(BLOCK_BYTES_MAX, 1),

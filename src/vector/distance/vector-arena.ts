@@ -1,19 +1,22 @@
 /**
- * Memory for the vectors of all collections of a node, which the kernel reads in place. Any number of small tables share
- * one region, and a table may lie in several. Memory that tables gave back is used again; the system gets it back when a
- * whole region is empty, and V8 has noticed.
+ * The memory for the vectors of all a node's collections, which the kernel reads in place. Many small tables
+ * share one region, and a table may span several. Freed blocks are reused. Memory returns to the operating
+ * system once a whole region is empty and V8 has collected it.
  */
 import type { ScanPool } from './parallel-scan.ts'
 import { BLOCK_BYTES_MAX, BLOCK_BYTES_MIN, Region } from './region.ts'
 
-/** An empty region of this size stays: a table that comes and goes would otherwise make a memory each time. */
+/**
+ * An empty region up to this size is kept, so that a short-lived table does not create a new memory each
+ * time.
+ */
 const SPARE_BYTES_MAX = 16 * BLOCK_BYTES_MAX
 
 export type Block = { readonly region: Region; readonly address: number; readonly sizeBytes: number }
 
 export class VectorArena {
   readonly scanPool: ScanPool | null
-  /** Made when first needed: a node without vectors has none. */
+  /** Created on demand, so a node without vectors has none. */
   #regions: readonly Region[] = []
 
   constructor(scanPool: ScanPool | null = null) {
@@ -25,12 +28,12 @@ export class VectorArena {
     return this.#regions.reduce((sum, { usedBytes }) => sum + usedBytes, 0)
   }
 
-  /** Bytes taken from the system. */
+  /** Bytes allocated from the operating system. */
   get grownBytes(): number {
     return this.#regions.reduce((sum, { bytes }) => sum + bytes.length, 0)
   }
 
-  /** A block of about `sizeBytes`, between half as much and all of it, but at least `sizeBytesMin`. */
+  /** Allocates a block of between half and all of `sizeBytes`, but at least `sizeBytesMin`. */
   allocate(sizeBytes: number, sizeBytesMin: number): Block {
     const blockBytes = Math.max(
       2 ** Math.floor(Math.log2(Math.min(sizeBytes, BLOCK_BYTES_MAX))),

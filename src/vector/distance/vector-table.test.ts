@@ -19,7 +19,7 @@ type VectorType = (typeof TYPES)[number]
 
 const arena = new VectorArena()
 
-/** Small whole numbers are the same in all types, and sums of them are exact: ties are ties. */
+/** Small integers and their sums are exact in every vector type, so ties are real ties. */
 const HALVES = new Map(
   Array.from(
     toNumbers(DataType.float16Vector, bytesOf(Uint16Array.from({ length: 65536 }, (_, bits) => bits))),
@@ -55,7 +55,7 @@ function bitmapOf(rows: Iterable<number>, count: number): Uint8Array {
   return bitmap
 }
 
-/** A table of numbers that follow from `seed`. */
+/** A table of pseudo-random numbers derived from `seed`. */
 function makeTable(type: VectorType, dimension: number, count: number, seed: number, sizeMax = 3) {
   let state = seed >>> 0
   const next = () => {
@@ -64,7 +64,7 @@ function makeTable(type: VectorType, dimension: number, count: number, seed: num
   }
   const values = encode(type, Array.from({ length: count * dimension }, next))
   const table = new VectorTable(arena, type, dimension)
-  // In three batches of unlike size.
+  // Append in three batches of different sizes.
   const width = vectorBytes({ type, dimension })
   const cuts = [0, Math.floor(count / 7), Math.floor(count / 2), count]
   for (const [index, from] of cuts.slice(0, -1).entries()) {
@@ -81,12 +81,12 @@ const shapes = fc.record({
   count: fc.oneof(fc.constantFrom(0, 1, 2), fc.integer({ min: 3, max: 300 })),
   limit: fc.integer({ min: 1, max: 40 }),
   seed: fc.nat(),
-  /** Share of rows a filter lets through, in hundredths; null: no filter. */
+  /** The percentage of rows that the filter passes; null for no filter. */
   allowed: fc.option(fc.constantFrom(0, 1, 10, 50, 99, 100)),
 })
 
 describe('nearest', () => {
-  it('finds what plain arithmetic finds, whatever the type, filter and sizes', () => {
+  it('matches the naive search for every type, filter and size', () => {
     fc.assert(
       fc.property(shapes, ({ type, metricIndex, dimension: numbers, count, limit, seed, allowed }) => {
         const dimension = type === DataType.binaryVector ? numbers * 8 : numbers
@@ -112,11 +112,11 @@ describe('nearest', () => {
     assert.equal(hits.rows.length, expected.rows.length)
     for (const [index, score] of hits.scores.entries())
       assert(Math.abs(score - expected.scores[index]!) <= 1e-6, `${score} for ${expected.scores[index]}`)
-    // Cosines of parallel vectors may differ in the last bit, and change places.
+    // Cosines of parallel vectors may differ in the last bit, and swap order.
     if (metric !== 'COSINE') assert.deepEqual(hits.rows, expected.rows)
   }
 
-  it('agrees within rounding on numbers of any size', () => {
+  it('matches within rounding error for values of any magnitude', () => {
     for (const metric of ['L2', 'IP', 'COSINE'] as const) {
       const numbers = Float32Array.from(
         { length: 500 * 37 },
@@ -139,7 +139,7 @@ describe('nearest', () => {
     }
   })
 
-  it('takes the shortest and the longest vectors', () => {
+  it('supports the smallest and largest dimensions', () => {
     for (const type of TYPES) {
       const metric = type === DataType.binaryVector ? 'HAMMING' : 'L2'
       for (const dimension of type === DataType.binaryVector ? [8, 262_144] : [1, 32_768]) {
@@ -151,7 +151,7 @@ describe('nearest', () => {
     }
   })
 
-  it('adds up the farthest vectors of 8 bits without overflow', () => {
+  it('computes the largest int8 distance without overflow', () => {
     const table = new VectorTable(arena, DataType.int8Vector, 32_768)
     table.append(new Uint8Array(32_768).fill(0x80), 1)
     const query = new Uint8Array(32_768).fill(0x7f)
@@ -159,7 +159,7 @@ describe('nearest', () => {
     table.free()
   })
 
-  it('never finds a vector with a number that is none, however much room there is', () => {
+  it('never returns a vector that contains NaN, whatever the limit', () => {
     for (const metric of ['L2', 'IP', 'COSINE'] as const) {
       const table = new VectorTable(arena, DataType.floatVector, 2)
       table.append(bytesOf(Float32Array.of(1, Number.NaN, 1, 2, Number.NaN, Number.NaN)), 3)
@@ -170,7 +170,7 @@ describe('nearest', () => {
     }
   })
 
-  it('gives zero vectors a cosine of 0, and a vector one of 1 with itself', () => {
+  it('gives zero vectors a cosine of 0, and parallel vectors a cosine of 1', () => {
     const table = new VectorTable(arena, DataType.floatVector, 3)
     const rows = [0, 0, 0, 1e-30, 2e-30, 3e-30, -1e30, -2e30, -3e30, 0.1, 0.2, 0.3]
     table.append(bytesOf(Float32Array.from(rows)), 4)
@@ -188,7 +188,7 @@ describe('nearest', () => {
     table.free()
   })
 
-  it('keeps to the bounds of a range search: the far one excluded, the near one included', () => {
+  it('excludes the far bound of a range search and includes the near one', () => {
     const table = new VectorTable(arena, DataType.floatVector, 1)
     table.append(bytesOf(Float32Array.of(0, 1, 2, 3, 4, 0.1)), 6)
     const search = (metric: Metric, radius: number, rangeFilter: number | null) => [
@@ -203,7 +203,7 @@ describe('nearest', () => {
 })
 
 describe('a table', () => {
-  it('reads what was appended, in place and as a copy, and a view outlives growth', () => {
+  it('reads appended vectors in place and as copies, and views stay valid after growth', () => {
     const { table, values } = makeTable(DataType.int8Vector, 5, 1000, 7, 100)
     const view = table.read(3)
     const more = makeTable(DataType.floatVector, 1024, 5000, 1)
@@ -216,7 +216,7 @@ describe('a table', () => {
     more.table.free()
   })
 
-  it('knows every number of 16 bits', () => {
+  it('converts every 16-bit float value', () => {
     const bits = Uint16Array.from({ length: 65_536 }, (_, index) => index)
     for (const type of [DataType.float16Vector, DataType.bfloat16Vector]) {
       const table = new VectorTable(arena, type, 1)
@@ -225,7 +225,7 @@ describe('a table', () => {
       const query = type === DataType.float16Vector ? one.subarray(0, 2) : one.subarray(1)
       const scores = table.scores('IP', query, Uint32Array.from(bits))
       const numbers = toNumbers(type, bytesOf(bits))
-      // Sums with the zeros behind make -0 a 0, and infinity times 0 is no number only where there is a zero.
+      // Adding the zero padding turns -0 into 0, and an infinity may become NaN.
       for (const [index, number] of numbers.entries())
         if (Number.isFinite(number)) assert.equal(scores[index]! + 0, number + 0)
         else assert(!Number.isFinite(scores[index]))

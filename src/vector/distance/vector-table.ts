@@ -1,9 +1,9 @@
 /**
- * The vectors of one field of one segment, and exact search among them. Rows are appended and never moved or changed.
+ * The vectors of one field of one segment, with exact search over them. Rows are append-only and never move.
  *
- * Each row begins at a multiple of 16 bytes, as the kernel wants it; behind the rows of a block lie their inverse lengths,
- * for cosines. Scores are f32 and have the same bits on every machine. A vector with a number that is none (NaN) is never
- * found.
+ * Each row is aligned to 16 bytes, as the kernel requires. A block's rows are followed by their inverse
+ * norms, for cosines. Scores are f32 and bit-identical on every host. A vector that contains NaN is never
+ * returned.
  */
 import assert from 'node:assert/strict'
 import { DataType, vectorBytes } from '../schema.ts'
@@ -31,7 +31,7 @@ type RowBlock = Block & {
   count: number
 }
 
-/** How the kernel numbers what it reads, and how many times wider that is as f32. */
+/** The kernel's code for each vector type, and the factor by which it grows when widened to f32. */
 const KINDS: ReadonlyMap<DataType, readonly [kind: number, growth: number]> = new Map([
   [DataType.floatVector, [0, 1]],
   [DataType.binaryVector, [0, 1]],
@@ -43,11 +43,11 @@ const KINDS: ReadonlyMap<DataType, readonly [kind: number, growth: number]> = ne
 export class VectorTable {
   readonly #arena: VectorArena
   readonly #type: DataType
-  /** Bytes of a vector, and from one to the next. */
+  /** The size of a vector in bytes, and the distance between rows. */
   readonly #width: number
   readonly #stride: number
   readonly #kind: number
-  /** Of a vector as f32, filled up like its row. */
+  /** The size of a padded row as f32. */
   readonly #wideBytes: number
   readonly #inverseBytes: number
   #blocks: RowBlock[] = []
@@ -76,7 +76,7 @@ export class VectorTable {
     return this.#count
   }
 
-  /** `values`: as in a column of vectors. All of them or, without memory (`memoryExhausted`), none. */
+  /** `values` is in column layout. Appends all rows, or none if it throws `memoryExhausted`. */
   append(values: Uint8Array, count: number): void {
     assert.equal(values.length, count * this.#width)
     while (this.#capacity - this.#count < count) this.#addBlock(this.#count + count - this.#capacity)
@@ -89,7 +89,7 @@ export class VectorTable {
     }
   }
 
-  /** The vector in place: valid until the table is freed. */
+  /** A view of the vector, valid until the table is freed. */
   read(row: number): Uint8Array {
     const { region, address, firstRow } = this.#blockOf(row)
     const at = address + (row - firstRow) * this.#stride
@@ -115,7 +115,7 @@ export class VectorTable {
     compareRows?: RowOrder,
     firstRow = 0,
   ): Hits {
-    const inverse = this.#layOut(metric, query)
+    const inverse = this.#loadQuery(metric, query)
     const ranking = new Ranking(metric, limit, this.#count, bounds, compareRows)
     const words = allowed === null ? null : toWords(allowed, this.#count)
     const pool = this.#arena.scanPool
@@ -148,7 +148,7 @@ export class VectorTable {
     return ranking.finish()
   }
 
-  /** The same among some rows only: the candidates that an approximate index named, each once. */
+  /** Like `nearest`, but only among `rows`: the distinct candidates from an approximate index. */
   nearestAmong(
     rows: Uint32Array,
     metric: Metric,
@@ -169,9 +169,9 @@ export class VectorTable {
     return ranking.finish()
   }
 
-  /** Of `rows` in any order; NaN for a vector that has one. */
+  /** The scores of `rows`, which may be in any order. A vector that contains NaN scores NaN. */
   scores(metric: Metric, query: Uint8Array, rows: Uint32Array): Float32Array {
-    const inverse = this.#layOut(metric, query)
+    const inverse = this.#loadQuery(metric, query)
     const all = new Float32Array(rows.length)
     let done = 0
     while (done < rows.length) {
@@ -190,7 +190,7 @@ export class VectorTable {
     return all
   }
 
-  /** Gives the memory back; the table is empty then. */
+  /** Frees the memory and leaves the table empty. */
   free(): void {
     for (const block of this.#blocks) this.#arena.free(block)
     this.#blocks = []
@@ -199,7 +199,10 @@ export class VectorTable {
     this.#count = 0
   }
 
-  /** Doubles the table up to the largest block, so that a small one takes little and a large one has few blocks. */
+  /**
+   * Doubles the capacity, up to the largest block size, so that small tables stay small and large ones have
+   * few blocks.
+   */
   #addBlock(rows: number): void {
     const rowBytes = this.#stride + this.#inverseBytes
     const place = this.#arena.allocate(Math.max(rows, this.#capacity) * rowBytes, rowBytes)
@@ -213,7 +216,7 @@ export class VectorTable {
   #write(block: RowBlock, values: Uint8Array, count: number): void {
     const { bytes, kernel } = block.region
     const start = block.address + block.count * this.#stride
-    bytes.set(this.#stride === this.#width ? values : this.#spread(values, count), start)
+    bytes.set(this.#stride === this.#width ? values : this.#padRows(values, count), start)
     if (this.#inverseBytes > 0) {
       const inverses = block.inverses + block.count * 4
       kernel.measure(this.#kind, start, this.#stride, this.#wideBytes, WIDE_ADDRESS, count, inverses)
@@ -222,8 +225,8 @@ export class VectorTable {
     this.#count += count
   }
 
-  /** With zeros behind each vector, up to where the next row begins. */
-  #spread(values: Uint8Array, count: number): Uint8Array {
+  /** Pads each vector with zeros up to the row stride. */
+  #padRows(values: Uint8Array, count: number): Uint8Array {
     const rows = new Uint8Array(count * this.#stride)
     for (let index = 0; index < count; index++)
       rows.set(values.subarray(index * this.#width, (index + 1) * this.#width), index * this.#stride)
@@ -231,10 +234,10 @@ export class VectorTable {
   }
 
   /**
-   * Puts the query where the kernel of each region looks for it, widened if the rows will be. Returns what its products
-   * are multiplied with for a cosine: a query of f32 gets the length 1 here, lest a product becomes too large.
+   * Copies the query into each region's scratch area, widening it if the rows will be widened. Returns the
+   * factor that turns its products into cosines. An f32 query is normalised here instead, to avoid overflow.
    */
-  #layOut(metric: Metric, query: Uint8Array): number {
+  #loadQuery(metric: Metric, query: Uint8Array): number {
     assert.equal(query.length, this.#width)
     assert(isMetricOf(metric, this.#type), `${metric} is not for vectors of type ${this.#type}`)
     let inverse = 1
@@ -255,7 +258,7 @@ export class VectorTable {
     return this.#type === DataType.float16Vector || this.#type === DataType.bfloat16Vector
   }
 
-  /** Scores the first rows after `start`, or those that were picked. */
+  /** Scores `count` rows from `start`, or the picked rows. */
   #score(metric: Metric, inverse: number, block: RowBlock, start: number, count: number, isPicked: boolean) {
     block.region.kernel.score(...this.#argumentsOf(metric, inverse, block, start, count, isPicked, null))
   }
@@ -296,7 +299,7 @@ export class VectorTable {
     return this.#findBlock(row)
   }
 
-  /** Also for the row after the last one, if there is room for it. */
+  /** Also works for the row after the last, if there is capacity for it. */
   #findBlock(row: number): RowBlock {
     let low = 0
     let high = this.#blocks.length - 1
@@ -314,7 +317,7 @@ function makeUnit(numbers: Float32Array): void {
   for (let index = 0; index < numbers.length; index++) numbers[index] = (numbers[index] as number) * inverse
 }
 
-/** 0 for a zero vector: all its cosines are. */
+/** Returns 0 for a zero vector, which makes all its cosines 0. */
 function inverseLength(numbers: Float32Array | Int8Array): number {
   let squares = 0
   for (let index = 0; index < numbers.length; index++)

@@ -1,4 +1,6 @@
-/** What vectors and Lua need of WebAssembly: Node has it, but its types leave it to those of browsers. */
+/**
+ * The WebAssembly API that vectors and Lua use. Node provides it, but only the browser typings declare it.
+ */
 declare global {
   namespace WebAssembly {
     class Module {

@@ -1,7 +1,7 @@
 /**
- * What the operators of a filter compute. Integers are exact in 64 bits and divide towards zero, as in Milvus; what has
- * no result there (a division by zero, an overflow) is null, which a row takes for unknown. Shifts and bit operators take
- * integers only.
+ * The arithmetic of filter operators. As in Milvus, integers are exact 64-bit values and division truncates
+ * towards zero. An operation without a result (division by zero, overflow) yields null, which makes the row's
+ * condition unknown. Shifts and bitwise operators accept only integers.
  */
 import { unreachable } from '../../base/unreachable.ts'
 import type { ArithmeticOperator } from './syntax.ts'
@@ -9,7 +9,7 @@ import type { ArithmeticOperator } from './syntax.ts'
 export const INT64_MIN = -(1n << 63n)
 export const INT64_MAX = (1n << 63n) - 1n
 
-/** How integers divide differs from how floats do; the bits of floats are nobody's business. */
+/** The operators that reject floats. */
 export const INTEGER_OPERATORS: ReadonlySet<ArithmeticOperator> = new Set(['<<', '>>', '&', '|', '^'])
 
 export function fitsInt64(value: bigint): boolean {
@@ -54,13 +54,13 @@ function power(base: bigint, exponent: bigint): bigint | null {
   if (base === 1n || (base === 0n && exponent > 0n)) return base
   if (base === -1n) return exponent % 2n === 0n ? 1n : -1n
   if (exponent < 0n) return base === 0n ? null : 0n
-  // Whatever is greater than 1 and has a power above 63 does not fit; computing it could take all memory.
+  // Any remaining base overflows with an exponent above 63, and computing the power could exhaust memory.
   return exponent > 63n ? null : base ** exponent
 }
 
 /**
- * The same for safe integers, without a bigint. The result is exact if it is a safe integer too; otherwise, or when it is
- * NaN, the caller has to take the long way.
+ * The same operations on safe integers, without bigints. The result is exact if it is a safe integer too.
+ * Otherwise, or if it is NaN, the caller must fall back to `calculateInteger`.
  */
 export function calculateSafeInteger(operator: ArithmeticOperator, left: number, right: number): number {
   switch (operator) {
@@ -86,7 +86,7 @@ export function calculateSafeInteger(operator: ArithmeticOperator, left: number,
   }
 }
 
-/** A result that is not finite counts as none. */
+/** Callers treat a non-finite result as null. */
 export function calculateFloat(operator: ArithmeticOperator, left: number, right: number): number {
   switch (operator) {
     case '+':
@@ -106,7 +106,7 @@ export function calculateFloat(operator: ArithmeticOperator, left: number, right
   }
 }
 
-/** The form in which a filter holds integers. */
+/** A filter's canonical integer form: a number if it is safe, and otherwise a bigint. */
 export function toSafe(value: bigint): number | bigint {
   const number = Number(value)
   return Number.isSafeInteger(number) ? number : value

@@ -1,10 +1,10 @@
-/** Values of some consecutive rows in the form in which they are compared. */
+/** The values of a block of consecutive rows, in the form in which they are compared. */
 import type { IndexedRows } from '../text/inverted-index.ts'
 
-/** A multiple of 8: blocks begin at a byte of a bitmap. */
+/** A multiple of 8, so that blocks start on a byte boundary of a bitmap. */
 export const BLOCK_ROWS = 2048
 
-/** One byte a row, 1: it has no value; null: all have one. */
+/** One byte per row, 1 if the row has no value. Null if all rows have one. */
 export type Missing = Uint8Array | null
 
 /** Rows `start` to `start + count` of all columns. */
@@ -12,7 +12,7 @@ export type Block = {
   readonly rows: IndexedRows
   readonly start: number
   readonly count: number
-  /** 1: nobody will look at the answer for this row, so it may be wrong. */
+  /** 1 for rows whose result is already decided, and so need not be evaluated correctly. */
   readonly isSettled: Missing
 }
 

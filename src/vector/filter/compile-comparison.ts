@@ -1,6 +1,6 @@
 /**
- * Turns `a < 5`, `a < b` and `a in [..]` into the comparison that the columns' form allows. Types that can never be equal
- * are a `FilterError` that names both.
+ * Compiles `a < 5`, `a < b` and `a in [..]` to the comparison that suits the columns' types. Incomparable
+ * types throw a `FilterError` that names both.
  */
 import { Buffer } from 'node:buffer'
 import type { ScalarValue } from '../schema.ts'
@@ -76,8 +76,9 @@ export function kindOfValue(value: ScalarValue): 'text' | 'boolean' | 'number' {
 }
 
 /**
- * A row whose JSON has nothing there, or a value of another type, is unknown: it passes neither `==` nor `!=`, nor their
- * opposites. Milvus decided the same in 2026 (its issue 50699); before that, `!=` let such rows pass.
+ * If the JSON value is missing or has another type, the result is unknown: the row passes neither `==` nor
+ * `!=`, nor their negations. Milvus adopted this in 2026 (its issue 50699); before that, such rows passed
+ * `!=`.
  */
 function compareJson(
   operator: ComparisonOperator,
@@ -88,7 +89,7 @@ function compareJson(
   const source: Source = { kind: 'json', field, path, type: kindOfValue(value) }
   if (typeof value === 'string') return compareText(operator, source, value)
   if (typeof value === 'boolean') return compareBoolean(operator, at, source, value)
-  // A double tells every value from a safe integer, but not from a greater one.
+  // Doubles compare exactly with a safe integer, but not with a larger one.
   if (typeof value === 'bigint') return compareLong(operator, source, value)
   return compareDouble(operator, source, value)
 }
@@ -114,7 +115,7 @@ export function compareDouble(operator: ComparisonOperator, source: Source, valu
 /** The next double above (1) or below (-1). */
 function neighbour(value: number, direction: 1 | -1): number {
   if (value === 0) return direction * Number.MIN_VALUE
-  // Nothing lies beyond the infinities, which a constant becomes when it is rounded to a Float.
+  // A constant can round to infinity as a Float, and there is no value beyond it.
   if (value === direction * Infinity) return Number.NaN
   const double = Float64Array.of(value)
   const bits = new BigInt64Array(double.buffer)
@@ -157,7 +158,7 @@ function compareSources(
   return { kind: 'compare', form, operator, left: left.source, right: right.source }
 }
 
-/** Nothing is in an empty list, not even null: that is false, never unknown. */
+/** Membership in an empty list is always false, even for null, and never unknown. */
 export function compileMembership(operand: Operand, list: List): Condition {
   const [first] = list.values
   if (first === undefined) return { kind: 'always', isTrue: false }
@@ -199,7 +200,7 @@ export function wideMembers(
     const doubles = new Float64Array(values.length)
     for (let at = 0; at < values.length; at++) {
       const value = Number(values[at])
-      // Adding 0 makes one zero of two, which have different bits.
+      // Adding 0 normalises -0, whose bits differ from those of 0.
       doubles[at] = (isSingle ? Math.fround(value) : value) + 0
     }
     return { form: 'doubles', set: makeWideSet(doubles) }
@@ -209,6 +210,6 @@ export function wideMembers(
   for (const value of values)
     if (typeof value === 'bigint' || Number.isInteger(value)) longs[count++] = BigInt(value)
   const set = makeWideSet(longs.subarray(0, count))
-  // No integer equals 1.5: it counts as a member that is never found, so that no array has all.
+  // No integer equals a fraction. Count it as a member that is never found, so that `contains_all` fails.
   return { form: 'longs', set: count < values.length ? { ...set, size: set.size + 1 } : set }
 }

@@ -1,6 +1,6 @@
 /**
- * Turns what can be true, false or unknown for a row into its plan. What a constant decides is decided here; a value where
- * a condition belongs is a `FilterError`.
+ * Compiles a condition, which is true, false or unknown for each row, into its plan. Constant conditions are
+ * folded here. A value used as a condition throws a `FilterError`.
  */
 
 import { DataType } from '../schema.ts'
@@ -87,7 +87,7 @@ function compileLogical(context: Context, operator: 'and' | 'or', parts: readonl
     else if (operand.isTrue === decisive) isDecided = true
   }
   if (isDecided || operands.length === 0) return { kind: 'always', isTrue: isDecided === decisive }
-  // What reads JSON comes last: it costs most, and is left out where the others have decided.
+  // Evaluate JSON conditions last: they cost most, and are skipped for rows that are already decided.
   const sorted = operands.toSorted((left, right) => costOf(left) - costOf(right))
   const [only] = sorted
   return sorted.length === 1 && only !== undefined ? only : { kind: operator, operands: sorted }
@@ -104,7 +104,7 @@ function compileLike(operand: Operand, pattern: string, at: number): Condition {
   return { kind: 'like', source, pattern: compilePattern(pattern, at) }
 }
 
-/** Of a key: that it is missing, or null. */
+/** For a JSON key, `is null` means that the key is missing or null. */
 function compileNull(context: Context, name: Name): Condition {
   const { field, path } = findField(context, name)
   if (path.length === 0) return { kind: 'isNull', field: field.id }

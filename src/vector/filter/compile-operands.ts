@@ -1,6 +1,7 @@
 /**
- * Finds out what the values in a filter are: which field a name means, what type it has, and what arithmetic makes of it.
- * A name that the schema lacks is a key of the dynamic field, if there is one; otherwise a `FilterError` lists near names.
+ * Resolves the values in a filter: the field that a name refers to, its type, and the type of arithmetic on
+ * it. A name that is not in the schema is a key of the dynamic field, if there is one; otherwise a
+ * `FilterError` suggests similar names.
  */
 import { Buffer } from 'node:buffer'
 import { DataType, dynamicFieldOf, type Field, fieldNamed, isVector, type Schema } from '../schema.ts'
@@ -14,14 +15,14 @@ import type { Constant, List, Name, Syntax } from './syntax.ts'
 
 export type Context = {
   readonly schema: Schema
-  /** Columns met so far. */
+  /** The columns referenced so far. */
   readonly fields: Set<number>
   depth: number
   /** For `random_sample`; only queries have one. */
   readonly seed?: number | undefined
 }
 
-/** `type` is for messages. */
+/** `type` is used in error messages. */
 export type Operand =
   | { readonly kind: 'constant'; readonly constant: Constant; readonly type: string }
   | { readonly kind: 'list'; readonly list: List; readonly type: string }
@@ -35,9 +36,9 @@ export type NumberOperand = {
   readonly source: Source
   readonly type: string
   readonly isInteger: boolean
-  /** Its integers take 64 bits: compared as longs. */
+  /** A 64-bit integer, which is compared as a long. */
   readonly isLong: boolean
-  /** A Float column: constants are rounded as its values were, so that 0.1 is found. */
+  /** A Float column. Constants are rounded to f32 like its values, so that `== 0.1` matches. */
   readonly isSingle: boolean
 }
 
@@ -161,7 +162,7 @@ function compileArray(field: Field, path: readonly (string | number)[], { at }: 
   return item
 }
 
-/** Null: a filter compares no such values. */
+/** Returns null for a type that filters cannot compare. */
 function typedOperand(type: DataType, source: Source): Operand | null {
   if (isVector(type) || type === DataType.geometry) return null
   if (type === DataType.varChar || type === DataType.text)
@@ -224,7 +225,7 @@ function compileArithmetic(
   return { kind: 'number', source, type, isInteger: !isFloat, isLong: !isFloat, isSingle: false }
 }
 
-/** A number in JSON counts as a float, also where it has no fraction. */
+/** A JSON number counts as a float, even without a fraction. */
 function toNumber(operand: Operand, at: number, operator: string): NumberOperand {
   if (operand.kind === 'number') return operand
   if (operand.kind === 'json') {

@@ -1,6 +1,6 @@
 /**
- * Filters over rows. Random expressions over random rows must pass the rows that a plain reading of the expression passes,
- * row by row, on JavaScript values, without any of the code under test.
+ * Filter evaluation. Random expressions over random rows must match a reference interpreter that works row by
+ * row on JavaScript values and shares no code with the implementation.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -98,7 +98,7 @@ function passing(text: string, rows: readonly Row[], templates?: FilterTemplates
   return passes.flatMap((bit, row) => (bit === 1 ? [row] : []))
 }
 
-// --- The plain reading. Integers are bigints, floats are numbers.
+// --- The reference interpreter. Integers are bigints, floats are numbers.
 
 type Operand =
   | {
@@ -125,7 +125,7 @@ function writeOperand(operand: Operand): string {
   return `(${writeOperand(operand.left)} ${operand.operator} ${writeOperand(operand.right)})`
 }
 
-/** With as few parentheses as the language allows: 0 or, 1 and, 2 not. */
+/** Prints with as few parentheses as possible. `binding` is 0 for or, 1 for and, and 2 for not. */
 function write(plain: Plain, binding = 0): string {
   if (plain.kind === 'leaf') return plain.text
   if (plain.kind === 'comparison') {
@@ -182,7 +182,8 @@ function compare(operator: string, left: Operand, right: Operand, row: Row): boo
   let [x, y] = [read(left, row), read(right, row)]
   if (x === null || y === null) return null
   if (left.kind === 'field' && left.type === 'single' && right.kind === 'constant') y = Math.fround(Number(y))
-  // Two fields, or a float field and any number, meet as doubles; an integer field and a constant meet exactly.
+  // Two fields, or a float field and any number, compare as doubles. An integer field and a constant compare
+  // exactly.
   if (typeof x === 'number' || (typeof y === 'number' && right.kind !== 'constant')) {
     x = Number(x)
     y = Number(y)
@@ -194,12 +195,12 @@ function compare(operator: string, left: Operand, right: Operand, row: Row): boo
   return { '==': isEqual, '!=': !isEqual, '<': a < b, '<=': a <= b, '>': a > b, '>=': a >= b }[operator]!
 }
 
-/** Sorts as code points do. */
+/** A key that sorts in code point order. */
 function pointsOf(text: string): string {
   return Array.from(text, (character) => character.codePointAt(0)!.toString(16).padStart(6, '0')).join('')
 }
 
-// --- Random rows and filters. Few different values, so that many are equal.
+// --- Random rows and filters, with few distinct values so that many compare equal.
 
 const integers = [0n, 1n, 2n, 3n, -1n, -5n, 127n]
 const longs = [
@@ -403,7 +404,7 @@ const { filter: filterArbitrary } = fc.letrec<{ filter: Plain }>((tie) => ({
 }))
 
 describe('random filters', () => {
-  test('pass the rows that a plain reading passes', () => {
+  test('pass the same rows as the reference interpreter', () => {
     fc.assert(
       fc.property(filterArbitrary, fc.array(rowArbitrary, { maxLength: 40 }), (filter, rows) => {
         const text = write(filter)
@@ -419,14 +420,14 @@ describe('filters', () => {
   const numbered = (values: readonly Value[], name: string): Row[] =>
     values.map((value) => ({ [name]: value }))
 
-  test('a blank one passes all rows', () => {
+  test('a blank filter passes all rows', () => {
     const rows = numbered([1n, null, 3n], 'id')
     assert.deepEqual(passing('', rows), [0, 1, 2])
     assert.deepEqual(passing(' \n\t', rows), [0, 1, 2])
     assert.deepEqual(passing('', []), [])
   })
 
-  test('null is unknown, and so is its opposite', () => {
+  test('a comparison with null is unknown, and so is its negation', () => {
     const rows = numbered([1n, null, 3n], 'id')
     assert.deepEqual(passing('id == 1', rows), [0])
     assert.deepEqual(passing('not (id == 1)', rows), [2])
@@ -434,7 +435,7 @@ describe('filters', () => {
     assert.deepEqual(passing('id == 1 or id != 1', rows), [0, 2])
     assert.deepEqual(passing('id is null', rows), [1])
     assert.deepEqual(passing('id is not null', rows), [0, 2])
-    // Nothing is in an empty list, and that is certain.
+    // Membership in an empty list is false, not unknown.
     assert.deepEqual(passing('id in []', rows), [])
     assert.deepEqual(passing('id not in []', rows), [0, 1, 2])
   })
@@ -449,7 +450,7 @@ describe('filters', () => {
     assert.deepEqual(passing('id > 9007199254740992', rows), [1, 2])
     assert.deepEqual(passing('id + 1 == 9007199254740993', rows), [0])
     assert.deepEqual(passing('id == -9223372036854775808', rows), [3])
-    // No 64-bit result: unknown, not wrapped around.
+    // A 64-bit overflow is unknown rather than wrapped around.
     assert.deepEqual(passing('id - 1 > 0 or id - 1 <= 0', rows), [0, 1, 2])
     assert.deepEqual(passing('id << 1 == 18014398509481986', rows), [1])
     assert.deepEqual(passing('id >> 62 == -2 or -id == -9007199254740993', rows), [1, 3])
@@ -458,7 +459,7 @@ describe('filters', () => {
     assert.deepEqual(passing('id == {id}', rows, new Map([['id', 9007199254740993n]])), [1])
   })
 
-  test('JSON: what is missing or of another type is unknown', () => {
+  test('JSON: a missing value or one of another type is unknown', () => {
     const texts = [
       '{"a":1}',
       '{"a":"1"}',
@@ -482,7 +483,7 @@ describe('filters', () => {
     assert.deepEqual(passing('$meta is null', rows), [6])
   })
 
-  test('JSON: escapes, space and long numbers', () => {
+  test('JSON: escapes, whitespace and large numbers', () => {
     const texts = [
       '{"\\u0061":"\\u00e9\\"", "b":[1, "x\\ty", 9007199254740993]}',
       ' { "b" : [ 1.0 , [1], 9007199254740992 ] , "a" : "é\\"" } ',
@@ -520,7 +521,7 @@ describe('filters', () => {
     assert.deepEqual(passing('when == ISO "1969-12-31T23:59:59.999999"', rows), [2])
   })
 
-  test('many rows: blocks fit together', () => {
+  test('results are correct across block boundaries', () => {
     const rows = Array.from({ length: 5003 }, (_, row): Row => {
       const isNull = row % 7 === 0
       return { id: isNull ? null : BigInt(row), tags: [`${row % 5}`, 'x'], name: `n${row}`, codes: null }
@@ -533,7 +534,7 @@ describe('filters', () => {
     assert.deepEqual(passing('name in ["n0", "n2047", "n2048", "n5002"]', rows), [0, 2047, 2048, 5002])
   })
 
-  test('reads only the columns it names', () => {
+  test('a filter reads only the columns that it names', () => {
     assert.deepEqual(
       fieldsOf(compileFilter('name == "a" and (id > 1 or colour == 3) and id < 9', schema)),
       [100, 106, 110],

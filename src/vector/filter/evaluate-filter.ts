@@ -1,6 +1,6 @@
 /**
- * Runs a compiled filter over rows, in blocks: each condition is one loop over the columns it reads. It fails only when
- * the rows are not those of the filter's schema, which is a bug and an assertion.
+ * Evaluates a compiled filter over blocks of rows; each condition is one loop over its columns. It fails,
+ * with an assertion, only if the rows do not match the filter's schema.
  */
 
 import assert from 'node:assert/strict'
@@ -30,8 +30,8 @@ import {
 export type FilterResult = { readonly bitmap: Uint8Array; readonly count: number }
 
 /**
- * A bitmap as `Validity` is: a set bit is a row that passes. Bits beyond the last row are clear. The whole blocks of `earlier` are
- * not evaluated again.
+ * Returns a bitmap in the layout of `Validity`, with a set bit for each row that passes. Bits beyond the last
+ * row are clear. Complete blocks of `earlier` are not evaluated again.
  */
 export function evaluateFilter(
   filter: Filter,
@@ -54,7 +54,7 @@ export function evaluateFilter(
   return bitmap
 }
 
-/** Ids of the columns it reads, ascending. */
+/** The IDs of the columns that the filter reads, ascending. */
 export function fieldsOf(filter: Filter): readonly number[] {
   return filter.fields
 }
@@ -149,7 +149,7 @@ function evaluateNull(field: number, { rows, start, count }: Block): Truths {
   return truths
 }
 
-/** Never unknown: a row without JSON has no key either. */
+/** Never unknown: a row without JSON does not have the key. */
 function evaluateExists({ field, path }: Condition & { readonly kind: 'exists' }, block: Block): Truths {
   const { bytes, starts, ends, isMissing } = loadTexts({ kind: 'column', field }, block)
   const truths = makeTruths(block.count)
@@ -161,7 +161,7 @@ function evaluateExists({ field, path }: Condition & { readonly kind: 'exists' }
   return truths
 }
 
-/** Two values of the same row. */
+/** Compares two values of the same row. */
 function evaluateComparison(condition: Condition & { readonly kind: 'compare' }, block: Block): Truths {
   const { form, operator, left, right } = condition
   const truths = makeTruths(block.count)

@@ -1,9 +1,9 @@
 /**
- * The one error of the filter language. Its message tells whoever wrote the expression what is wrong, where, and how to
- * put it right; nothing else is thrown for a text that a client may send.
+ * The only error that a client's filter text can cause. Its message says what is wrong, where, and how to fix
+ * it.
  */
 
-/** Names that are offered instead of an unknown one. */
+/** The most names suggested for an unknown one. */
 const NEAR_NAMES_MAX = 5
 
 export class FilterError extends Error {
@@ -17,7 +17,7 @@ export class FilterError extends Error {
   }
 }
 
-/** The candidates that are most like `name`, best first; all of them compete, few are returned. */
+/** The few candidates that are most similar to `name`, best first. */
 export function nearNames(name: string, candidates: readonly string[]): readonly string[] {
   const wanted = name.toLowerCase()
   return candidates
@@ -27,7 +27,7 @@ export function nearNames(name: string, candidates: readonly string[]): readonly
     .map(({ candidate }) => candidate)
 }
 
-/** Letters to add, drop or change. Names are short; a long one is compared by its beginning. */
+/** The Levenshtein distance. Long names are compared by their first 64 characters. */
 function editDistance(left: string, right: string): number {
   const from = left.slice(0, 64)
   const to = right.slice(0, 64)

@@ -1,6 +1,6 @@
 /**
- * Computes what a filter says about constants alone, while it is read: `2 ** 10` and `-5` cost nothing per row. What has
- * no result (a division by zero, a sum beyond 64 bits, a text minus a number) is a `FilterError`.
+ * Folds constant expressions during parsing, so that `2 ** 10` and `-5` cost nothing per row. An expression
+ * without a result (division by zero, 64-bit overflow, arithmetic on a text) throws a `FilterError`.
  */
 import type { ScalarValue } from '../schema.ts'
 import { calculateFloat, calculateInteger, fitsInt64, INTEGER_OPERATORS, toSafe } from './arithmetic.ts'
@@ -11,7 +11,7 @@ export function makeConstant(at: number, value: ScalarValue, isFloat = false): C
   return { kind: 'constant', at, value, isFloat }
 }
 
-/** Only a literal can be 2 ** 63: it must have met its minus before it is used. */
+/** Only a literal can be 2 ** 63, and it is valid only after a minus sign has been folded into it. */
 export function assertFitsInt64(value: ScalarValue, at: number): void {
   if (typeof value === 'bigint' && !fitsInt64(value)) {
     throw new FilterError(`${value} does not fit 64 bits`, at, 'use a smaller integer')
@@ -55,7 +55,7 @@ export function foldArithmetic(
   return makeConstant(at, typeof result === 'bigint' ? toSafe(result) : result, isFloat)
 }
 
-/** Null: the two cannot be compared. */
+/** Returns null if the values are not comparable. */
 export function foldComparison(
   operator: ComparisonOperator,
   left: ScalarValue,
@@ -68,7 +68,7 @@ export function foldComparison(
   return holds(operator, order)
 }
 
-/** By code point, as UTF-8 sorts; JavaScript's own `<` goes by UTF-16 units. */
+/** Compares by code point, which is UTF-8 order. JavaScript's `<` compares UTF-16 units. */
 function compareTexts(left: string, right: string): number {
   const leftPoints = Array.from(left, (character) => character.codePointAt(0) ?? 0)
   const rightPoints = Array.from(right, (character) => character.codePointAt(0) ?? 0)
@@ -77,7 +77,9 @@ function compareTexts(left: string, right: string): number {
   return (leftPoints[differs] ?? -1) - (rightPoints[differs] ?? -1)
 }
 
-/** `order`: below, at or above 0 as the left side is less than, equal to or greater than the right. */
+/**
+ * `order` is negative, zero or positive if the left side is less than, equal to or greater than the right.
+ */
 export function holds(operator: ComparisonOperator, order: number): boolean {
   if (operator === '==') return order === 0
   if (operator === '!=') return order !== 0

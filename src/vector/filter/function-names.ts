@@ -1,6 +1,6 @@
 /**
- * The functions of a filter. Milvus has more of them than are here: those are known by name, so that the answer is "not
- * supported yet" rather than "unknown".
+ * The filter functions. Milvus functions that Holdfast lacks are recognised by name, so that the error says
+ * "not supported yet" rather than "unknown".
  */
 import { FilterError, nearNames } from './filter-error.ts'
 
@@ -13,7 +13,7 @@ export type FunctionName =
   | 'text_match'
   | 'phrase_match'
 
-/** Milvus takes `array_` and `json_` for the same, whatever the field is. */
+/** Milvus treats the `array_` and `json_` prefixes as synonyms for any field type. */
 const FUNCTIONS: ReadonlyMap<string, FunctionName> = new Map([
   ['array_contains', 'contains'],
   ['array_contains_all', 'contains_all'],
@@ -29,7 +29,7 @@ const FUNCTIONS: ReadonlyMap<string, FunctionName> = new Map([
 
 const UNSUPPORTED = /^(text_match_fuzzy|element_filter|match_\w+|bloom_\w+|st_\w+)$/
 
-/** In any case: `ARRAY_LENGTH` is `array_length`. */
+/** Function names are case-insensitive. */
 export function functionNamed(written: string, at: number): FunctionName {
   const name = written.toLowerCase()
   const known = FUNCTIONS.get(name)

@@ -1,6 +1,6 @@
 /**
- * The constants that a JSON list is searched for, of any types. 1, 1.0 and 1e0 are one number, 1 and "1" are not the same;
- * no constant equals an object or a list.
+ * The constants, of any types, that a JSON list is searched for. 1, 1.0 and 1e0 are equal, 1 and "1" are not,
+ * and no constant equals an object or a list.
  */
 import { Buffer } from 'node:buffer'
 import type { ScalarValue } from '../schema.ts'
@@ -12,7 +12,7 @@ import { findText, makeTextSet, type TextSet } from './value-sets.ts'
 const EXACT_DIGITS_MAX = 40
 
 export type JsonMembers = {
-  /** Different members; each has an ordinal below it. */
+  /** The number of distinct members. Each has an ordinal below it. */
   readonly size: number
   readonly texts: TextSet
   readonly others: ReadonlyMap<ScalarValue, number>
@@ -25,12 +25,12 @@ export function makeJsonMembers(values: readonly ScalarValue[]): JsonMembers {
   return { size: texts.size + others.size, texts, others }
 }
 
-/** Equal numbers become the same key of a map: a bigint, if an integer is not safe. */
+/** Maps equal numbers to the same Map key, which is a bigint for an unsafe integer. */
 function toUnique(value: ScalarValue): ScalarValue {
   return Number.isInteger(value) && !Number.isSafeInteger(value) ? BigInt(value) : value
 }
 
-/** The ordinal of the value that begins at `at`; -1: it is no member. */
+/** The ordinal of the value that starts at `at`, or -1 if it is not a member. */
 export function findJsonMember(
   { texts, others }: JsonMembers,
   bytes: Uint8Array,
@@ -49,7 +49,7 @@ export function findJsonMember(
 }
 
 function findString(texts: TextSet, bytes: Uint8Array, start: number, end: number): number {
-  // An escaped text is not what its bytes are.
+  // A string with escapes must be decoded before it is compared.
   for (let at = start + 1; at < end - 1; at++) {
     if (bytes[at] !== 0x5c) continue
     const text = Buffer.from(readString(bytes, start, end), 'utf8')

@@ -1,20 +1,20 @@
 /**
- * Patterns of `like`: `%` stands for any text, `_` for one character, a backslash makes the next one mean itself. Texts are
- * matched as UTF-8, undecoded; between two `%` the first place that fits is as good as any later one, so nothing is ever
- * tried twice. At worst a row costs its length times the pattern's, which is limited.
+ * `like` patterns: `%` matches any text, `_` one character, and a backslash escapes the next character. Texts
+ * are matched as undecoded UTF-8. Between two `%` the first match is as good as any later one, so there is no
+ * backtracking. The worst case per row is its length times the pattern's, which is limited.
  */
 import { Buffer } from 'node:buffer'
 import { FilterError } from './filter-error.ts'
 import { PATTERN_BYTES_MAX } from './limits.ts'
 import { hasBytesAt } from './value-sets.ts'
 
-/** Stands for one character within a part; no byte of UTF-8. */
+/** Represents `_` within a part. This byte never occurs in UTF-8. */
 const ANY_CHARACTER = 0xff
 
-/** What lies between the `%`: first and last part are bound to the text's ends. */
+/** The parts between the `%` signs. The first and last are anchored to the ends of the text. */
 export type LikePattern = {
   readonly parts: readonly Uint8Array[]
-  /** None has a `_`: then parts are plain bytes. */
+  /** No part contains `_`, so all parts are literal bytes. */
   readonly isPlain: boolean
 }
 
@@ -56,7 +56,7 @@ export function matchesPattern(pattern: LikePattern, bytes: Uint8Array, start: n
   return at >= 0 && endsWithPart(parts[last] as Uint8Array, bytes, at, end)
 }
 
-/** Where the part ends that begins at `at`; -1: it does not fit there. */
+/** Matches the part at `at`. Returns the end of the match, or -1. */
 function matchPart(part: Uint8Array, bytes: Uint8Array, at: number, end: number): number {
   let position = at
   for (let index = 0; index < part.length; index++) {
@@ -68,7 +68,7 @@ function matchPart(part: Uint8Array, bytes: Uint8Array, at: number, end: number)
   return position
 }
 
-/** Where the first fitting place ends; -1: there is none. */
+/** Returns the end of the part's first match, or -1. */
 function findPart(part: Uint8Array, bytes: Uint8Array, at: number, end: number): number {
   for (let from = at; from + part.length <= end; from = nextCharacter(bytes, from, end)) {
     const position = matchPart(part, bytes, from, end)
@@ -78,7 +78,7 @@ function findPart(part: Uint8Array, bytes: Uint8Array, at: number, end: number):
 }
 
 function endsWithPart(part: Uint8Array, bytes: Uint8Array, at: number, end: number): boolean {
-  // Backwards, since only there it is known how many bytes a `_` takes.
+  // Match backwards, because the byte length of a `_` is not known in advance.
   let position = end
   for (let index = part.length - 1; index >= 0; index--) {
     if (position <= at) return false
@@ -101,7 +101,7 @@ function isContinuation(byte: number): boolean {
   return (byte & 0xc0) === 0x80
 }
 
-/** `abc%`: the most common pattern of all. Null: it is another. */
+/** The prefix of a pattern of the most common form, `abc%`; null for any other form. */
 export function prefixOf({ parts, isPlain }: LikePattern): Uint8Array | null {
   const [first, second] = parts
   return isPlain && parts.length === 2 && first !== undefined && second?.length === 0 ? first : null

@@ -1,8 +1,10 @@
-/** What a filter may cost before it runs. Beyond a limit the answer is a `FilterError` that names it. */
+/** Limits on the cost of compiling a filter. Exceeding one throws a `FilterError` that names it. */
 
 /** Enough for a list of 100,000 64-bit integers, several times. */
 export const FILTER_LENGTH_MAX = 4 * 1024 * 1024
-/** Parentheses, signs and calls within each other, and operators in a row that are not `and` or `or`. */
+/**
+ * The nesting of parentheses, signs and calls, and the length of operator chains other than `and` and `or`.
+ */
 export const FILTER_DEPTH_MAX = 200
 /** Operands of `and` and `or`, and steps of ranges. Each takes microseconds to compile, and is then evaluated for every row. */
 export const CONDITIONS_MAX = 128 * 1024

@@ -1,6 +1,6 @@
 /**
- * Whether a row's list has one, or all, of some members. Items are looked up side by side, then counted per row; a member
- * that occurs twice in a list counts once.
+ * Tests whether a row's list contains any or all of a set of members. All items of a block are looked up
+ * first, then counted per row. A member that occurs twice in a list counts once.
  */
 import assert from 'node:assert/strict'
 import type { Column } from '../column.ts'
@@ -43,14 +43,14 @@ export function testContains({ field, members, isAll }: Contains, { rows, start,
   return markUnknown(truths, missingOf(validity, start, count))
 }
 
-/** Which member each item is; -1: none. */
+/** The member ordinal of each item, or -1 for a non-member. */
 function findOrdinals(items: Column, members: Contains['members'], from: number, count: number): Int32Array {
   const ordinals = new Int32Array(count)
   if (members.form === 'texts') {
     const { bytes, starts, ends, isMissing } = sliceTexts(items, from, count)
     for (let item = 0; item < count; item++) {
-      const isThere = isMissing === null || isMissing[item] === 0
-      ordinals[item] = isThere
+      const hasItem = isMissing === null || isMissing[item] === 0
+      ordinals[item] = hasItem
         ? findText(members.set, bytes, starts[item] as number, ends[item] as number)
         : -1
     }
@@ -60,15 +60,15 @@ function findOrdinals(items: Column, members: Contains['members'], from: number,
     members.form === 'longs' ? sliceLongs(items, from, count) : sliceDoubles(items, from, count)
   const words = wordsOf(values instanceof Float64Array ? withOneZero(values) : values)
   for (let item = 0; item < count; item++) {
-    const isThere = isMissing === null || isMissing[item] === 0
-    ordinals[item] = isThere
+    const hasItem = isMissing === null || isMissing[item] === 0
+    ordinals[item] = hasItem
       ? findWide(members.set, words[item * 2] as number, words[item * 2 + 1] as number)
       : -1
   }
   return ordinals
 }
 
-/** Counts the different members of one row after the other, without clearing its memory in between. */
+/** Counts the distinct members of each row in turn, without clearing its table between rows. */
 class MemberCounter {
   found = 0
   #row = 0
@@ -91,7 +91,7 @@ class MemberCounter {
   }
 }
 
-/** A row that has no list there is unknown. */
+/** The result is unknown for a row that has no list at the path. */
 export function testJsonContains(
   { field, path, members, isAll }: Condition & { readonly kind: 'jsonContains' },
   block: Block,

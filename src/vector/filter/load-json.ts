@@ -1,6 +1,6 @@
 /**
- * Takes one value out of each row's JSON and lays them side by side, as if they were a column. A row that has nothing
- * there, null, or a value of another type, is missing.
+ * Extracts one value from each row's JSON into column form. A row counts as missing if the value is absent,
+ * null or of another type.
  */
 import { Buffer } from 'node:buffer'
 import { INT64_MAX, INT64_MIN } from './arithmetic.ts'
@@ -43,7 +43,9 @@ function countItems(bytes: Uint8Array, at: number, end: number): number {
   return count
 }
 
-/** Exact for integers; what has a fraction is rounded down, which does not change how it compares with a large one. */
+/**
+ * Exact for integers. A fraction is rounded down, which does not affect its comparison with a large integer.
+ */
 export function loadJsonLongs(
   { bytes, starts, ends, isMissing }: TextBlock,
   { path }: JsonSource,
@@ -60,7 +62,7 @@ export function loadJsonLongs(
   return { values, isMissing: isAbsent }
 }
 
-/** Beyond 64 bits it is the greatest or the least there is. */
+/** Clamps to the 64-bit range. */
 function readLong(token: string): bigint {
   const number = Number(token)
   if (number >= 2 ** 64) return INT64_MAX
@@ -69,23 +71,23 @@ function readLong(token: string): bigint {
   return value > INT64_MAX ? INT64_MAX : value < INT64_MIN ? INT64_MIN : value
 }
 
-/** Copies the texts, since an escaped one does not lie in the column as it reads. */
+/** Copies the strings, because escapes must be decoded. */
 export function loadJsonTexts(texts: TextBlock, { path }: JsonSource, count: number): TextBlock {
   const { bytes, starts, ends } = texts
   const found = new Int32Array(count)
-  let room = 0
+  let capacity = 0
   for (let row = 0; row < count; row++) {
     const end = ends[row] as number
     const at = texts.isMissing?.[row] === 1 ? -1 : findJson(bytes, starts[row] as number, end, path)
     found[row] = isJsonString(bytes, at) ? at : -1
-    if ((found[row] as number) >= 0) room += skipJson(bytes, at, end) - at
+    if ((found[row] as number) >= 0) capacity += skipJson(bytes, at, end) - at
   }
-  return copyTexts(texts, found, room)
+  return copyTexts(texts, found, capacity)
 }
 
-/** No text takes more bytes than its escaped form, quotes included: `room` is enough. */
-function copyTexts({ bytes, ends }: TextBlock, found: Int32Array, room: number): TextBlock {
-  const copies = Buffer.allocUnsafe(room)
+/** A decoded string is never longer than its quoted form, so `capacity` is enough. */
+function copyTexts({ bytes, ends }: TextBlock, found: Int32Array, capacity: number): TextBlock {
+  const copies = Buffer.allocUnsafe(capacity)
   const offsets = new Int32Array(found.length + 1)
   const isMissing = new Uint8Array(found.length)
   let length = 0

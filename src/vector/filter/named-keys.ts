@@ -1,6 +1,6 @@
 /**
- * Filters that only name primary keys, `id in [1, 2]` or `id == 1`: which rows these are about is known without looking at any. Throws a
- * `FilterError` for what is no filter.
+ * Recognises filters that only list primary keys, such as `id in [1, 2]` or `id == 1`, whose rows are known
+ * without a scan. Throws a `FilterError` for invalid syntax.
  */
 import { DataType, primaryKeyOf, type ScalarValue, type Schema } from '../schema.ts'
 import { fitsInt64 } from './arithmetic.ts'
@@ -8,7 +8,7 @@ import type { FilterTemplates } from './parse-filter.ts'
 import { parseSyntax } from './parse-syntax.ts'
 import type { Syntax } from './syntax.ts'
 
-/** Null: the filter says something else. */
+/** Returns null for any other filter. */
 export function keysNamedBy(
   text: string,
   schema: Schema,

@@ -1,6 +1,6 @@
 /**
- * Tests of numbers. Their loops compute the truth instead of branching on it: on values in random order that takes half
- * the time (1.4 ns a row instead of 2.9).
+ * Numeric predicates. Their loops are branch-free, which halves the time on values in random order (1.4 ns
+ * per row instead of 2.9).
  */
 import type { DoubleBlock, LongBlock } from './blocks.ts'
 import { wordsOf } from './row-blocks.ts'
@@ -22,7 +22,7 @@ export function testDoubleRange(
   return markUnknown(truths, isMissing)
 }
 
-/** By words, since a loop that makes bigints is several times slower. */
+/** Compares 32-bit words, because a loop that creates bigints is several times slower. */
 export function testLongRange(
   { values, isMissing }: LongBlock,
   low: bigint,
@@ -53,7 +53,7 @@ export function testWideMember({ values, isMissing }: DoubleBlock | LongBlock, s
   return markUnknown(truths, isMissing)
 }
 
-/** 0 and -0 are equal and have different bits. */
+/** Normalises -0 to 0, since they are equal but have different bits. */
 export function withOneZero(values: Float64Array): Float64Array {
   const result = new Float64Array(values.length)
   for (let row = 0; row < values.length; row++) result[row] = (values[row] as number) + 0

@@ -1,4 +1,4 @@
-/** What a filter's text means, how operators bind, and what each mistake is answered. */
+/** Filter syntax: meaning, operator precedence, and the error for each kind of mistake. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { DataType, type Field, type Schema } from '../schema.ts'
@@ -30,7 +30,7 @@ const fields = names.map(([name, type, elementType = null], index): Field => {
 })
 const schema: Schema = { fields }
 
-/** Of a filter that constants decide. */
+/** The value of a filter that folds to a constant. */
 function decided(text: string): boolean {
   const { condition } = compileFilter(text, schema)
   assert(condition.kind === 'always', `constants do not decide ${text}`)
@@ -55,7 +55,7 @@ function assertError(text: string, position: number, message: RegExp, templates?
 }
 
 describe('operators', () => {
-  test('bind as in Milvus', () => {
+  test('have the same precedence as in Milvus', () => {
     const truths = [
       '2 + 3 * 4 == 14',
       '(2 + 3) * 4 == 20',
@@ -77,7 +77,7 @@ describe('operators', () => {
       '1 < 2 <= 2',
       '3 > 2 >= 2 > 1',
       '"a" < "b"',
-      // As UTF-8 sorts, not as UTF-16 does.
+      // UTF-8 order, not UTF-16 order.
       '"\\uffee" < "😀"',
       `"it's" == 'it\\'s'`,
       '"\\x41\\102\\u0043\\n" == "ABC\\n"',
@@ -132,7 +132,7 @@ describe('templates', () => {
     assertError('id == {y}', 6, /no value for the template \{y\}.*sent were ids, x/, templates)
   })
 
-  test('that no filter could be written with are refused', () => {
+  test('with values that no literal could express are rejected', () => {
     const values = {
       nan: Number.NaN,
       far: -Infinity,
@@ -151,7 +151,7 @@ describe('templates', () => {
 })
 
 describe('mistakes', () => {
-  test('in the text', () => {
+  test('in syntax are reported with their position', () => {
     assertError('id = 1', 3, /'=' has no meaning.*compare with ==/)
     assertError('id == ', 6, /expected a value, found the end/)
     assertError('id == 1 age == 2', 8, /expected an operator, found age/)
@@ -173,7 +173,7 @@ describe('mistakes', () => {
     assertError('when > ISO "soon"', 11, /not a time/)
   })
 
-  test('in names', () => {
+  test('in names are reported with suggestions', () => {
     assertError('nmae == 1', 0, /there is no field nmae.*the collection has name/)
     assertError('id == null', 6, /null is not a value.*field is null/)
     assertError('json_contain(info, 1)', 0, /no function json_contain.*json_contains/)
@@ -181,7 +181,7 @@ describe('mistakes', () => {
     assertError('age["a"] == 1', 0, /Int32 and has no keys/)
   })
 
-  test('in types, both named', () => {
+  test('in types are reported with both types', () => {
     assertError('name == 5', 5, /cannot compare VarChar with an integer/)
     assertError('5 == name', 2, /cannot compare VarChar with an integer/)
     assertError('id == "5"', 3, /cannot compare Int64 with a text/)
@@ -202,7 +202,7 @@ describe('mistakes', () => {
     assertError('array_contains_all(tags, "a")', 0, /contains_all needs/)
   })
 
-  test('what Milvus has and this has not', () => {
+  test('include Milvus features that are not supported yet', () => {
     for (const text of [
       'text_match_fuzzy(name, "a")',
       'st_within(place, "POINT(0 0)")',
@@ -215,7 +215,7 @@ describe('mistakes', () => {
 })
 
 describe('limits', () => {
-  test('depth: an error, never an overflow of the stack', () => {
+  test('excessive depth is an error, never a stack overflow', () => {
     const deep = (open: string, close: string, depth: number): string =>
       `${open.repeat(depth)}id == 1${close.repeat(depth)}`
     compileFilter(deep('(', ')', 190), schema)
@@ -232,7 +232,7 @@ describe('limits', () => {
     }
   })
 
-  test('a chain of 100,000 conditions is not deep', () => {
+  test('a chain of 100,000 conditions is within the depth limit', () => {
     const { condition } = compileFilter(Array(100_000).fill('id == 1').join(' or '), schema)
     assert.equal(condition.kind === 'or' && condition.operands.length, 100_000)
   })
@@ -247,7 +247,7 @@ describe('limits', () => {
     assert.throws(() => compileFilter(matches, schema, templates), /have more than 262144 characters/)
   })
 
-  test('length of the text, of a list, of a pattern', () => {
+  test('the lengths of the text, a list and a pattern are limited', () => {
     compileFilter(
       `id in [${Array.from({ length: 100_000 }, (_, index) => 2n ** 62n + BigInt(index)).join(', ')}]`,
       schema,
@@ -263,7 +263,7 @@ describe('limits', () => {
   })
 })
 
-test('keys that a filter names are known without rows', () => {
+test('keysNamedBy returns the primary keys that a filter lists', () => {
   const keyed: Schema = { fields: fields.map((field) => ({ ...field, isPrimaryKey: field.name === 'id' })) }
   const named = (text: string) => keysNamedBy(text, keyed, new Map([['ids', [7, 2n ** 60n]]]))
   assert.deepEqual(named('id in [1, -2]'), [1, -2])

@@ -1,6 +1,6 @@
 /**
- * Milvus' filter expressions: from text to a plan that `evaluateFilter` runs. Everything that can be wrong with a filter is
- * found here, once, and thrown as a `FilterError`; a plan that was made does not fail on the rows of its schema.
+ * Compiles Milvus filter expressions from text to a plan for `evaluateFilter`. Every error in a filter is
+ * detected here and thrown as a `FilterError`; a compiled plan never fails on rows of its schema.
  */
 import type { Schema } from '../schema.ts'
 import { compileCondition } from './compile-condition.ts'

@@ -1,6 +1,6 @@
 /**
- * Reads a time as ISO 8601 writes it into microseconds since 1970 UTC, which is what a Timestamptz column holds. Without
- * an offset it is a wall-clock time in `zone`. Null: not a time.
+ * Parses an ISO 8601 time into microseconds since 1970 UTC, the unit of a Timestamptz column. A time without
+ * an offset is a wall-clock time in `zone`. Invalid input yields null.
  */
 import { UTC, wallClockOffsetMs } from './time-zone.ts'
 
@@ -42,6 +42,6 @@ function daysSince1970(year: number, month: number, day: number): number {
   const marchMonth = (month + 9) % 12
   const daysOfYear = Math.floor((153 * marchMonth + 2) / 5) + day - 1
   const leapDays = Math.floor(marchYear / 4) - Math.floor(marchYear / 100) + Math.floor(marchYear / 400)
-  // 719,468 days lie between 1 March of the year 0 and 1970.
+  // The number of days from 1 March of year 0 to 1 January 1970.
   return marchYear * 365 + leapDays + daysOfYear - 719_468
 }

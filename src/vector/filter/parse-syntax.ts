@@ -1,11 +1,11 @@
 /**
- * Reads a filter's text into a tree, by precedence climbing. Operators bind as in Milvus' grammar, tightest first:
+ * Parses a filter into a tree by precedence climbing. Operators bind as in Milvus' grammar, tightest first:
  *
  *   like, is null   **   - + ~ !   * / %   + -   << >>   in   < <= > >=   == !=   &   ^   |   not   and   or
  *
- * All are left-associative, `**` too. One difference: Milvus binds `not` as tightly as `!`, where `not a == 1` has no
- * meaning; here it has the one it has in SQL. Time is linear in the text, nesting is limited, and whatever is not in the
- * language is a `FilterError`.
+ * All are left-associative, including `**`. One difference: Milvus binds `not` as tightly as `!`, so that
+ * `not a == 1` is invalid; here it means what it does in SQL. Parsing takes linear time, nesting is limited,
+ * and invalid input throws a `FilterError`.
  */
 
 import type { ScalarValue } from '../schema.ts'
@@ -56,7 +56,7 @@ const RELATION = 8
 const IN = 9
 const SIGN = 13
 
-/** Words that cannot be names; all others can, also `is`, `null` and names of functions. */
+/** Reserved words. All others can be names, including `is`, `null` and function names. */
 const KEYWORDS = new Set(
   ['and', 'or', 'not', 'in', 'like', 'exists'].flatMap((word) => [word, word.toUpperCase()]),
 )
@@ -65,7 +65,7 @@ const BOOLEANS: ReadonlyMap<string, boolean> = new Map([
   ...['false', 'False', 'FALSE'].map((word) => [word, false] as const),
 ])
 
-/** Null: the text is blank. */
+/** Returns null for a blank text. */
 export function parseSyntax(text: string, templates: Templates): Syntax | null {
   if (text.length > FILTER_LENGTH_MAX) {
     const what = `the filter has ${text.length} characters; the limit is ${FILTER_LENGTH_MAX}`
@@ -133,7 +133,7 @@ class Parser {
     throw new FilterError(what, text.at, 'shorten them')
   }
 
-  /** All operators that bind at least as tightly as `binding`. */
+  /** Parses all operators that bind at least as tightly as `binding`. */
   #parseExpression(binding: number): Syntax {
     let left = this.#parseOperand(binding)
     for (;;) {
@@ -245,7 +245,7 @@ class Parser {
     return this.#parsePostfix(this.#parsePrimary())
   }
 
-  /** `like` and `is null`, which belong to the one operand before them. */
+  /** Parses `like` and `is null`, which apply to the single preceding operand. */
   #parsePostfix(operand: Syntax): Syntax {
     const token = this.#token
     const { at } = token
@@ -438,7 +438,10 @@ function sizeOf(value: TemplateValue): number {
   return items.reduce<number>((size, item) => size + 1 + (typeof item === 'string' ? item.length : 0), 0)
 }
 
-/** Clients may send what no filter can be written with: numbers that are not finite, and in lists null, lists and objects. */
+/**
+ * Clients can send template values that no literal could express: non-finite numbers, and lists that contain
+ * null, lists or objects.
+ */
 function assertScalar(value: unknown, name: string, at: number): void {
   const isScalar =
     value !== null && typeof value !== 'object' && (typeof value !== 'number' || Number.isFinite(value))

@@ -1,6 +1,7 @@
 /**
- * A compiled filter: every name is the id of a field, every type is settled, constants have the form in which the column
- * is compared. Plain data, so that a plan can be made once and run over any rows of its schema.
+ * A compiled filter, in which names are field IDs, types are resolved, and constants are in the form in which
+ * their column is compared. It is plain data, so a plan can be compiled once and run on any rows of its
+ * schema.
  */
 
 import type { Token } from '../text/analyzer.ts'
@@ -12,8 +13,8 @@ import type { ArithmeticOperator, ComparisonOperator } from './syntax.ts'
 import type { TextSet, WideSet } from './value-sets.ts'
 
 /**
- * How values lie when they are compared. Booleans are doubles, 0 and 1. Doubles hold all numbers of up to 32 bits; Int64
- * and whatever is computed from integers are longs.
+ * The representation in which values are compared. Doubles hold booleans (0 and 1) and all numbers of up to
+ * 32 bits. Longs hold Int64 values and the results of integer arithmetic.
  */
 export type Form = 'doubles' | 'longs' | 'texts'
 
@@ -28,7 +29,7 @@ export type Source =
       readonly kind: 'json'
       readonly field: number
       readonly path: JsonPath
-      /** Rows that have something else there have no value. */
+      /** Rows with a value of another type count as missing. */
       readonly type: 'number' | 'boolean' | 'text' | 'length'
     }
   | {
@@ -46,7 +47,7 @@ export type Condition =
   | { readonly kind: 'isNull'; readonly field: number }
   | { readonly kind: 'sample'; readonly field: number; readonly share: number; readonly seed: number }
   | { readonly kind: 'exists'; readonly field: number; readonly path: JsonPath }
-  /** True from `low` to `high`, both included, when `isInside`; otherwise true elsewhere. */
+  /** Tests the inclusive range [low, high]: true inside it if `isInside`, and otherwise true outside it. */
   | {
       readonly kind: 'doubleRange'
       readonly source: Source
@@ -94,7 +95,7 @@ export type Condition =
         readonly slop: number
       } | null
     }
-  /** An array has one of the members, or all of them. */
+  /** An array contains any of the members, or all of them. */
   | {
       readonly kind: 'contains'
       readonly field: number
@@ -111,14 +112,14 @@ export type Condition =
 
 export type TextMembers = { readonly form: 'texts'; readonly set: TextSet }
 
-/** Made by `compileFilter`, for rows of the schema it was given. */
+/** Returned by `compileFilter`, and valid for rows of the schema it was given. */
 export type Filter = {
   readonly condition: Condition
   /** The columns it reads, ascending. */
   readonly fields: readonly number[]
 }
 
-/** Relative, per row: 0 for a comparison of numbers, 3 where JSON is read. */
+/** The relative cost per row: 0 for a numeric comparison, up to 3 for reading JSON. */
 export function costOf(condition: Condition): number {
   if (condition.kind === 'not') return costOf(condition.operand)
   if (condition.kind === 'and' || condition.kind === 'or') return 2

@@ -1,12 +1,14 @@
 /**
- * Finds a value inside the bytes of a JSON text without decoding the rest. Positions are indices into a column's bytes, -1
- * is "not there". Rows were valid JSON when they were stored; of anything else the answer is unspecified, but it comes:
- * every loop moves forward and ends at `end`. Of a key that occurs twice the first counts, as in Milvus.
+ * Finds a value in the bytes of a JSON text without decoding the rest. Positions are indexes into a column's
+ * bytes, and -1 means not found. Stored rows are valid JSON. For other input the result is unspecified, but
+ * every loop advances and stops at `end`. As in Milvus, the first of duplicate keys wins.
  */
 import { Buffer } from 'node:buffer'
 import { hasBytesAt } from './value-sets.ts'
 
-/** One step into a JSON value: `key` in an object, `index` in a list; -1: only an object has it. */
+/**
+ * One step into a JSON value: `key` for an object, `index` for a list (-1 if the step is not a list index).
+ */
 export type JsonStep = { readonly key: Uint8Array; readonly index: number }
 export type JsonPath = readonly JsonStep[]
 
@@ -19,7 +21,7 @@ const OPEN_BRACKET = 0x5b
 const CLOSE_BRACKET = 0x5d
 const LETTER_N = 0x6e
 
-/** Integers of this many digits are read without making a text of them. */
+/** Integers with up to this many digits are parsed without creating a string. */
 const SHORT_DIGITS_MAX = 15
 
 /** Where the value at `path` begins. */
@@ -34,7 +36,7 @@ export function findJson(bytes: Uint8Array, start: number, end: number, path: Js
   return at < end ? at : -1
 }
 
-/** Whether something other than null begins there. */
+/** Whether a non-null value starts at `at`. */
 export function isJsonPresent(bytes: Uint8Array, at: number): boolean {
   return at >= 0 && bytes[at] !== LETTER_N
 }
@@ -57,7 +59,7 @@ function findKey(bytes: Uint8Array, start: number, end: number, key: Uint8Array)
 function isKey(bytes: Uint8Array, start: number, end: number, key: Uint8Array): boolean {
   const length = end - start - 2
   if (length === key.length && hasBytesAt(bytes, start + 1, key, 0, length)) return true
-  // An escape makes a key longer than what it means.
+  // A key with escapes is longer than its decoded form.
   if (length <= key.length || bytes.subarray(start, end).indexOf(BACKSLASH) < 0) return false
   return Buffer.from(key).toString('utf8') === readString(bytes, start, end)
 }
@@ -69,13 +71,13 @@ function findItem(bytes: Uint8Array, start: number, end: number, index: number):
   return at
 }
 
-/** `start`: behind the bracket. */
+/** `start` is just after the opening bracket. */
 export function firstItem(bytes: Uint8Array, start: number, end: number): number {
   const at = skipSpace(bytes, start, end)
   return at < end && bytes[at] !== CLOSE_BRACKET ? at : -1
 }
 
-/** `at`: an item. */
+/** `at` is the start of an item. */
 export function nextItem(bytes: Uint8Array, at: number, end: number): number {
   const comma = skipSpace(bytes, skipJson(bytes, at, end), end)
   return comma < end && bytes[comma] === COMMA ? skipSpace(bytes, comma + 1, end) : -1
@@ -89,7 +91,7 @@ export function isJsonString(bytes: Uint8Array, at: number): boolean {
   return at >= 0 && bytes[at] === QUOTE
 }
 
-/** Where the value that begins at `at` ends; brackets are counted, not followed, so no depth is too much. */
+/** Returns the end of the value at `start`. It counts brackets instead of recursing, so any depth is safe. */
 export function skipJson(bytes: Uint8Array, start: number, end: number): number {
   let at = start
   let depth = 0
@@ -122,7 +124,7 @@ function skipScalar(bytes: Uint8Array, start: number, end: number): number {
   return end
 }
 
-/** `start`: the quote; the result is behind the other one. */
+/** `start` is the opening quote. Returns the position after the closing quote. */
 function skipString(bytes: Uint8Array, start: number, end: number): number {
   let at = start + 1
   while (at < end) {
@@ -139,19 +141,19 @@ export function skipSpace(bytes: Uint8Array, start: number, end: number): number
   return Math.min(at, end)
 }
 
-/** A string, quotes included, as what it means. */
+/** Decodes a string token, including its quotes. */
 export function readString(bytes: Uint8Array, start: number, end: number): string {
   const written = Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start).toString('utf8')
   if (!written.includes('\\')) return written.slice(1, -1)
   return String(JSON.parse(written))
 }
 
-/** A number as it is written: longer ones are exact only so. */
+/** Returns a number's source text, the only exact form for long numbers. */
 export function readToken(bytes: Uint8Array, start: number, end: number): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start).latin1Slice()
 }
 
-/** 1, 0, or NaN for what is no boolean. */
+/** Returns 1 for true, 0 for false, and NaN for any other value. */
 export function readBoolean(bytes: Uint8Array, at: number): number {
   // t of true, f of false.
   return bytes[at] === 0x74 ? 1 : bytes[at] === 0x66 ? 0 : Number.NaN
@@ -161,7 +163,7 @@ export function isNumberStart(byte: number | undefined): boolean {
   return byte === 0x2d || (byte !== undefined && byte >= 0x30 && byte <= 0x39)
 }
 
-/** NaN: it is no number. */
+/** Returns NaN if the value is not a number. */
 export function readNumber(bytes: Uint8Array, start: number, end: number): number {
   if (!isNumberStart(bytes[start])) return Number.NaN
   const isNegative = bytes[start] === 0x2d
@@ -175,7 +177,7 @@ export function readNumber(bytes: Uint8Array, start: number, end: number): numbe
     at++
   }
   const next = at < end ? (bytes[at] as number) : 0x20
-  // A comma, a bracket or a space ends it; a point, an e or more digits take the long way.
+  // A comma, bracket or space ends the integer. A point, an exponent or more digits need the slow path.
   if (next === 0x2c || next === 0x7d || next === 0x5d || next <= 0x20) return isNegative ? -value : value
   return Number(readToken(bytes, start, skipJson(bytes, start, end)))
 }

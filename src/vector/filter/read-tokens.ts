@@ -1,6 +1,6 @@
 /**
- * Cuts a filter's text into tokens, one at a time: a list of a million numbers never exists as a million tokens. Text
- * that is no token ends in a `FilterError`.
+ * Tokenizes a filter lazily, so that a list of a million numbers never becomes a million tokens at once.
+ * Invalid text throws a `FilterError`.
  */
 import { toSafe } from './arithmetic.ts'
 import { FilterError } from './filter-error.ts'
@@ -22,19 +22,19 @@ const ESCAPES: Readonly<Record<string, string>> = {
   '"': '"',
   "'": "'",
   '?': '?',
-  // Left as they are, for `like`: there they mean the character itself.
+  // Kept escaped for `like`, where they mean the literal character.
   '%': '\\%',
   _: '\\_',
 }
 
-/** The current token is in the fields; `advance` replaces it by the next. */
+/** The fields hold the current token, and `advance` moves to the next. */
 export class TokenReader {
   kind: TokenKind = 'end'
   /** Where the token begins. */
   at = 0
-  /** Of a word or a symbol: as written; of a string: what it means. */
+  /** The source text of a word or symbol, or the decoded value of a string. */
   text = ''
-  /** Of a number; an integer that is not safe is a bigint. */
+  /** The value of a number. An unsafe integer is a bigint. */
   number: number | bigint = 0
   isFloat = false
   readonly #source: string
@@ -81,7 +81,7 @@ export class TokenReader {
     return this.kind === 'symbol' && this.text === text
   }
 
-  /** Keywords are known in lower and in upper case, as in Milvus; `And` is a name. */
+  /** As in Milvus, keywords are all lower case or all upper case; `And` is a name. */
   isKeyword(lowerCase: string): boolean {
     return this.kind === 'word' && (this.text === lowerCase || this.text === lowerCase.toUpperCase())
   }
@@ -131,7 +131,7 @@ export class TokenReader {
     this.isFloat = false
     const length = end - this.at
     const isOctal = source.charCodeAt(this.at) === 0x30 && length > 1
-    // Up to 15 digits are exact in a double, up to 18 fit 64 bits: nearly all numbers end here.
+    // Fast path for nearly all numbers: up to 15 digits are exact in a double, and up to 18 fit in 64 bits.
     if (length > 0 && length <= 18 && !isOctal && !isNumberPart(source.charCodeAt(end))) {
       this.number = length <= 15 ? value : toSafe(BigInt(source.slice(this.at, end)))
       this.#next = end
@@ -153,9 +153,9 @@ export class TokenReader {
   }
 
   #setInteger(written: string): void {
-    // Longer ones cannot fit 64 bits, and reading them would take time that grows with their square.
+    // Longer literals cannot fit in 64 bits, and parsing them would take quadratic time.
     const value = written.length > 80 ? 1n << 64n : BigInt(written)
-    // 2 ** 63 itself passes: a minus may stand before it.
+    // Allow 2 ** 63 itself, because a minus sign may precede it.
     if (value > 1n << 63n) {
       throw new FilterError(`${this.describe()} does not fit 64 bits`, this.at, 'use a smaller integer')
     }
@@ -187,7 +187,7 @@ export class TokenReader {
     this.#next = end + 1
   }
 
-  /** `at`: behind the backslash. */
+  /** `at` is just after the backslash. */
   #readEscape(at: number): { readonly meaning: string; readonly next: number } {
     const letter = this.#source.charAt(at)
     const simple = Object.hasOwn(ESCAPES, letter) ? ESCAPES[letter] : undefined
@@ -198,7 +198,7 @@ export class TokenReader {
     if (digits !== undefined) {
       const isOctal = digits.length === 3 && !digits.startsWith('x')
       const code = isOctal ? Number.parseInt(digits, 8) : Number.parseInt(digits.slice(1), 16)
-      // \x and octal digits mean bytes: beyond ASCII they would be half a character.
+      // Hexadecimal and octal escapes denote bytes, which above ASCII would be incomplete characters.
       const codeMax = digits.length === 3 ? 0x7f : 0x10ffff
       if (code <= codeMax) return { meaning: String.fromCodePoint(code), next: at + digits.length }
     }

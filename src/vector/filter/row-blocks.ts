@@ -1,6 +1,6 @@
 /**
- * Brings the values of a source into a form that one loop can compare: a block of rows at a time, so that memory does not
- * grow with the collection and the block stays in the processor's cache.
+ * Loads a source's values in a form that one loop can compare. It works on one block of rows at a time, so
+ * that memory use is independent of the collection's size and the block stays in the CPU cache.
  */
 import assert from 'node:assert/strict'
 import { type Column, hasValue, type Rows, type Validity } from '../column.ts'
@@ -77,7 +77,7 @@ export function wordsOf(values: BigInt64Array | Float64Array): Int32Array {
   return new Int32Array(values.buffer, values.byteOffset, values.length * 2)
 }
 
-/** Rows that have no number count as missing. */
+/** Marks rows with a non-finite value as missing. */
 function withoutNaN(values: Float64Array, missing: Missing): DoubleBlock {
   let isMissing: Uint8Array | null = null
   for (let row = 0; row < values.length; row++) {
@@ -100,7 +100,7 @@ function loadLengths(column: Column, start: number, count: number): DoubleBlock 
 
 type Places = { readonly from: number; readonly count: number; readonly indices: Int32Array }
 
-/** Where each row's item lies among the items of the block; a row with a shorter list is missing. */
+/** The position of each row's item among the block's items. A row whose list is too short is missing. */
 function findItems(
   { field, index }: Source & { readonly kind: 'item' },
   { rows, start, count }: Block,
@@ -113,8 +113,8 @@ function findItems(
   const isMissing = new Uint8Array(count)
   for (let row = 0; row < count; row++) {
     const at = (offsets[start + row] as number) + index
-    const isThere = at < (offsets[start + row + 1] as number) && hasValue(validity, start + row)
-    if (isThere && hasValue(items.validity, at)) indices[row] = at - from
+    const hasItem = at < (offsets[start + row + 1] as number) && hasValue(validity, start + row)
+    if (hasItem && hasValue(items.validity, at)) indices[row] = at - from
     else isMissing[row] = 1
   }
   return { items, places: { from, count: (offsets[start + count] as number) - from, indices }, isMissing }
@@ -182,13 +182,13 @@ function calculateDoubles({ operator, left, right }: Arithmetic, block: Block): 
   return withoutNaN(values, eitherMissing(first.isMissing, second.isMissing))
 }
 
-/** Through doubles where they are exact, which is nearly always: bigints cost ten times as much. */
+/** Uses doubles when they are exact, which is nearly always, because bigints cost ten times as much. */
 function calculateLongs(source: Arithmetic, block: Block): LongBlock {
   const doubles = calculateSafely(source, block)
   return doubles === null ? calculateExactly(source, block) : toLongs(doubles)
 }
 
-/** Null: some row has, or on the way had, an integer that is not safe, or no result at all. */
+/** Returns null if any row has an unsafe or undefined final or intermediate result. */
 function calculateSafely(source: Source, block: Block): DoubleBlock | null {
   if (source.kind !== 'arithmetic') {
     const operand = loadDoubles(source, block)
@@ -239,7 +239,7 @@ export function loadTexts(source: Source, block: Block): TextBlock {
   }
   assert(source.kind === 'column')
   const texts = sliceTexts(columnOf(rows, source.field), start, count)
-  // Texts are dear: rows whose answer is settled are not looked at.
+  // Text predicates are expensive, so skip the rows that are already decided.
   return { ...texts, isMissing: eitherMissing(texts.isMissing, block.isSettled) }
 }
 

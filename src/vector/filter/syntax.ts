@@ -1,6 +1,6 @@
 /**
- * A filter as it was written: what the parser hands to the compiler. Constants are folded already, names are not yet
- * looked up. `at` is where a part begins in the text, for messages.
+ * The syntax tree that the parser passes to the compiler. Constants are already folded, and names are not yet
+ * resolved. `at` is a node's position in the text, for error messages.
  */
 
 import type { ScalarValue } from '../schema.ts'
@@ -13,13 +13,13 @@ export type ArithmeticOperator = '+' | '-' | '*' | '/' | '%' | '**' | '<<' | '>>
 export type Constant = {
   readonly kind: 'constant'
   readonly at: number
-  /** An integer is a bigint when it is not a safe one. */
+  /** An unsafe integer is a bigint. */
   readonly value: ScalarValue
-  /** Written as 2.0 or made of such: decides how `/` divides. */
+  /** Written as a float (2.0) or computed from one. Selects float rather than integer division. */
   readonly isFloat: boolean
 }
 
-/** A field, or a place inside one: `a`, `a["b"][0]`. */
+/** A field, or a path into one: `a`, `a["b"][0]`. */
 export type Name = {
   readonly kind: 'name'
   readonly at: number
@@ -69,6 +69,6 @@ export type Syntax =
   | { readonly kind: 'not'; readonly at: number; readonly operand: Syntax }
   | { readonly kind: 'in'; readonly at: number; readonly operand: Syntax; readonly list: List }
   | { readonly kind: 'like'; readonly at: number; readonly operand: Syntax; readonly pattern: string }
-  /** `is null`; `is not null` and `exists` are its opposite. */
+  /** `is null`; `is not null` and `exists` are its negation. */
   | { readonly kind: 'isNull'; readonly at: number; readonly operand: Name }
   | { readonly kind: 'exists'; readonly at: number; readonly operand: Name }

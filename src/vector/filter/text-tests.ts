@@ -1,4 +1,7 @@
-/** Tests of texts, on their bytes: UTF-8 sorts as its characters do. Rows without a text are not looked at. */
+/**
+ * Text predicates, evaluated on UTF-8 bytes, whose order matches code point order. Rows without a text are
+ * skipped.
+ */
 import type { TextBlock } from './blocks.ts'
 import { holds } from './fold-constants.ts'
 import { type LikePattern, matchesPattern, prefixOf, startsWith } from './like-pattern.ts'
@@ -43,7 +46,7 @@ export function testLike(texts: TextBlock, pattern: LikePattern): Truths {
   return testTexts(texts, (bytes, start, end) => matchesPattern(pattern, bytes, start, end))
 }
 
-/** Below, at or above 0, as the first text sorts before, with or after the second. */
+/** Negative, zero or positive if the first text sorts before, equal to or after the second. */
 export function compareBytes(
   left: Uint8Array,
   leftStart: number,

@@ -1,6 +1,6 @@
 /**
- * SQL's three truth values, one byte a row. The bytes are chosen so that `and` and `or` are the processor's own, four rows
- * at a time: unknown is half of true.
+ * SQL's three truth values, one byte per row. Unknown has one of true's two bits, so `and` and `or` are
+ * bitwise operations on four rows at a time.
  */
 import type { Missing } from './blocks.ts'
 
@@ -8,7 +8,7 @@ export const FALSE = 0
 export const UNKNOWN = 1
 export const TRUE = 3
 
-/** The length is a multiple of 4; rows beyond the block's are false, or whatever combining them gives. */
+/** The length is a multiple of 4. Padding rows after the block's end hold arbitrary values. */
 export type Truths = Uint8Array
 
 export function makeTruths(count: number): Truths {
@@ -19,7 +19,7 @@ function wordsOf(truths: Truths): Uint32Array {
   return new Uint32Array(truths.buffer, truths.byteOffset, truths.length / 4)
 }
 
-/** Changes `left`. */
+/** Modifies `left`. */
 export function combineTruths(operator: 'and' | 'or', left: Truths, right: Truths): void {
   const target = wordsOf(left)
   const other = wordsOf(right)
@@ -30,7 +30,7 @@ export function combineTruths(operator: 'and' | 'or', left: Truths, right: Truth
   }
 }
 
-/** Changes `truths`: unknown stays unknown. */
+/** Negates in place. Unknown stays unknown. */
 export function negateTruths(truths: Truths): void {
   for (let row = 0; row < truths.length; row++) {
     const truth = truths[row] as number
@@ -46,7 +46,7 @@ export function markUnknown(truths: Truths, isMissing: Missing): Truths {
   return truths
 }
 
-/** Writes the rows that are true into a bitmap, from the byte `to` on. */
+/** Writes the true rows into a bitmap, starting at byte `to`. */
 export function packTruths(truths: Truths, count: number, bitmap: Uint8Array, to: number): void {
   const whole = count >>> 3
   for (let byte = 0; byte < whole; byte++) bitmap[to + byte] = packByte(truths, byte * 8)
@@ -55,7 +55,7 @@ export function packTruths(truths: Truths, count: number, bitmap: Uint8Array, to
   if (count % 8 > 0) bitmap[to + whole] = rest
 }
 
-/** Set for true alone. */
+/** 1 only for true. */
 function highBit(truths: Truths, row: number): number {
   return (truths[row] as number) >>> 1
 }

@@ -1,4 +1,4 @@
-/** Sets against JavaScript's own, and against whoever picks members that collide. */
+/** Checks the sets against the built-in `Set`, and with members chosen to collide. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
@@ -10,7 +10,7 @@ function find(set: WideSet, value: bigint): number {
   return findWide(set, low, high)
 }
 
-test('a set has its members, each with an ordinal of its own, and nothing else', () => {
+test('a set finds exactly its members, each with a distinct ordinal', () => {
   fc.assert(
     fc.property(
       fc.array(fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n })),
@@ -40,7 +40,7 @@ test('a set has its members, each with an ordinal of its own, and nothing else',
 })
 
 test('members chosen to collide do not make a lookup slow', () => {
-  // All of these fall into one slot of the first table.
+  // All of these hash to the same slot with the first salt.
   const members: bigint[] = []
   for (let low = 0; members.length < 1000; low++) {
     if ((wideHash(low, 0, 0) & 2047) === 5) members.push(BigInt(low))
@@ -50,7 +50,7 @@ test('members chosen to collide do not make a lookup slow', () => {
   for (const [ordinal, member] of members.entries()) assert.equal(find(set, member), ordinal)
 })
 
-test('texts are found by their bytes', () => {
+test('strings are looked up by their bytes', () => {
   const texts = [
     '',
     'a',

@@ -1,21 +1,22 @@
 /**
- * Sets of the constants after `in`, looked up once per row: open addressing over typed arrays, so that a million rows cost
- * milliseconds. A member has an ordinal, from 0 to `size` - 1; what is no member has -1.
+ * Hash sets for the constants of an `in` expression, probed once per row. They use open addressing over typed
+ * arrays, so a million rows take milliseconds. A lookup returns the member's ordinal, from 0 to `size` - 1,
+ * or -1 for a non-member.
  *
- * Whoever writes a filter chooses the members, perhaps so that all of them collide. Then the table is built anew with
- * another salt, a few times; a list made against all salts is slow but still right.
+ * The client chooses the members and could make them all collide. The table is then rebuilt with another
+ * salt, up to `SALTS` times. A list crafted against every salt is slow but still correct.
  */
 import { Buffer } from 'node:buffer'
 
-/** Steps from its own slot at which a member makes the table choose another salt. */
+/** A longer probe sequence makes the table rebuild with another salt. */
 const PROBES_MAX = 64
 const SALTS = 8
 
 /** 64-bit values as pairs of words, low word first: int64 or the bits of a double. */
 export type WideSet = {
-  /** Different members. */
+  /** The number of distinct members. */
   readonly size: number
-  /** Three words a slot: low, high, ordinal + 1. */
+  /** Three words per slot: low, high, ordinal + 1. */
   readonly slots: Int32Array
   readonly salt: number
 }
@@ -65,10 +66,10 @@ export function findWide({ slots, salt }: WideSet, low: number, high: number): n
   }
 }
 
-/** UTF-8 texts, compared bytewise. */
+/** UTF-8 strings, compared bytewise. */
 export type TextSet = {
   readonly size: number
-  /** Two words a slot: hash, ordinal + 1. */
+  /** Two words per slot: hash, ordinal + 1. */
   readonly slots: Int32Array
   /** Member i is `bytes` from `offsets[i]` to `offsets[i + 1]`. */
   readonly bytes: Uint8Array
@@ -137,7 +138,7 @@ function textHash(bytes: Uint8Array, start: number, end: number, salt: number): 
   return hash ^ (hash >>> 13)
 }
 
-/** Whether `length` bytes of both are the same. */
+/** Whether `length` bytes of `bytes` from `at` equal those of `wanted` from `from`. */
 export function hasBytesAt(
   bytes: Uint8Array,
   at: number,
@@ -151,7 +152,7 @@ export function hasBytesAt(
   return true
 }
 
-/** At most half full, and never full: a lookup ends at an empty slot. */
+/** The table is at most half full, so every lookup ends at an empty slot. */
 function capacityFor(size: number): number {
   let capacity = 8
   while (capacity < size * 2) capacity *= 2

@@ -20,7 +20,7 @@ test('a new claim fences the former worker', () => {
   assert.deepEqual([job.progress, completeJob(job, 2, 0)?.progress], [99, 100])
 })
 
-test('reordered reports never take a job back, and an unfinished or ended job cannot complete', () => {
+test('reordered reports never reduce progress, and an unfinished or ended job cannot complete', () => {
   const job = updateJob(updateJob(claimed, report(1, 2), 0), report(1, 1), 0)
   assert.deepEqual(
     [job.progress, countTasks(job)],

@@ -32,14 +32,16 @@ import {
 import { executeSnapshotStep, isSnapshotStep, PINS_KEY, pinnedBelow, SnapshotStep } from './snapshot-steps.ts'
 
 /**
- *   write  rows, pieces …   how many rows the pieces insert
- *   guardedWrite  rows, guards, pieces …
- *   merge  merges, first, last, field of the primary key, 1 where deletions stay, living rows
- *   want   (that all that is there now be merged)
- *   swept  merges, sequence
+ * The steps and their arguments:
+ *
+ *   write         inserted row count, batches …
+ *   guardedWrite  inserted row count, guards, batches …
+ *   merge         merge count, first, last, primary key field, 1 to keep tombstones, bitmap of live rows
+ *   want          (requests compaction of all current records)
+ *   swept         merge count, sequence
  *   head
  *   merges
- *   drop   limit
+ *   drop          limit
  */
 export const ShardStep = {
   write: 'write',
@@ -53,13 +55,13 @@ export const ShardStep = {
   ...SnapshotStep,
 } as const
 
-/** Records of one merge: decoding and encoding them takes about 3 ms, in which nobody else is served. */
+/** The maximum records per merge. Decoding and encoding them blocks the event loop for about 3 ms. */
 export const RUN_RECORDS_MAX = 256
 
-/** Receipts are small: in the limit and the reply of `drop`, this many count as one piece. */
+/** Receipts are small: in the limit and the reply of `drop`, this many count as one record batch. */
 const RECEIPTS_PER_PIECE = 32
 
-/** A write to a shard that was dropped. Nothing else that is answered has no bytes. */
+/** The reply if the shard was dropped. No other reply is empty. */
 const DROPPED: ByteString = ''
 /** The reply to `drop` while a snapshot pins the shard. */
 const PINNED: ByteString = 'pinned'
@@ -74,11 +76,11 @@ export const executeShardStep: ShardExecutor = (records, args, isQuery) => {
   const [step, ...rest] = args
   if (step === ShardStep.head) return head.isDropped ? DROPPED : formatHead(head)
   if (step === ShardStep.write) {
-    assert(!isQuery, 'a query that writes')
+    assert(!isQuery, 'a query must not write')
     return write(records, head, rest)
   }
   if (step === ShardStep.guardedWrite) {
-    assert(!isQuery, 'a query that writes')
+    assert(!isQuery, 'a query must not write')
     if (head.isDropped) return DROPPED
     const [rows = '0', ...guarded] = rest
     return guardedWrite(records, head, guarded, (pieces) => write(records, head, [rows, ...pieces]))
@@ -88,24 +90,25 @@ export const executeShardStep: ShardExecutor = (records, args, isQuery) => {
   if (found === undefined) return undefined
   const merges = parseMerges(found)
   if (step === ShardStep.merges) return head.isDropped ? DROPPED : formatMerges(merges)
-  assert(!isQuery, `a query that writes: ${step}`)
+  assert(!isQuery, `a query must not write: ${step}`)
   if (step === ShardStep.drop) return drop(records, head, found !== null, Number(rest[0]))
   if (head.isDropped) return DROPPED
   if (step === ShardStep.want) return writeMerges(records, { ...merges, wanted: head.next })
-  // Only merges change records that are there: if there were no others, these are the ones that the leader has read.
+  // Only merges change existing records. If the merge count is unchanged, so are the records that the leader
+  // read.
   if (merges.count !== Number(rest[0])) return formatMerges(NO_MERGES)
   if (step === ShardStep.merge) return merge(records, merges, rest)
-  assert(step === ShardStep.swept, `a step of shards that this build does not know: ${step}`)
+  assert(step === ShardStep.swept, `unknown shard step: ${step}`)
   return writeMerges(records, { ...merges, swept: Math.max(merges.swept, Number(rest[1])) })
 }
 
 function write(records: ShardRecords, head: ShardHead, args: readonly ByteString[]): ByteString {
   const [rows, ...pieces] = args
-  assert(pieces.length > 0, 'a write of nothing')
+  assert(pieces.length > 0, 'a write needs at least one record batch')
   if (head.isDropped) return DROPPED
   const time = nextHybridTime(head.time, records.timeMs)
   const stamp = u64Bytes(time)
-  // Numbers of pieces are used once.
+  // Sequences are never reused, so the keys cannot exist yet.
   for (const [at, piece] of pieces.entries()) records.write(pieceKey(head.next + at), stamp + piece, null)
   records.write(
     HEAD_KEY,
@@ -120,7 +123,7 @@ function merge(
   args: readonly ByteString[],
 ): ByteString | undefined {
   const [, first, last, keyField, keepsDeletions, living] = args
-  assert(living !== undefined, 'a merge says which rows live')
+  assert(living !== undefined, 'a merge needs the bitmap of live rows')
   const pins = records.get(PINS_KEY)
   if (pins === undefined) return undefined
   // A merge keeps only the rows that are live now, so it could remove rows of a snapshot.
@@ -166,7 +169,7 @@ function drop(
 }
 
 export type MergeRequest = MergeOrder & {
-  /** How many there were when the records were read. */
+  /** The shard's merge count when the records were read. */
   readonly merges: number
   readonly first: number
   readonly last: number
@@ -184,17 +187,19 @@ export function parseWritten(reply: ByteString): WrittenReply | null {
   return reply === DROPPED ? null : { time: readU64(reply, 0) }
 }
 
-/** Of a merge. False: there were others since the records were read, or the shard was dropped, and nothing happened. */
+/**
+ * False if the merge had no effect: another one ran after the records were read, or the shard was dropped.
+ */
 export function hasMerged(reply: ByteString): boolean {
   return reply !== DROPPED && parseMerges(reply).count > 0
 }
 
-/** `merges`: as many as there were when the last records were read. */
+/** `merges` is the shard's merge count when the last records were read. */
 export function formatSwept(merges: number, sequence: number): readonly ByteString[] {
   return [ShardStep.swept, String(merges), String(sequence)]
 }
 
-/** Of all steps about merges: how they stand now; null: the shard was dropped. */
+/** The merge state after any merge-related step. Null if the shard was dropped. */
 export function parseMergesReply(reply: ByteString): ShardMerges | null {
   return reply === DROPPED ? null : parseMerges(reply)
 }

@@ -86,7 +86,7 @@ test('too many writes to check count as a conflict that reserves every key; igno
   assert.equal(write(shard, upsert(-1), { unchangedSince, reserve }), 'conflict')
 })
 
-test('retries are told from identical requests', () => {
+test('retries are distinguished from identical requests', () => {
   // A letter names the connection; a plus marks a retry.
   const cases = {
     'a b+ c+': 'applied, duplicate 0, duplicate 0',

@@ -1,6 +1,7 @@
 /**
- * The `guardedWrite` step (docs/internals/formats/collections.md, "Guarded writes"): appends all of its pieces or none, unless the
- * request was applied before, its keys are reserved, or they changed after the gateway read them. Requires cluster version 2.
+ * The `guardedWrite` step (docs/internals/formats/collections.md, "Guarded writes"): appends all of its
+ * record batches or none, unless the request was applied before, its keys are reserved, or they changed after
+ * the gateway read them. Requires cluster version 2.
  *
  * Pure. Every read precedes the first write, because the step runs again when a record was not in memory.
  */
@@ -23,7 +24,7 @@ import { CHECKED_BYTES_MAX, keysOfPieces, keysWrittenBetween, shareAnyKey } from
 export type WriteGuards = {
   /** The field id of the primary key. */
   readonly keyField: number
-  /** The write conflicts if a piece with this sequence or a later one wrote one of its keys. */
+  /** The write conflicts if a record batch with this sequence or a later one wrote one of its keys. */
   readonly unchangedSince?: number
   /** On a conflict the write reserves its keys; on success it releases them. */
   readonly reserve?: { readonly owner: number; readonly leaseMs: number }
@@ -42,7 +43,10 @@ export type GuardedOutcome =
 
 const Reply = { applied: 'a', duplicate: 'd', conflict: 'c', reserved: 'r' } as const
 
-/** `append` stores the pieces and returns their encoded time. A write without pieces only leaves a receipt or releases keys. */
+/**
+ * `append` stores the record batches and returns their encoded time. A write without batches only leaves a
+ * receipt or releases keys.
+ */
 export function guardedWrite(
   records: ShardRecords,
   head: ShardHead,

@@ -16,15 +16,15 @@ import { surveyRun } from './survey-run.ts'
 
 const KEY = makeField(103, 'id', DataType.int64, { isPrimaryKey: true })
 const NUMBER = makeField(101, 'number', DataType.int32)
-const YOUNG = makeField(104, 'young', DataType.varChar, { isNullable: true })
+const ADDED = makeField(104, 'young', DataType.varChar, { isNullable: true })
 const PLACE = makeField(102, 'place', DataType.binaryVector, { dimension: 8 })
-const SCHEMA: Schema = { fields: [NUMBER, PLACE, KEY, YOUNG] }
+const SCHEMA: Schema = { fields: [NUMBER, PLACE, KEY, ADDED] }
 const EVERYTHING = { filter: null, partitions: null, fields: SCHEMA.fields, limit: 1_000 }
 
-/** Few, so that segments are often copied. */
+/** Low, so that segments are compacted often. */
 const DEAD_ROWS_MIN = 5
 
-/** A shard as a replica has it, with whoever reads it. */
+/** A replica's shard together with a view of it. */
 class Shard extends MemoryShard {
   readonly live = new ShardView(SCHEMA, new VectorArena(), DEAD_ROWS_MIN)
 
@@ -35,7 +35,7 @@ class Shard extends MemoryShard {
       if (sequence >= next) for (const view of views) applyTo(view, sequence, record)
   }
 
-  /** As the leader does it, by what `view` knows. */
+  /** Merges as the leader does, using `view` to find the live rows. */
   merge(run: readonly SequencedRecord[], view: ShardView, keepsDeletions: boolean): void {
     const [first, last] = [run[0], run.at(-1)]
     if (first === undefined || last === undefined) return
@@ -43,7 +43,10 @@ class Shard extends MemoryShard {
     const living = keys === null ? new Uint8Array() : view.livingRows(keys, last.sequence)
     const merges = parseMerges(this.records.get(MERGES_KEY) ?? null).count
     const request = { first: first.sequence, last: last.sequence, keyField: KEY.id, keepsDeletions, living }
-    assert(!hasMerged(this.run(formatMerge({ ...request, merges: merges + 1 }))), 'others came first')
+    assert(
+      !hasMerged(this.run(formatMerge({ ...request, merges: merges + 1 }))),
+      'a merge with the wrong merge count must be rejected',
+    )
     assert(hasMerged(this.run(formatMerge({ ...request, merges }))))
   }
 
@@ -61,7 +64,7 @@ function applyTo(view: ShardView, sequence: number, record: ByteString): void {
 const ids = fc.array(fc.integer({ min: 0, max: 9 }), { minLength: 1, maxLength: 4 })
 const partition = fc.integer({ min: 1, max: 3 })
 const arbitraryPiece = fc.oneof(
-  { weight: 6, arbitrary: fc.record({ insert: ids, partition, isYoung: fc.boolean() }) },
+  { weight: 6, arbitrary: fc.record({ insert: ids, partition, hasAddedField: fc.boolean() }) },
   { weight: 3, arbitrary: fc.record({ remove: ids }) },
   { weight: 1, arbitrary: fc.record({ dropped: partition }) },
   { weight: 1, arbitrary: fc.record({ age: fc.integer({ min: 1, max: 8 }) }) },
@@ -72,7 +75,7 @@ const arbitraryStep = fc.oneof(
     weight: 3,
     arbitrary: fc.record({ from: fc.nat(), count: fc.integer({ min: 1, max: 6 }), by: fc.nat() }),
   },
-  // Goes on where the last one ended: others write in between.
+  // Continues where the last sweep step ended, with writes in between.
   { weight: 3, arbitrary: fc.record({ sweep: fc.integer({ min: 1, max: 5 }), by: fc.nat() }) },
   { weight: 1, arbitrary: fc.constant('load' as const) },
 )
@@ -104,12 +107,12 @@ function pieceOf(
         ),
       ],
       [KEY.id, keys],
-      ...(made.isYoung
+      ...(made.hasAddedField
         ? [
             [
-              YOUNG.id,
+              ADDED.id,
               makeColumn(
-                YOUNG,
+                ADDED,
                 values.map((value) => `${value}`),
               ),
             ] as const,
@@ -125,27 +128,27 @@ function contentOf(view: ShardView): readonly unknown[] {
   return [tableOf(view.query(EVERYTHING)), partitions, view.rowCount]
 }
 
-/** The second merge puts the rows with keys 3 and 5 into another order than they have in memory. */
+/** The second merge stores the rows with keys 3 and 5 in a different order than they have in memory. */
 const REORDERED: (typeof arbitraryStep extends fc.Arbitrary<infer Step> ? Step : never)[] = [
-  { write: [{ insert: [2], partition: 1, isYoung: false }, { remove: [0] }] },
+  { write: [{ insert: [2], partition: 1, hasAddedField: false }, { remove: [0] }] },
   {
     write: [
-      { insert: [3, 0], partition: 2, isYoung: false },
-      { insert: [4, 5], partition: 1, isYoung: false },
+      { insert: [3, 0], partition: 2, hasAddedField: false },
+      { insert: [4, 5], partition: 1, hasAddedField: false },
     ],
   },
   { from: 1, count: 3, by: 0 },
   'load',
   { sweep: 2, by: 0 },
-  { write: [{ insert: [0, 0], partition: 1, isYoung: false }] },
+  { write: [{ insert: [0, 0], partition: 1, hasAddedField: false }] },
   { write: [{ remove: [2, 4] }, { remove: [0] }] },
 ]
 
-test('merged records give the same rows as those before, whoever reads them and whenever', () => {
+test('compaction preserves the rows for every view, whenever it was loaded', () => {
   fc.assert(
     fc.property(fc.array(arbitraryStep, { maxLength: 40, size: 'max' }), (steps) => {
       const shard = new Shard()
-      /** Some were loaded between merges, and followed since. */
+      /** Some views are loaded between merges and then follow the writes. */
       const views = [shard.live]
       let sweep: Sweep | null = null
       for (const step of steps) {
@@ -196,7 +199,7 @@ test('merged records give the same rows as those before, whoever reads them and 
   )
 })
 
-/** Where the fingerprints are the same, the rows have the same numbers. */
+/** Views with the same fingerprint must number their rows identically. */
 function checkNumbers(left: ShardView, right: ShardView): void {
   for (let rows = 1; rows <= (left.segments[0]?.count ?? 0); rows++) {
     const fingerprint = left.fingerprintOf(0, rows)

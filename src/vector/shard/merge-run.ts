@@ -1,9 +1,10 @@
 /**
- * What takes the place of consecutive records when their living rows are put together: docs/internals/formats/collections.md, "Compaction",
- * in code. Every replica computes it from the same records and the same word about which rows live.
+ * Compacts a run of consecutive records: docs/internals/formats/collections.md, "Compaction". Every replica
+ * computes the result from the same records and the same bitmap of live rows.
  *
- * Pure. Each record of the result stands for whole records side by side and takes the last one's place: a row's record never gets a
- * lower sequence, which is how the leader recognises living rows (view/shard-view.ts, `livingRows`).
+ * Pure. Each output record replaces whole adjacent records and takes the sequence of the last one. A row
+ * therefore never moves to a lower sequence, which the leader relies on to identify live rows
+ * (view/shard-view.ts, `livingRows`).
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
@@ -27,20 +28,20 @@ import { createKeyIndex } from '../view/key-index.ts'
 export type SequencedRecord = { readonly sequence: number; readonly record: ByteString }
 
 export type MergeOrder = {
-  /** Of the primary key. */
+  /** The field id of the primary key. */
   readonly keyField: number
-  /** A bit for each row of the run, in the order of the records. */
+  /** One bit per row of the run, in record order. Set if the row is live. */
   readonly living: Uint8Array
-  /** Earlier records may have rows that were deleted here. */
+  /** Set if earlier records may contain rows that this run deletes. */
   readonly keepsDeletions: boolean
 }
 
-/** Null: the record goes. */
+/** A null `record` deletes the record. */
 export type Replacement = { readonly sequence: number; readonly record: ByteString | null }
 
 const TIME_BYTES = 8
 
-/** Only what changes. */
+/** Returns only the records that change. */
 export function mergeRun(run: readonly SequencedRecord[], order: MergeOrder): readonly Replacement[] {
   const replacements: Replacement[] = []
   let group = new Group(order)
@@ -54,23 +55,23 @@ export function mergeRun(run: readonly SequencedRecord[], order: MergeOrder): re
     }
     group.add(content)
   }
-  assert(Math.ceil(row / 8) === order.living.length, 'a bit for each row')
+  assert(Math.ceil(row / 8) === order.living.length, 'the bitmap must have one bit per row')
   return [...replacements, ...group.replacements()]
 }
 
 type Content = {
   readonly source: SequencedRecord
-  /** All that it had. */
+  /** Includes dead rows. */
   readonly rowCount: number
   readonly rows: readonly { readonly partition: number; readonly rows: Rows }[]
   readonly deleted: readonly Rows[]
   readonly dropped: readonly number[]
-  /** 0: nothing. */
+  /** 0 if the record has no expiry. */
   readonly expiredSeconds: number
-  /** Of the living rows, without what each column of a record costs. */
+  /** The size of the live rows, without column headers. */
   readonly bytes: number
-  /** There is something in it that goes. */
-  readonly hasWaste: boolean
+  /** The record contains something that compaction removes. */
+  readonly hasGarbage: boolean
 }
 
 function contentOf(source: SequencedRecord, order: MergeOrder, first: number): Content {
@@ -80,7 +81,7 @@ function contentOf(source: SequencedRecord, order: MergeOrder, first: number): C
   const dropped: number[] = []
   let expiredSeconds = 0
   let rowCount = 0
-  let hasWaste = false
+  let hasGarbage = false
   for (const part of plainPieces(piece)) {
     if (part.kind === 'droppedPartition') dropped.push(part.partition)
     else if (part.kind === 'deletion') deleted.push(part.rows)
@@ -90,15 +91,15 @@ function contentOf(source: SequencedRecord, order: MergeOrder, first: number): C
       rowCount += part.rows.count
       if (living.count > 0) rows.push({ partition: part.partition, rows: withSeconds(living, time) })
       if (dead !== null) deleted.push(keysOf(dead, order.keyField))
-      hasWaste ||= dead !== null
+      hasGarbage ||= dead !== null
     }
   }
-  hasWaste ||= !order.keepsDeletions && deleted.length + dropped.length + expiredSeconds > 0
+  hasGarbage ||= !order.keepsDeletions && deleted.length + dropped.length + expiredSeconds > 0
   const bytes = rows.reduce((sum, part) => sum + contentBytes(part.rows), 0)
-  return { source, rowCount, rows, deleted, dropped, expiredSeconds, bytes, hasWaste }
+  return { source, rowCount, rows, deleted, dropped, expiredSeconds, bytes, hasGarbage }
 }
 
-/** In a record with others they would be as old as the youngest. */
+/** Stores each row's write time. Otherwise all rows of a merged record would take its newest timestamp. */
 function withSeconds({ count, columns }: Rows, time: HybridTime): Rows {
   if (columns.has(SECONDS_FIELD)) return { count, columns }
   const values = new Int32Array(count).fill(secondsOf(time))
@@ -111,7 +112,7 @@ function withSeconds({ count, columns }: Rows, time: HybridTime): Rows {
   }
 }
 
-/** `dead`: null: none is. */
+/** `dead` is null if all rows are live. */
 function divide(
   rows: Rows,
   bits: Uint8Array,
@@ -128,14 +129,14 @@ function divide(
 }
 
 function keysOf({ count, columns }: Rows, keyField: number): Rows {
-  const keys = columns.get(keyField) ?? assert.fail('rows without their primary key')
+  const keys = columns.get(keyField) ?? assert.fail('the rows lack the primary key')
   return { count, columns: new Map([[keyField, keys]]) }
 }
 
-/** Roughly: where rows came one by one, most of a record is heads. */
+/** An estimate without headers, which make up most of a single-row record. */
 function contentBytes(rows: Rows): number {
-  const HEAD_BYTES = 24
-  return rowsBytes(rows) - HEAD_BYTES * rows.columns.size
+  const HEADER_BYTES = 24
+  return rowsBytes(rows) - HEADER_BYTES * rows.columns.size
 }
 
 class Group {
@@ -158,7 +159,7 @@ class Group {
 
   replacements(): readonly Replacement[] {
     const last = this.#contents.at(-1)
-    if (last === undefined || (this.#contents.length === 1 && !last.hasWaste)) return []
+    if (last === undefined || (this.#contents.length === 1 && !last.hasGarbage)) return []
     const pieces = this.#pieces()
     const time = last.source.record.slice(0, TIME_BYTES)
     const [only] = pieces
@@ -178,7 +179,7 @@ class Group {
     return [
       ...(deleted.length === 0
         ? []
-        : [{ kind: 'deletion', rows: eachOnce(joinRows(deleted), this.#order) } as const]),
+        : [{ kind: 'deletion', rows: deduplicate(joinRows(deleted), this.#order) } as const]),
       ...[...dropped].map((partition) => ({ kind: 'droppedPartition', partition }) as const),
       ...(beforeSeconds === 0 ? [] : [{ kind: 'expiry', beforeSeconds } as const]),
       ...rows,
@@ -186,7 +187,7 @@ class Group {
   }
 }
 
-/** Side by side where partition and fields are the same: a field may be younger than some rows. */
+/** Joins rows with the same partition and fields. Older rows may lack a field that was added later. */
 function joinedRows(parts: Content['rows']): readonly PlainPiece[] {
   const alike = new Map<string, { readonly partition: number; readonly rows: Rows[] }>()
   for (const { partition, rows } of parts) {
@@ -198,8 +199,8 @@ function joinedRows(parts: Content['rows']): readonly PlainPiece[] {
   return [...alike.values()].map(({ partition, rows }) => ({ kind: 'rows', partition, rows: joinRows(rows) }))
 }
 
-function eachOnce(keys: Rows, { keyField }: MergeOrder): Rows {
-  const column: Column = keys.columns.get(keyField) ?? assert.fail('deletions name primary keys')
+function deduplicate(keys: Rows, { keyField }: MergeOrder): Rows {
+  const column: Column = keys.columns.get(keyField) ?? assert.fail('a deletion lacks the primary key')
   const places = createKeyIndex(column.kind)
   for (let row = 0; row < keys.count; row++) places.set(column, row, row)
   if (places.size === keys.count) return keys

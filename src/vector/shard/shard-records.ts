@@ -1,4 +1,4 @@
-/** Names and records of shards: docs/internals/formats/collections.md in code. */
+/** Shard ids and the encoding of shard records: docs/internals/formats/collections.md. */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
@@ -9,25 +9,25 @@ export type ShardName = { readonly collection: number; readonly number: number }
 
 export type ShardHead = {
   readonly isDropped: boolean
-  /** The sequence of the next piece; the first is 1. */
+  /** The sequence of the next record batch, starting at 1. */
   readonly next: number
-  /** Of the last write. */
+  /** The timestamp of the last write. */
   readonly time: HybridTime
-  /** That were ever inserted. */
+  /** The number of rows ever inserted. */
   readonly rows: number
 }
 
 export type ShardMerges = {
-  /** How many steps of merging there have been. */
+  /** The number of merges applied so far. */
   readonly count: number
-  /** Somebody wants all records below this sequence merged. */
+  /** Compaction has been requested for all records below this sequence. */
   readonly wanted: number
-  /** All records below this one have been looked at from the first on, and merged where that was worth it. */
+  /** A sweep from the first record has reached this sequence, merging records where that was worthwhile. */
   readonly swept: number
 }
 
 export const HEAD_KEY: ByteString = 'h'
-/** Between the head and the pieces, so that one range has all. */
+/** Sorts between the head and the record batches, so that one range read returns all of them. */
 export const MERGES_KEY: ByteString = 'm'
 export const NO_MERGES: ShardMerges = { count: 0, wanted: 0, swept: 0 }
 export const EMPTY_HEAD: ShardHead = { isDropped: false, next: 1, time: 0n, rows: 0 }
@@ -50,7 +50,7 @@ export function pieceKey(sequence: number): ByteString {
   return PIECE_PREFIX + u64Bytes(BigInt(sequence))
 }
 
-/** Null: the record is not a piece. */
+/** Null if the key does not belong to a record batch. */
 export function sequenceOfPiece(key: ByteString): number | null {
   return key.startsWith(PIECE_PREFIX) ? Number(readU64(key, PIECE_PREFIX.length)) : null
 }
@@ -61,7 +61,7 @@ export function formatHead({ isDropped, next, time, rows }: ShardHead): ByteStri
 }
 
 export function parseHead(record: ByteString): ShardHead {
-  assert(record.startsWith(FORMAT) && record.length === HEAD_BYTES, 'head of a shard in a newer format')
+  assert(record.startsWith(FORMAT) && record.length === HEAD_BYTES, 'the shard head has an unknown format')
   return {
     isDropped: record.charCodeAt(1) === 1,
     next: Number(readU64(record, 2)),
@@ -74,7 +74,7 @@ export function formatMerges({ count, wanted, swept }: ShardMerges): ByteString 
   return u64Bytes(BigInt(count)) + u64Bytes(BigInt(wanted)) + u64Bytes(BigInt(swept))
 }
 
-/** Of the record, null when absent. */
+/** `record` is null if the shard has no merge record. */
 export function parseMerges(record: ByteString | null): ShardMerges {
   if (record === null) return NO_MERGES
   const [count, wanted, swept] = [0, 8, 16].map((at) => Number(readU64(record, at))) as [
@@ -88,7 +88,7 @@ export function parseMerges(record: ByteString | null): ShardMerges {
 export function u64Bytes(value: bigint): ByteString {
   const high = Number(value >> 32n)
   const low = Number(value & 0xffff_ffffn)
-  assert(high >= 0 && high < TWO_TO_32, 'an unsigned integer of 64 bits')
+  assert(high >= 0 && high < TWO_TO_32, 'the value must be an unsigned 64-bit integer')
   return String.fromCharCode(
     high >>> 24,
     (high >>> 16) & 0xff,
@@ -102,7 +102,7 @@ export function u64Bytes(value: bigint): ByteString {
 }
 
 export function readU64(bytes: ByteString, at: number): bigint {
-  assert(at + 8 <= bytes.length, 'record ends within a u64')
+  assert(at + 8 <= bytes.length, 'the record ends inside a u64')
   let value = 0n
   for (let index = at; index < at + 8; index++) value = (value << 8n) | BigInt(bytes.charCodeAt(index))
   return value

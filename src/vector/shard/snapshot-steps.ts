@@ -68,7 +68,7 @@ export function executeSnapshotStep(
 ): ByteString | undefined {
   assert(
     !isQuery || step === SnapshotStep.cut || step === SnapshotStep.export,
-    `a query that writes: ${step}`,
+    `a query must not write: ${step}`,
   )
   if (head.isDropped) return GONE
   if (step === SnapshotStep.import) return importRange(records, head, args)

@@ -1,4 +1,4 @@
-/** What the leader has to know of consecutive records before it proposes to merge them. */
+/** Collects what the leader needs to know about a run of records before it proposes a merge. */
 import assert from 'node:assert/strict'
 import type { Column, Rows } from '../column.ts'
 import { joinRows } from '../join-rows.ts'
@@ -6,9 +6,9 @@ import { decodeStoredPiece, plainPieces, takeOutPiece } from '../piece.ts'
 import type { SequencedRecord } from './merge-run.ts'
 
 export type RunSurvey = {
-  /** Of all rows, in the order of the records; null: there are none. */
+  /** The primary keys of all rows in record order; null if there are no rows. */
   readonly keys: Column | null
-  /** Keys that were deleted, partitions that were dropped, and words about rows that were too old. */
+  /** The number of tombstones: deleted keys, dropped partitions and expiries. */
   readonly deletions: number
 }
 
@@ -20,7 +20,7 @@ export function surveyRun(run: readonly SequencedRecord[], keyField: number): Ru
       if (piece.kind === 'droppedPartition' || piece.kind === 'expiry') deletions += 1
       else if (piece.kind === 'deletion') deletions += piece.rows.count
       else {
-        const column = piece.rows.columns.get(keyField) ?? assert.fail('rows without their primary key')
+        const column = piece.rows.columns.get(keyField) ?? assert.fail('the rows lack the primary key')
         keys.push({ count: piece.rows.count, columns: new Map([[keyField, column]]) })
       }
     }

@@ -1,4 +1,7 @@
-/** Finds the primary keys that pieces write, so that a guarded write can detect conflicts without a view of the rows. Pure. */
+/**
+ * Finds the primary keys that record batches write, so that a guarded write can detect conflicts without a
+ * view of the rows. Pure.
+ */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import type { ShardRecords } from '../../base/shard.ts'
@@ -17,7 +20,7 @@ export const CHECKED_BYTES_MAX: number = 4 * 1024 * 1024
 const FETCH_RECORDS = 32
 const NO_TIME = u64Bytes(0n)
 
-/** The keys written by the stored pieces in [from, to). Undefined: a record is not in memory. */
+/** The keys written by the stored batches in [from, to). Undefined: a record is not in memory. */
 export function keysWrittenBetween(
   records: ShardRecords,
   from: number,
@@ -42,7 +45,7 @@ export function keysWrittenBetween(
   return keysOfRecords(found, keyField)
 }
 
-/** The keys of encoded pieces that are not stored yet. */
+/** The keys of encoded batches that are not stored yet. */
 export function keysOfPieces(pieces: readonly ByteString[], keyField: number): WrittenKeys {
   return keysOfRecords(
     pieces.map((piece) => NO_TIME + piece),
@@ -54,12 +57,12 @@ function keysOfRecords(records: readonly ByteString[], keyField: number): Writte
   const keys: Column[] = []
   for (const record of records) {
     const { piece } = decodeStoredPiece(takeOutPiece(0, record))
-    // Readers hide expired rows by the clock, so this piece changes nothing that they see.
+    // Readers hide expired rows by the clock, so this batch changes nothing that they see.
     if (piece.kind === 'expiry') continue
     if (piece.kind === 'droppedPartition') return 'any'
     // Compaction wrote the record, and may have discarded tombstones.
     if (piece.kind === 'several' || piece.rows.columns.has(SECONDS_FIELD)) return 'any'
-    keys.push(piece.rows.columns.get(keyField) ?? assert.fail('rows without their primary key'))
+    keys.push(piece.rows.columns.get(keyField) ?? assert.fail('the rows lack the primary key'))
   }
   return keys
 }

@@ -1,6 +1,6 @@
 /**
- * How large an answer may be. It lies in memory several times on its way to the client, so what is too large is refused before any of it
- * is put together.
+ * The result size limit. A result is copied several times on its way to the client, so an oversized one is
+ * rejected before it is built.
  */
 
 import { rowsBytes } from '../rows-codec.ts'
@@ -14,20 +14,20 @@ export class AnswerTooLarge extends Error {
   override readonly name = 'AnswerTooLarge'
 }
 
-/** Throws `AnswerTooLarge` where so many rows would be. */
+/** Throws `AnswerTooLarge` if the rows would exceed the limit. */
 export function checkRoom(rowCount: number, rowBytes: number): void {
   const refusal = refusalOf(rowCount, rowCount * rowBytes)
   if (refusal !== null) throw new AnswerTooLarge(refusal)
 }
 
-/** Null: there is room for rows of so many bytes together. */
+/** The error message if `bytes` exceeds the limit; otherwise null. */
 export function refusalOf(rowCount: number, bytes: number): string | null {
   if (bytes <= ANSWER_BYTES_MAX) return null
-  const [size, room] = [bytes, ANSWER_BYTES_MAX].map((one) => Math.ceil(one / MIB))
-  return `${rowCount} rows with these fields take about ${size} MiB, which exceeds the result size limit of ${room} MiB: ask for fewer rows or fields, or use an iterator`
+  const [size, limit] = [bytes, ANSWER_BYTES_MAX].map((one) => Math.ceil(one / MIB))
+  return `${rowCount} rows with these fields take about ${size} MiB, which exceeds the result size limit of ${limit} MiB: ask for fewer rows or fields, or use an iterator`
 }
 
-/** Of a row with these fields. Texts count as long as they are on average. */
+/** The average size of a row with these fields. */
 export function bytesPerRow(segments: readonly Segment[], fields: readonly Field[]): number {
   const vectors = fields.filter(({ type }) => isDenseVector(type))
   const scalars = fields.filter(({ type }) => !isDenseVector(type)).map(({ id }) => id)

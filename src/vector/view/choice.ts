@@ -1,4 +1,4 @@
-/** Which rows of a segment a request is about: alive, in its partitions, and passing its filter. */
+/** Selects the rows of a segment that a request covers: live, in its partitions, and passing its filter. */
 import { countBits, intersect, rowsOfBits } from '../bitmap.ts'
 import type { Filter } from '../filter/plan.ts'
 import type { Segment } from './segment.ts'
@@ -6,15 +6,15 @@ import type { Segment } from './segment.ts'
 export type Choice = {
   /** Null: every row passes. */
   readonly filter: Filter | null
-  /** Null: all. */
+  /** Null: all partitions. */
   readonly partitions: ReadonlySet<number> | null
-  /** Rows that were written before this second since 1970 have expired. Absent: none have. */
+  /** Rows written before this Unix time have expired. Absent if rows do not expire. */
   readonly sinceSeconds?: number
   /** Called between units of work; throws if the read was cancelled. */
   readonly checkCancelled?: () => void
 }
 
-/** A bitmap of them, which the caller must not modify; null: all rows of the segment. */
+/** A bitmap of the selected rows, which the caller must not modify. Null if all rows are selected. */
 export function chosenBits(segment: Segment, choice: Choice): Uint8Array | null {
   const { filter, partitions, sinceSeconds = 0 } = choice
   const visible = segment.visible(partitions, sinceSeconds)
@@ -23,7 +23,7 @@ export function chosenBits(segment: Segment, choice: Choice): Uint8Array | null 
   return visible === null ? passing : intersect(passing, visible, segment.count)
 }
 
-/** Their numbers, ascending. */
+/** The selected row numbers, ascending. */
 export function choose(segment: Segment, choice: Choice): Uint32Array {
   const bits = chosenBits(segment, choice)
   return bits === null

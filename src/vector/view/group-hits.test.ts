@@ -68,7 +68,7 @@ function rowsOf(rows: readonly Row[]): Rows {
   return { count: rows.length, columns }
 }
 
-/** As one would write it down. */
+/** The reference implementation. */
 function grouped(rows: readonly Row[], limit: number, size: number): readonly Row[] {
   const sorted = rows.toSorted((left, right) => left.place - right.place || Number(left.id - right.id))
   const colours = [...new Set(sorted.map(({ colour }) => colour))].slice(0, limit)

@@ -1,6 +1,7 @@
 /**
- * Hits of different groups only: at most `size` with the same value of a field. The group with the nearest hit comes first, and its hits
- * stay together. More and more of the nearest rows are looked at until there are enough groups, or no more rows.
+ * Grouping search: returns at hitsMax `size` hits with the same value of a field. Groups are ordered by their
+ * nearest hit, and the hits of a group are adjacent. The search is repeated with a growing limit until it has
+ * enough groups or runs out of rows.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -11,28 +12,30 @@ import { allowedIn, type SearchResult } from './search.ts'
 import type { Proposer, SearchRequest } from './search-segment.ts'
 import type { ShardView } from './shard-view.ts'
 
-/** `isStrict`: groups are filled before others count; otherwise `limit` groups may have fewer hits. */
+/**
+ * With `isStrict`, the search continues until every group has `size` hits. Otherwise groups may be smaller.
+ */
 export type Grouping = { readonly field: Field; readonly size: number; readonly isStrict: boolean }
 
 const FIRST_FACTOR = 4
 
-/** `request.limit`: groups of each query. */
+/** `request.limit` is the number of groups per query. */
 export function searchGroups(
   view: ShardView,
   request: SearchRequest,
   grouping: Grouping,
   proposer: Proposer | null,
 ): SearchResult {
-  let most: number | null = null
+  let hitsMax: number | null = null
   for (let factor = FIRST_FACTOR; ; factor *= FIRST_FACTOR) {
     const limit = Math.min(view.rowCount, request.limit * grouping.size * factor)
-    // Many are looked at for each that is returned: what is wanted of those is read at the end.
+    // Most candidates are discarded, so the output fields are read only for the final hits.
     const hits = view.search({ ...request, limit: Math.max(1, limit), fields: [grouping.field] }, proposer)
     const isAll = hits.counts.every((count) => count < limit) || limit >= view.rowCount
     const { result, isEnough } = pickGroups(hits, request.limit, grouping)
     if (!isAll && !isEnough) {
-      most ??= mostHits(view, request, grouping)
-      if (result.counts.some((count) => count !== most)) continue
+      hitsMax ??= maxHits(view, request, grouping)
+      if (result.counts.some((count) => count !== hitsMax)) continue
     }
     const keys = result.rows.columns.get(view.keyField.id)
     assert(keys !== undefined)
@@ -41,8 +44,11 @@ export function searchGroups(
   }
 }
 
-/** Of one query, where there are no more groups than are wanted: looking at more rows would not find others. Infinite: there are more. */
-function mostHits(view: ShardView, request: SearchRequest, { field, size }: Grouping): number {
+/**
+ * The maximum number of hits that a query can return, if the allowed rows form at hitsMax `request.limit`
+ * groups. A query that has this many need not search further. Infinity if there are more groups.
+ */
+function maxHits(view: ShardView, request: SearchRequest, { field, size }: Grouping): number {
   const members = new Map<string, number>()
   for (const segment of view.segments) {
     const column = segment.rowsWith([field.id]).columns.get(field.id)
@@ -59,7 +65,7 @@ function mostHits(view: ShardView, request: SearchRequest, { field, size }: Grou
   return [...members.values()].reduce((sum, count) => sum + count, 0)
 }
 
-/** Of hits that come with the field of the groups. */
+/** `hits` must include the grouping field. */
 export function pickGroups(
   hits: SearchResult,
   groupsMax: number,
@@ -94,7 +100,7 @@ export function pickGroups(
   }
 }
 
-/** Rows without a value are a group too. */
+/** Null values form a group of their own. */
 export function groupName(column: Column, row: number): string {
   if (!hasValue(column.validity, row)) return ''
   if (column.kind === 'texts') {
@@ -102,6 +108,6 @@ export function groupName(column: Column, row: number): string {
     const bytes = Buffer.from(values.buffer, values.byteOffset, values.length)
     return `=${bytes.latin1Slice(offsets[row], offsets[row + 1])}`
   }
-  assert(column.kind !== 'lists' && column.kind !== 'vectors', 'hits are grouped by plain values')
+  assert(column.kind !== 'lists' && column.kind !== 'vectors', 'the grouping field must be a scalar')
   return String(column.values[row])
 }

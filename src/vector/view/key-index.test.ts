@@ -33,9 +33,10 @@ const longs = makeColumn(
   Array.from({ length: KEYS }, (_, at) => BigInt(at) << 40n),
 )
 
-test('the row of each key', () => {
+test('a key index agrees with a Map through sets and deletes', () => {
   checkAgainstMap(createKeyIndex('longs'), longs)
   checkAgainstMap(createKeyIndex('texts'), texts)
 })
 
-test('more texts than one map can hold', () => checkAgainstMap(new TextIndex(7), texts))
+test('a string index spills into further maps when one is full', () =>
+  checkAgainstMap(new TextIndex(7), texts))

@@ -1,18 +1,18 @@
 /**
- * Finds the row that has a primary key. Integers of 64 bits lie in one open table as pairs of words, 12 bytes each, because a
- * `Map` of bigints takes ten times as much; texts are in a `Map` by their bytes.
+ * Maps primary keys to rows. Int64 keys use an open-addressing table with 12 bytes per entry, because a `Map`
+ * of bigints takes ten times as much. String keys use a `Map` keyed by their bytes.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import type { Column } from '../column.ts'
 
-/** Not a row: nobody has the key. */
+/** Returned for a key that is not in the index. */
 export const NO_ROW = 0xffff_ffff
 
 export interface KeyIndex {
   readonly size: number
   readonly memoryBytes: number
-  /** Of row `at` of a column of keys; `NO_ROW`: nobody has it. */
+  /** Looks up the key at row `at` of `keys`. Returns `NO_ROW` if it is absent. */
   get(keys: Column, at: number): number
   set(keys: Column, at: number, row: number): void
   delete(keys: Column, at: number): void
@@ -23,18 +23,18 @@ export function createKeyIndex(kind: Column['kind']): KeyIndex {
   return kind === 'longs' ? new LongIndex() : new TextIndex()
 }
 
-/** Keys that were deleted keep their place until the table grows. */
+/** Slot states. A deleted key keeps its slot until the table is rehashed. */
 const FREE = 0
 const DELETED = 1
 const TAKEN = 2
-const FIRST_PLACES = 1_024
+const INITIAL_SLOTS = 1_024
 const LOAD_MAX = 0.6
 
 class LongIndex implements KeyIndex {
-  /** Low and high word of the key at each place. */
-  #keys = new Int32Array(2 * FIRST_PLACES)
-  #rows = new Uint32Array(FIRST_PLACES)
-  #states = new Uint8Array(FIRST_PLACES)
+  /** The low and high word of the key in each slot. */
+  #keys = new Int32Array(2 * INITIAL_SLOTS)
+  #rows = new Uint32Array(INITIAL_SLOTS)
+  #states = new Uint8Array(INITIAL_SLOTS)
   #used = 0
   size = 0
 
@@ -45,63 +45,63 @@ class LongIndex implements KeyIndex {
   get(keys: Column, at: number): number {
     readWords(keys, at)
     const [low, high] = [words[0] as number, words[1] as number]
-    const place = this.#find(low, high)
-    return this.#states[place] === TAKEN ? (this.#rows[place] as number) : NO_ROW
+    const slot = this.#find(low, high)
+    return this.#states[slot] === TAKEN ? (this.#rows[slot] as number) : NO_ROW
   }
 
   set(keys: Column, at: number, row: number): void {
     readWords(keys, at)
     const [low, high] = [words[0] as number, words[1] as number]
     if (this.#used >= this.#states.length * LOAD_MAX) this.#grow()
-    const place = this.#find(low, high)
-    if (this.#states[place] === FREE) this.#used += 1
-    if (this.#states[place] !== TAKEN) this.size += 1
-    this.#put(place, low, high, row)
+    const slot = this.#find(low, high)
+    if (this.#states[slot] === FREE) this.#used += 1
+    if (this.#states[slot] !== TAKEN) this.size += 1
+    this.#put(slot, low, high, row)
   }
 
   delete(keys: Column, at: number): void {
     readWords(keys, at)
     const [low, high] = [words[0] as number, words[1] as number]
-    const place = this.#find(low, high)
-    if (this.#states[place] !== TAKEN) return
-    this.#states[place] = DELETED
+    const slot = this.#find(low, high)
+    if (this.#states[slot] !== TAKEN) return
+    this.#states[slot] = DELETED
     this.size -= 1
   }
 
-  #put(place: number, low: number, high: number, row: number): void {
-    this.#keys[2 * place] = low
-    this.#keys[2 * place + 1] = high
-    this.#rows[place] = row
-    this.#states[place] = TAKEN
+  #put(slot: number, low: number, high: number, row: number): void {
+    this.#keys[2 * slot] = low
+    this.#keys[2 * slot + 1] = high
+    this.#rows[slot] = row
+    this.#states[slot] = TAKEN
   }
 
-  /** The place of the key, also of one that was deleted, or the free one where it would be. */
+  /** The slot that holds the key, even if it was deleted, or else the free slot where it belongs. */
   #find(low: number, high: number): number {
     const mask = this.#states.length - 1
-    for (let place = hashOf(low, high) & mask; ; place = (place + 1) & mask) {
-      if (this.#states[place] === FREE) return place
-      if (this.#keys[2 * place] === low && this.#keys[2 * place + 1] === high) return place
+    for (let slot = hashOf(low, high) & mask; ; slot = (slot + 1) & mask) {
+      if (this.#states[slot] === FREE) return slot
+      if (this.#keys[2 * slot] === low && this.#keys[2 * slot + 1] === high) return slot
     }
   }
 
   #grow(): void {
     const [keys, rows, states] = [this.#keys, this.#rows, this.#states]
-    // Where most were deleted it only begins anew.
-    const places = this.size > (states.length * LOAD_MAX) / 2 ? 2 * states.length : states.length
-    this.#keys = new Int32Array(2 * places)
-    this.#rows = new Uint32Array(places)
-    this.#states = new Uint8Array(places)
+    // If most keys were deleted, rehash at the same size.
+    const slots = this.size > (states.length * LOAD_MAX) / 2 ? 2 * states.length : states.length
+    this.#keys = new Int32Array(2 * slots)
+    this.#rows = new Uint32Array(slots)
+    this.#states = new Uint8Array(slots)
     this.#used = this.size
-    for (let place = 0; place < states.length; place++) {
-      if (states[place] !== TAKEN) continue
-      const [low, high] = [keys[2 * place] as number, keys[2 * place + 1] as number]
-      this.#put(this.#find(low, high), low, high, rows[place] as number)
+    for (let slot = 0; slot < states.length; slot++) {
+      if (states[slot] !== TAKEN) continue
+      const [low, high] = [keys[2 * slot] as number, keys[2 * slot + 1] as number]
+      this.#put(this.#find(low, high), low, high, rows[slot] as number)
     }
   }
 }
 
 const words = new Int32Array(2)
-/** Little-endian, as all columns are. */
+/** Little-endian, like all columns. */
 const long = new BigInt64Array(words.buffer)
 
 function readWords(keys: Column, at: number): void {
@@ -115,12 +115,12 @@ function hashOf(low: number, high: number): number {
   return hash ^ (hash >>> 16)
 }
 
-/** What a `Map` of JavaScript can hold is a little more. */
+/** Slightly below the capacity of a JavaScript `Map`. */
 const MAP_KEYS_MAX = 16_000_000
 
 export class TextIndex implements KeyIndex {
   readonly #keysMax: number
-  /** A key is in one of them; nearly always there is one. */
+  /** Each key is in exactly one map. There is almost always only one. */
   readonly #maps = [new Map<string, number>()]
   #bytes = 0
 
@@ -170,7 +170,7 @@ export class TextIndex implements KeyIndex {
   }
 }
 
-/** Of the text and of its place in the map, roughly. */
+/** An estimate for the string and its map entry. */
 function entryBytes(key: string): number {
   return key.length + 56
 }

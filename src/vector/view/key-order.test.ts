@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import fc from 'fast-check'
 import { lowestKeys } from './key-order.ts'
 
-test('the lowest keys are those of a sorted list, however many there are', () => {
+test('lowestKeys agrees with a full sort for any number of keys', () => {
   const property = fc.property(
     fc.uniqueArray(fc.bigInt({ min: -1_000n, max: 1_000n }), { maxLength: 300, size: 'max' }),
     fc.integer({ min: 1, max: 20 }),

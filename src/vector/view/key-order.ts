@@ -1,13 +1,15 @@
-/** The order of primary keys: integers by their value, texts by their bytes. Milvus' clients page through queries by it. */
+/**
+ * Orders primary keys: integers by value, strings bytewise. Milvus clients paginate queries in this order.
+ */
 import assert from 'node:assert/strict'
 import type { Column } from '../column.ts'
 
-/** Below 0: the left one comes first. */
+/** Negative if the left key comes first. */
 export function compareKeys(keys: Column, left: number, right: number): number {
   return compareKeysOf(keys, left, keys, right)
 }
 
-/** Of two columns of the same kind. */
+/** The columns must be of the same kind. */
 export function compareKeysOf(left: Column, leftRow: number, right: Column, rightRow: number): number {
   if (left.kind === 'longs') {
     assert(right.kind === 'longs')
@@ -30,7 +32,7 @@ function compareBytes(left: Uint8Array, right: Uint8Array): number {
   return left.length - right.length
 }
 
-/** The rows of the `limit` lowest keys, ascending. Those of very many are not sorted for a few. */
+/** The rows with the `limit` lowest keys, ascending. Avoids a full sort if the limit is small. */
 export function lowestKeys(keys: Column, limit: number): Uint32Array {
   if (keys.length <= 4 * limit) return orderOfKeys(keys).subarray(0, limit)
   const compare = (left: number, right: number): number => compareKeys(keys, left, right)
@@ -48,7 +50,7 @@ export function lowestKeys(keys: Column, limit: number): Uint32Array {
 
 function orderOfKeys(keys: Column): Uint32Array {
   const order = Uint32Array.from({ length: keys.length }, (_, row) => row)
-  // Most clients count up.
+  // Most clients insert ascending keys, so check for that before sorting.
   for (let row = 1; row < keys.length; row++)
     if (compareKeys(keys, row - 1, row) > 0)
       return order.sort((left, right) => compareKeys(keys, left, right))

@@ -31,7 +31,7 @@ type JsonValue = { readonly rank: number; readonly value: number | bigint | stri
 
 export function rowComparator(rows: Rows, keys: readonly OrderKey[]): RowComparator {
   const steps = keys.map(({ field, path, isDescending, isNullFirst }): RowComparator => {
-    const column = rows.columns.get(field) ?? assert.fail('rows come with the fields that order them')
+    const column = rows.columns.get(field) ?? assert.fail('the rows lack an ordering field')
     const { isNull, compare } = path.length === 0 ? columnValues(column) : jsonValues(column, path)
     return (left, right) => {
       const [isLeftNull, isRightNull] = [isNull(left), isNull(right)]

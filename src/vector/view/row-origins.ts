@@ -1,50 +1,50 @@
 /**
- * Which rows of a shard came with which record: for each, where its rows end. Rows are only ever appended, so one place parts
- * all that came with a record or before from all that came later.
+ * Tracks which record each row of a shard came from, by storing the position at which each record's rows end.
+ * Rows are only appended, so one position separates the rows up to a record from all later ones.
  */
 import assert from 'node:assert/strict'
 import { placeOf } from './row-places.ts'
 
-const FIRST_RECORDS = 64
+const INITIAL_RECORDS = 64
 const MULTIPLIER_A = 0x2c1b3c6d
 const MULTIPLIER_B = 0x5bd1b365
 const LOW_BITS = 0xffff_ffffn
 
 export class RowOrigins {
   #count = 0
-  #sequences = new Float64Array(FIRST_RECORDS)
-  #times = new BigUint64Array(FIRST_RECORDS)
-  /** The place behind the last row. */
-  #ends = new Float64Array(FIRST_RECORDS)
-  /** Two words for each record: over all of its segment up to it. */
-  #fingerprints = new Uint32Array(2 * FIRST_RECORDS)
+  #sequences = new Float64Array(INITIAL_RECORDS)
+  #times = new BigUint64Array(INITIAL_RECORDS)
+  /** The position after each record's last row. */
+  #ends = new Float64Array(INITIAL_RECORDS)
+  /** Two words per record: a running hash of the segment's records up to and including it. */
+  #fingerprints = new Uint32Array(2 * INITIAL_RECORDS)
 
   get memoryBytes(): number {
     const { byteLength } = this.#fingerprints
     return this.#sequences.byteLength + this.#times.byteLength + this.#ends.byteLength + byteLength
   }
 
-  /** Rows from `first` to `end` of a segment came with a record. */
+  /** Registers the record that added rows [first, end) of a segment. */
   add(sequence: number, time: bigint, segment: number, first: number, end: number): void {
     if (this.#count === this.#sequences.length) this.#grow()
     this.#put(this.#count, { sequence, time, segment, first, end })
     this.#count += 1
   }
 
-  /** The place behind all rows that came with records up to `sequence`. */
+  /** The position after all rows from records up to `sequence`. */
   endOf(sequence: number): number {
     const records = firstWhere(this.#count, (at) => (this.#sequences[at] as number) > sequence)
     return records === 0 ? 0 : (this.#ends[records - 1] as number)
   }
 
-  /** The first place from `place` on at which a record ends. There must be one. */
+  /** The first record boundary at or after `place`. One must exist. */
   endFrom(place: number): number {
     const at = firstWhere(this.#count, (one) => (this.#ends[one] as number) >= place)
-    assert(at < this.#count, 'a record ends at or after the place')
+    assert(at < this.#count, 'no record ends at or after the position')
     return this.#ends[at] as number
   }
 
-  /** Only these rows of a segment are left, with new numbers in the same order. */
+  /** Keeps only these rows of a segment, renumbered in the same order. */
   keep(segment: number, rows: Uint32Array): void {
     const from = firstWhere(this.#count, (at) => (this.#ends[at] as number) > placeOf(segment, 0))
     const to = firstWhere(this.#count, (at) => (this.#ends[at] as number) > placeOf(segment + 1, 0))
@@ -52,14 +52,14 @@ export class RowOrigins {
     let end = 0
     for (let at = from; at < to; at++) {
       const first = end
-      const endBefore = rowBehind(this.#ends[at] as number, segment)
+      const endBefore = endRowOf(this.#ends[at] as number, segment)
       while (end < rows.length && (rows[end] as number) < endBefore) end += 1
       if (end === first) continue
       const [sequence, time] = [this.#sequences[at] as number, this.#times[at] as bigint]
       this.#put(next, { sequence, time, segment, first, end })
       next += 1
     }
-    assert(end === rows.length, 'all rows came with a record')
+    assert(end === rows.length, 'every row must belong to a record')
     this.#sequences.copyWithin(next, to, this.#count)
     this.#times.copyWithin(next, to, this.#count)
     this.#ends.copyWithin(next, to, this.#count)
@@ -68,8 +68,8 @@ export class RowOrigins {
   }
 
   /**
-   * Of the first `rows` rows of a segment: equal where they came with the same records, so that they are the same rows. Null: no
-   * record ends there.
+   * Identifies the first `rows` rows of a segment. Equal fingerprints mean the same records, and therefore
+   * the same rows. Null if no record ends at that row.
    */
   fingerprintOf(segment: number, rows: number): string | null {
     const end = placeOf(segment, rows)
@@ -82,7 +82,7 @@ export class RowOrigins {
 
   #put(at: number, { sequence, time, segment, first, end }: Origin): void {
     let [a, b] = first === 0 ? [0, 0] : this.#wordsAt(at - 1)
-    // With the one before: merging takes rows from there, and may leave out as many.
+    // Include the previous sequence: a merge can move rows in from earlier records and drop equally many.
     const before = at === 0 ? 0 : (this.#sequences[at - 1] as number)
     const [low, high] = [Number(time & LOW_BITS), Number(time >> 32n)]
     const words = [before, before / 2 ** 32, sequence, sequence / 2 ** 32, low, high, end - first]
@@ -129,17 +129,19 @@ type Origin = {
   readonly end: number
 }
 
-/** The end of a full segment is the beginning of the next. */
-function rowBehind(end: number, segment: number): number {
+/**
+ * The row number of an end position. Not `rowOf`, because the end of a full segment is the start of the next.
+ */
+function endRowOf(end: number, segment: number): number {
   return end - placeOf(segment, 0)
 }
 
-/** Of `count`, ascending: `count` where none is. */
-function firstWhere(count: number, isIt: (at: number) => boolean): number {
+/** Binary search for the first index that satisfies a monotonic predicate. Returns `count` if none does. */
+function firstWhere(count: number, predicate: (at: number) => boolean): number {
   let [from, to] = [0, count]
   while (from < to) {
     const middle = (from + to) >>> 1
-    if (isIt(middle)) to = middle
+    if (predicate(middle)) to = middle
     else from = middle + 1
   }
   return from

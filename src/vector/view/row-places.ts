@@ -1,6 +1,7 @@
 /**
- * Rows of several segments in one number each: what the index of keys points at, and what a search brings back. Gathering
- * them goes segment by segment, and puts them in their order at the end.
+ * A row position (`place`) packs a segment number and a row number into one integer. The key index stores
+ * positions, and searches return them. Rows are gathered segment by segment and then put in the requested
+ * order.
  */
 import type { Column, Rows } from '../column.ts'
 import { ColumnBuffer } from '../column-buffer.ts'
@@ -29,7 +30,7 @@ export function gatherPlaces(
 ): Rows {
   const columns = new Map<number, Column>()
   const [first] = segments
-  // In the first segment, a row's place is its number.
+  // In the first segment, a row's position equals its number.
   if (first !== undefined && segments.length === 1 && places.length > 0)
     for (const field of fields) columns.set(field.id, first.gather(field, places))
   else if (places.length > 0 || segments.length > 0) {
@@ -41,7 +42,7 @@ export function gatherPlaces(
 
 type Part = { readonly segment: number; readonly rows: Uint32Array; readonly order: Uint32Array }
 
-/** By segment; `order`: which of all places each row is. */
+/** Groups positions by segment. `order` holds each row's index in `places`. */
 function partsOf(places: Uint32Array): readonly Part[] {
   const bySegment = new Map<number, number[]>()
   for (let at = 0; at < places.length; at++) {

@@ -19,23 +19,23 @@ import type { Segment } from './segment.ts'
 export type SearchRequest = Choice & {
   readonly field: Field
   readonly metric: Metric
-  /** One behind the other, as in a column of vectors. */
+  /** Concatenated, as in a vector column. */
   readonly queries: Uint8Array
   readonly queryCount: number
   /** Present if the field is sparse. */
   readonly sparse?: SparseSearch | undefined
-  /** Hits of each query. */
+  /** Hits per query. */
   readonly limit: number
-  /** Candidates that an index looks at: more for a better recall. */
+  /** The number of candidates that an index examines. More candidates improve recall. */
   readonly expansion: number
   readonly bounds: Bounds | null
-  /** What is wanted of each hit. */
+  /** The output fields. */
   readonly fields: readonly Field[]
   /** `allowedIn` for each segment, if it has already been evaluated. */
   readonly allowed?: readonly (Uint8Array | null)[] | undefined
 }
 
-/** What a search of a sparse field has in addition. Plain data, because it travels between nodes. */
+/** The additional parameters of a search on a sparse field. Plain data, because it is sent between nodes. */
 export type SparseSearch = {
   /** Query i is the request's `queries` from `offsets[i]` to `offsets[i + 1]`: a sparse vector, or UTF-8 for BM25. */
   readonly offsets: readonly number[]
@@ -45,11 +45,11 @@ export type SparseSearch = {
 type Bm25Search = Bm25Parameters & {
   /** The text field that is searched. */
   readonly input: Field
-  /** Of the whole collection; null: this is its only shard. */
+  /** Statistics of the whole collection; null if it has only this shard. */
   readonly statistics: TermStatistics | null
 }
 
-/** What an index knows of a segment: rows near a vector, out of the first `covered`. */
+/** An index's candidates for a query, drawn from the first `covered` rows of the segment. */
 export type Proposal = { readonly rows: Uint32Array; readonly covered: number }
 
 export type Proposer = {
@@ -87,13 +87,12 @@ const ROW_COST = 20
 
 const NOTHING: Hits = { rows: new Uint32Array(0), scores: new Float32Array(0) }
 
-/** A segment as a search sees it. */
 export type SearchedSegment = {
   readonly segment: Segment
   readonly number: number
   /** Rows that may be returned; null: all. */
   readonly allowed: Uint8Array | null
-  /** Of equal scores the row with the lower primary key comes first. */
+  /** Breaks ties between equal scores: the lower primary key comes first. */
   readonly compareRows: RowOrder
 }
 
@@ -108,7 +107,7 @@ export function searchSegment(
   const { field, metric, limit, bounds } = request
   const table = segment.vectorsOf(field.id)?.table
   if (table === undefined) return NOTHING
-  // A range may hold any number of rows.
+  // A range search can match any number of rows, so it always scans.
   const indexed =
     bounds !== null || proposer === null ? null : searchIndex(table, searched, vector, request, proposer)
   if (indexed === null) return table.nearest(metric, vector, limit, allowed, bounds, compareRows)

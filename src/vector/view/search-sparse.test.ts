@@ -101,7 +101,7 @@ test('BM25 and text filters agree with a direct computation through upserts, del
   fc.assert(property, { numRuns: 60, seed: 1 })
 })
 
-test('a text field that the view learns of after its rows is indexed', () => {
+test('a text field is indexed even if its schema change arrives after its rows', () => {
   const view = new ShardView({ fields: [KEY] }, new VectorArena())
   const rows = Array.from({ length: 5_000 }, (_, key) => [key, `common w${key % 3}`] as const)
   view.apply({ sequence: 1, time: 1n, piece: pieceOf(rows, false) })

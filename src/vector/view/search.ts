@@ -1,6 +1,7 @@
 /**
- * The nearest rows of a shard: each segment's own, merged. Exact, unless the caller brings an index that proposes
- * candidates; even then their scores are exact, and rows that the index does not know yet are scanned.
+ * Searches each segment of a shard and merges the hits. The search is exact unless the caller supplies an
+ * index that proposes candidates. Even then scores are exact, and rows that the index does not cover yet are
+ * scanned.
  */
 
 import assert from 'node:assert/strict'
@@ -19,14 +20,16 @@ import { type Proposer, type SearchedSegment, searchSegment } from './search-seg
 import { sparseSearcher } from './search-sparse.ts'
 import type { Segment } from './segment.ts'
 
-/** The hits of the first query, best first, then those of the second; of equal scores the lower key first. */
+/**
+ * The hits of all queries, concatenated. Each query's hits are best first, with ties broken by the lower key.
+ */
 export type SearchResult = {
   readonly counts: Uint32Array
   readonly scores: Float32Array
   readonly rows: Rows
 }
 
-/** Places and their scores, best first. */
+/** Row positions and their scores, best first. */
 type Found = { readonly places: Uint32Array; readonly scores: Float32Array }
 
 export function searchSegments(
@@ -88,10 +91,10 @@ class LazySegment implements SearchedSegment {
 }
 
 function keysIn(segment: Segment, { id }: Field): Column {
-  return segment.rowsWith([id]).columns.get(id) ?? assert.fail('rows have their keys')
+  return segment.rowsWith([id]).columns.get(id) ?? assert.fail('the segment lacks the primary key')
 }
 
-/** Those that a search may return; null: all rows. */
+/** A bitmap of the rows that a search may return; null if it may return all. */
 export function allowedIn(segment: Segment, request: SearchRequest): Uint8Array | null {
   const chosen = chosenBits(segment, request)
   const present = segment.vectorsOf(request.field.id)?.present ?? null

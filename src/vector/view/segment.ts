@@ -1,7 +1,7 @@
 /**
- * Consecutive rows of a shard in memory, column by column. Rows are only ever appended, and die in place: the number of a row
- * is its own for as long as the segment is, and the same on every node that has applied the same pieces. Once most have died another
- * segment takes its place.
+ * Consecutive rows of a shard, held in memory by column. Rows are only appended, and deleted rows are marked
+ * in place. A row's number is therefore stable for the life of the segment, and the same on every node that
+ * has applied the same record batches. When most rows are dead, a compacted copy replaces the segment.
  */
 
 import assert from 'node:assert/strict'
@@ -18,18 +18,18 @@ import { SECONDS_FIELD } from '../piece.ts'
 import { type Field, isDenseVector, type Schema, vectorBytes } from '../schema.ts'
 import { type IndexedRows, InvertedIndex, needsInvertedIndex } from '../text/inverted-index.ts'
 
-/** So many, or so many bytes in one column: then the next segment begins. */
+/** A new segment starts at this many rows, or when one column reaches `COLUMN_BYTES_MAX`. */
 export const SEGMENT_ROWS_MAX: number = 2 ** 20
 const COLUMN_BYTES_MAX = 1024 * 1024 * 1024
-const FIRST_ROWS = 64
-/** Of rows that are copied from one segment to another at a time. */
+const INITIAL_ROWS = 64
+/** Rows per batch when a segment is copied. */
 const COPY_ROWS = 16_384
-/** Each takes one bit per row. */
+/** Cached filter results. Each takes one bit per row. */
 const FILTER_RESULTS_MAX = 64
 /** A filter that is used more often is evaluated on all rows and cached. */
 const UNCACHED_USES_MAX = 8
 
-/** Dense vectors where they can be searched, and which rows have one. */
+/** The searchable table of a dense vector field, and a bitmap of the rows that have a value. */
 type Vectors = { readonly table: VectorTable; present: Uint8Array | null }
 
 type EarlyColumn = { readonly first: number; readonly column: Column }
@@ -39,15 +39,15 @@ export class Segment {
   readonly #scalars = new Map<number, ColumnBuffer>()
   readonly #vectors = new Map<number, Vectors>()
   readonly #indexes = new Map<number, InvertedIndex>()
-  #alive = new Uint8Array(FIRST_ROWS / 8)
-  #partitions = new Uint32Array(FIRST_ROWS)
-  /** In which each row was written. */
-  #seconds = new Uint32Array(FIRST_ROWS)
-  /** No living row is older. */
+  #alive = new Uint8Array(INITIAL_ROWS / 8)
+  #partitions = new Uint32Array(INITIAL_ROWS)
+  /** The write time of each row. */
+  #seconds = new Uint32Array(INITIAL_ROWS)
+  /** A lower bound on the write time of live rows. */
   #oldestSeconds = Number.POSITIVE_INFINITY
   #count = 0
   #aliveCount = 0
-  /** Of fields that the schema does not have yet: rows may be here before the word that their collection was changed. */
+  /** Columns of fields that the schema lacks so far, because rows can arrive before the schema change. */
   readonly #early = new Map<number, EarlyColumn[]>()
   /** Keyed weakly, because the plan of a filter that is used once can be large. */
   #filterResults = new WeakMap<Filter, FilterResult>()
@@ -59,7 +59,7 @@ export class Segment {
     this.addFields(schema)
   }
 
-  /** Filters may be about any of them, also where no row has a value yet. */
+  /** Creates the columns of new fields. A filter may reference a field even if no row has a value for it. */
   addFields(schema: Schema): void {
     for (const field of schema.fields)
       if (!isDenseVector(field.type)) this.#scalarsOf(field)
@@ -72,12 +72,12 @@ export class Segment {
     return this.#indexes
   }
 
-  /** It can be copied: nothing in it waits for a newer schema. */
+  /** True if no column is waiting for a schema change. Only then can the segment be copied. */
   get isKnown(): boolean {
     return this.#early.size === 0
   }
 
-  /** Also of those that have died. */
+  /** Includes dead rows. */
   get count(): number {
     return this.#count
   }
@@ -102,15 +102,15 @@ export class Segment {
     return bytes
   }
 
-  /** `seconds`: of the record; rows may have their own. */
+  /** `seconds` is the write time of the record. It applies unless the rows have a column of write times. */
   append({ fields }: Schema, rows: Rows, partition: number, seconds: number): void {
     const first = this.#count
     const end = first + rows.count
-    assert(end <= SEGMENT_ROWS_MAX, 'rows beyond the last number of a segment')
+    assert(end <= SEGMENT_ROWS_MAX, 'the segment exceeds its row limit')
     for (const field of fields) {
       const column = rows.columns.get(field.id)
       if (isDenseVector(field.type)) {
-        // Until a row has one there is no table.
+        // The table is created with the first vector.
         if (column !== undefined || this.#vectors.has(field.id))
           this.#appendVectors(field, column, rows.count)
       } else {
@@ -135,9 +135,9 @@ export class Segment {
     this.#updateIndexes({ fields })
   }
 
-  /** The row is there: nobody has killed it. */
+  /** Marks a live row as dead. */
   kill(row: number): void {
-    assert(hasValue(this.#alive, row), 'a row dies once')
+    assert(hasValue(this.#alive, row), 'the row is already dead')
     clearBit(this.#alive, row)
     this.#aliveCount -= 1
     for (const index of this.#indexes.values()) index.delete(row)
@@ -147,12 +147,12 @@ export class Segment {
     return rowsOfBits(this.#alive, this.#count)
   }
 
-  /** At most that of the oldest living row; infinite: there is none. */
+  /** A lower bound on the write time of live rows. Infinity if there are none. */
   get oldestSeconds(): number {
     return this.#aliveCount === 0 ? Number.POSITIVE_INFINITY : this.#oldestSeconds
   }
 
-  /** Living rows that were written before. */
+  /** The live rows written before `seconds`. */
   rowsBefore(seconds: number): Uint32Array {
     if (this.oldestSeconds >= seconds) return new Uint32Array()
     const living = this.livingRows
@@ -163,7 +163,7 @@ export class Segment {
     return living.filter((row) => (this.#seconds[row] as number) < seconds)
   }
 
-  /** With these rows alone. */
+  /** Returns a new segment with only these rows. */
   copy(schema: Schema, rows: Uint32Array): Segment {
     const copy = new Segment(this.#arena, schema)
     const fields = schema.fields.filter(({ id }) => this.#scalars.has(id) || this.#vectors.has(id))
@@ -187,11 +187,14 @@ export class Segment {
     return this.#seconds[row] as number
   }
 
-  /** Of rows that are alive, in these partitions (null: in any), written in this second or later. Null: all rows. */
+  /**
+   * A bitmap of the live rows that are in `partitions` (null: any) and were written at or after
+   * `sinceSeconds`. Null if that is every row.
+   */
   visible(partitions: ReadonlySet<number> | null, sinceSeconds = 0): Uint8Array | null {
     const alive = this.#aliveCount === this.#count ? null : this.#alive
-    const isAnyYoungEnough = this.oldestSeconds >= sinceSeconds
-    if (partitions === null && isAnyYoungEnough) return alive
+    const isNoneExpired = this.oldestSeconds >= sinceSeconds
+    if (partitions === null && isNoneExpired) return alive
     const inside = new Uint8Array(Math.ceil(this.#count / 8))
     let found = 0
     // Rows of one partition come in runs, so one lookup serves many.
@@ -203,7 +206,7 @@ export class Segment {
         isInside = partitions?.has(partition) ?? true
       }
       if (!isInside) continue
-      if (!isAnyYoungEnough && (this.#seconds[row] as number) < sinceSeconds) continue
+      if (!isNoneExpired && (this.#seconds[row] as number) < sinceSeconds) continue
       inside[row >>> 3] = (inside[row >>> 3] as number) | (1 << (row & 7))
       found += 1
     }
@@ -266,7 +269,7 @@ export class Segment {
     return selected.subarray(0, count)
   }
 
-  /** For filters. */
+  /** The columns that a filter evaluates. */
   rowsWith(fields: readonly number[]): IndexedRows {
     const columns = new Map<number, Column>()
     for (const field of fields)
@@ -274,14 +277,14 @@ export class Segment {
     return { count: this.#count, columns, indexes: this.#indexes }
   }
 
-  /** Of a dense vector a filter can only ask whether it is there. */
+  /** A filter can only test a dense vector for null, so this column has no values. */
   #presenceOf(field: number): Column {
     const vectors = this.#vectors.get(field)
     const validity = vectors === undefined ? new Uint8Array(Math.ceil(this.#count / 8)) : vectors.present
     return { kind: 'vectors', length: this.#count, validity, width: 0, values: new Uint8Array() }
   }
 
-  /** Null: no row of the segment has such a vector. */
+  /** Null if no row of the segment has a value for the field. */
   vectorsOf(field: number): { readonly table: VectorTable; readonly present: Uint8Array | null } | null {
     return this.#vectors.get(field) ?? null
   }
@@ -324,7 +327,7 @@ export class Segment {
   #setSeconds(own: Column | undefined, seconds: number, first: number, end: number): void {
     if (own === undefined) this.#seconds.fill(seconds, first, end)
     else {
-      assert(own.kind === 'numbers', 'seconds are numbers')
+      assert(own.kind === 'numbers', 'write times must be numbers')
       this.#seconds.set(own.values, first)
     }
     for (let row = first; row < end; row++)
@@ -340,7 +343,7 @@ export class Segment {
     return buffer
   }
 
-  /** Of all rows that are here, and came before the field was known. */
+  /** Builds the column of a new field for the existing rows. */
   #valuesBefore(field: Field): ColumnBuffer {
     const buffer = new ColumnBuffer(field)
     for (const { first, column } of this.#early.get(field.id) ?? []) {
@@ -366,7 +369,7 @@ export class Segment {
 
   #appendVectors(field: Field, given: Column | undefined, count: number): void {
     const column = given?.kind === 'vectors' ? given : undefined
-    assert(column === given, `field ${field.name} holds vectors`)
+    assert(column === given, `field ${field.name} must hold vectors`)
     const vectors = this.#tableOf(field)
     const validity = column === undefined ? new Uint8Array(Math.ceil(count / 8)) : column.validity
     if (validity !== null || vectors.present !== null) this.#markPresent(vectors, validity, count)

@@ -46,7 +46,7 @@ for (const type of [DataType.int64, DataType.varChar] as const) {
   const idOf = (id: number): bigint | string =>
     type === DataType.int64 ? BigInt(id) : `key ${String.fromCodePoint(0x61 + id)}`
 
-  test(`a shard with ${type === DataType.int64 ? 'integers' : 'texts'} as keys is what a table would be`, () => {
+  test(`a shard with ${type === DataType.int64 ? 'integers' : 'strings'} as keys agrees with a reference table`, () => {
     fc.assert(
       fc.property(fc.array(arbitraryStep, { maxLength: 12 }), (steps) => {
         const view = new ShardView(schema, new VectorArena(), 3)
@@ -174,7 +174,7 @@ function checkSearch(
     )
     for (let hit = 0; hit < count; hit++) {
       const id = found[100]?.[at + hit] as Value
-      assert.equal(id, distances[hit]?.id, 'of equal scores the lower key comes first, also at the limit')
+      assert.equal(id, distances[hit]?.id, 'ties go to the lower key, including at the limit')
       assert.equal(distances[hit]?.number, found[101]?.[at + hit])
     }
     at += count
@@ -186,7 +186,7 @@ function bytesOf(place: readonly [number, number]): Buffer {
   return Buffer.from(Float32Array.from(place).buffer)
 }
 
-test('a filter over a field that is younger than all rows finds those without a value', () => {
+test('a filter on a field added after all rows sees them as null', () => {
   const key = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
   const view = new ShardView({ fields: [key] }, new VectorArena())
   const rows = { count: 2, columns: new Map([[key.id, makeColumn(key, [1n, 2n])]]) }
@@ -198,7 +198,7 @@ test('a filter over a field that is younger than all rows finds those without a 
   view.free()
 })
 
-test('rows have all their values when they come before the word of a new field, and its default when they are older', () => {
+test('rows that arrive before a schema change keep their values, and older rows get the default', () => {
   const key = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
   const label = makeField(101, 'label', DataType.varChar, { isNullable: true, defaultValue: 'none' })
   const fields = [key, label, PLACE]
@@ -226,7 +226,7 @@ test('rows have all their values when they come before the word of a new field, 
   view.free()
 })
 
-test('an answer that is too large is refused before it is put together', () => {
+test('an oversized result is rejected before it is built', () => {
   const key = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
   const large = makeField(101, 'large', DataType.floatVector, { dimension: 32_768 })
   const fields = [key, large]

@@ -1,8 +1,8 @@
 /**
- * The state of a shard in memory, for whoever asks: its pieces applied in their order (docs/internals/formats/collections.md). Derived: it
- * is made anew from the records at each start.
+ * The queryable in-memory state of a shard, built by applying its record batches in order
+ * (docs/internals/formats/collections.md). It is derived state, rebuilt from the records at every start.
  *
- * Pure and synchronous. A query sees every piece that was applied before it, and nothing of the next.
+ * Pure and synchronous. A query sees every batch applied before it, and no part of the next one.
  */
 import assert from 'node:assert/strict'
 import { bytesToBuffer } from '../../base/bytes.ts'
@@ -26,12 +26,12 @@ import type { Proposer, SearchRequest } from './search-segment.ts'
 import { Segment } from './segment.ts'
 
 export type QueryRequest = Choice & {
-  /** What is wanted of each row. */
+  /** The output fields. */
   readonly fields: readonly Field[]
   readonly limit: number
 }
 
-/** A segment is copied without its dead rows once they are so many, and as many as those that live. */
+/** A segment is compacted once it has this many dead rows, and at least as many dead rows as live ones. */
 const DEAD_ROWS_MIN = 1_024
 
 export class ShardView {
@@ -42,7 +42,7 @@ export class ShardView {
   readonly keyField: Field
   readonly #origins = new RowOrigins()
   #time: HybridTime = 0n
-  /** Of the last piece. */
+  /** The sequence of the last applied batch. */
   #sequence = 0
   #wasteCount = 0
   readonly #deadRowsMin: number
@@ -56,7 +56,7 @@ export class ShardView {
     this.#keys = createKeyIndex(kindOfKeys(this.keyField))
   }
 
-  /** Of the last piece. */
+  /** The timestamp of the last applied batch. */
   get time(): HybridTime {
     return this.#time
   }
@@ -65,12 +65,12 @@ export class ShardView {
     return this.#keys.size
   }
 
-  /** Rows that have died and deletions that came: what merging the records could leave out, as far as it has not yet. */
+  /** Dead rows and tombstones seen so far. Compaction can remove them, unless it already has. */
   get wasteCount(): number {
     return this.#wasteCount
   }
 
-  /** As `Segment.oldestSeconds`. */
+  /** See `Segment.oldestSeconds`. */
   get oldestSeconds(): number {
     return this.#segments.reduce(
       (oldest, segment) => Math.min(oldest, segment.oldestSeconds),
@@ -87,19 +87,19 @@ export class ShardView {
     return this.#segments.reduce((sum, { memoryBytes }) => sum + memoryBytes, own)
   }
 
-  /** Fields may have come; those that are there stay as they are. */
+  /** The new schema may only add fields. */
   changeSchema(schema: Schema): void {
     this.#schema = schema
     for (const segment of this.#segments) segment.addFields(schema)
   }
 
   apply({ sequence, time, piece }: StoredPiece): void {
-    assert(time >= this.#time, 'pieces come in their order')
+    assert(time >= this.#time, 'record batches must be applied in order')
     this.#time = time
     this.#sequence = sequence
     const pieces = plainPieces(piece)
     const rowCount = pieces.reduce((sum, one) => sum + (one.kind === 'rows' ? one.rows.count : 0), 0)
-    // Rows of one record stay together, since their numbers are told by it.
+    // The rows of a record stay in one segment, because row numbers are tracked per record.
     const segment = rowCount === 0 ? null : this.#segmentFor(rowCount)
     const first = segment?.count ?? 0
     for (const one of pieces) this.#applyPlain(one)
@@ -134,12 +134,12 @@ export class ShardView {
   partitionsOf(keys: Column): Column {
     const values = Float64Array.from({ length: keys.length }, (_, row) => {
       const place = this.#keys.get(keys, row)
-      return this.#segments[segmentOf(place)]?.partitionOf(rowOf(place)) ?? assert.fail('a key has its row')
+      return this.#segments[segmentOf(place)]?.partitionOf(rowOf(place)) ?? assert.fail('the key has no row')
     })
     return { kind: 'numbers', length: keys.length, validity: null, values }
   }
 
-  /** In the order of `keys`; those that nobody has, or that have expired, are left out. */
+  /** Returns rows in the order of `keys`, omitting keys that are absent or expired. */
   rowsWithKeys(keys: Column, fields: readonly Field[], sinceSeconds = 0): Rows {
     const places = Uint32Array.from({ length: keys.length }, (_, row) => this.#keys.get(keys, row)).filter(
       (place) => place !== NO_ROW && this.#secondsOf(place) >= sinceSeconds,
@@ -149,14 +149,14 @@ export class ShardView {
   }
 
   /**
-   * Which rows of consecutive records live, the last of which is `last`: a bit for each of their keys. All pieces up to the last must
-   * have been applied; whether before or after they were merged does not matter.
+   * A bitmap of the live rows in a run of records that ends at sequence `last`, with one bit per entry of
+   * `keys`. All batches up to `last` must have been applied, in either their original or their merged form.
    */
   livingRows(keys: Column, last: number): Uint8Array {
-    // What is not here yet would count as dead, and be merged away on every replica.
+    // A row that is not applied yet would count as dead, and every replica would compact it away.
     assert(
       last <= this.#sequence,
-      `asked which rows live up to piece ${last}, with only ${this.#sequence} in memory`,
+      `live rows were requested up to sequence ${last}, but only ${this.#sequence} is applied`,
     )
     const living = new Uint8Array(Math.ceil(keys.length / 8))
     const end = this.#origins.endOf(last)
@@ -175,7 +175,10 @@ export class ShardView {
     return rows >= count ? count : this.#origins.endFrom(placeOf(segment, rows)) - placeOf(segment, 0)
   }
 
-  /** As `RowOrigins.fingerprintOf`, and of the order of their keys: a merge sorts the rows of a record by partition. */
+  /**
+   * Extends `RowOrigins.fingerprintOf` with the order of the keys, because a merge sorts a record's rows by
+   * partition.
+   */
   fingerprintOf(segment: number, rows: number): string | null {
     const ofRecords = this.#origins.fingerprintOf(segment, rows)
     if (ofRecords === null) return null
@@ -188,7 +191,9 @@ export class ShardView {
     return this.#segments.reduce((sum, segment) => sum + countChosen(segment, request), 0)
   }
 
-  /** `proposer`: of the indexes that there are. The primary key comes with each hit, whether it is asked for or not. */
+  /**
+   * `proposer` gives access to the vector indexes. Every hit includes the primary key, even if not requested.
+   */
   search(request: SearchRequest, proposer: Proposer | null = null): SearchResult {
     return searchSegments(this.#segments, this.keyField, request, proposer)
   }
@@ -198,7 +203,7 @@ export class ShardView {
   }
 
   #secondsOf(place: number): number {
-    return this.#segments[segmentOf(place)]?.secondsOf(rowOf(place)) ?? assert.fail('a key has its row')
+    return this.#segments[segmentOf(place)]?.secondsOf(rowOf(place)) ?? assert.fail('the key has no row')
   }
 
   #placesOf(request: Choice): Uint32Array {
@@ -224,7 +229,7 @@ export class ShardView {
     if (last?.hasRoomFor(rows) === true) return last
     const next = new Segment(this.#arena, this.#schema)
     this.#segments.push(next)
-    assert(this.#segments.length <= SEGMENTS_MAX, 'a shard has no more than 2^32 rows')
+    assert(this.#segments.length <= SEGMENTS_MAX, 'a shard cannot exceed 2^32 rows')
     return next
   }
 
@@ -232,7 +237,7 @@ export class ShardView {
     if (rows.count === 0) return
     const keys = this.#keysOf(rows)
     const last = this.#segments.at(-1)
-    assert(last !== undefined, 'there is a segment with room')
+    assert(last !== undefined, 'the shard has no segment to append to')
     const first = placeOf(this.#segments.length - 1, last.count)
     last.append(this.#schema, rows, partition, secondsOf(this.#time))
     for (let row = 0; row < rows.count; row++) {
@@ -286,7 +291,7 @@ export class ShardView {
   }
 
   #keysOf(rows: Rows): Column {
-    return rows.columns.get(this.keyField.id) ?? assert.fail('rows without their primary key')
+    return rows.columns.get(this.keyField.id) ?? assert.fail('the rows lack the primary key')
   }
 }
 
