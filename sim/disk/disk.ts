@@ -1,15 +1,14 @@
 /**
- * A disk in memory that crashes like a real one.
+ * An in-memory disk with realistic crash behaviour.
  *
- * It keeps the contract of `env/disk.ts` to the letter and gives nothing beyond it: after `crash`
- * every sector written and not synced holds any of its versions since the last sync, each name
- * created, renamed or removed without `syncDirectory` may be as before, and every promise of the
- * crashed incarnation stays pending for ever. A datasync that failed leaves what it should have
- * synced lost for later syncs too. All choices come from `random`: a run is its seed.
+ * It guarantees exactly the contract of `env/disk.ts` and nothing more. After `crash`, an unsynced sector
+ * holds any of its versions since the last sync, a create, rename or remove without `syncDirectory` may be
+ * undone, and the promises of the crashed incarnation never settle. Data that a failed datasync should have
+ * synced stays lost, even after later syncs. All choices come from `random`, so the seed determines the run.
  *
- * Without a clock, operations settle in a microtask; with one, after the latency that `latencyMs`
- * gives. Effects happen at the call, durability at the completion, so a crash in between may show
- * all, some or nothing of them.
+ * Without a clock, operations settle in a microtask; with one, after `latencyMs`. An operation takes effect
+ * when it is called and becomes durable when it completes, so a crash in between may keep all, some or none
+ * of it.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -23,21 +22,24 @@ import { SimNamespace } from './disk-namespace.ts'
 import { SilentLosses } from './disk-silent.ts'
 
 export type SimDiskCall = {
-  /** Counts up from 1 over the life of the disk, crashes included. */
+  /** Starts at 1 and keeps counting across crashes. */
   readonly number: number
   readonly operation: DiskOperation
   readonly path: string
-  /** Of reads and writes; 0 otherwise. */
+  /** Set for reads and writes; otherwise 0. */
   readonly offset: number
   readonly length: number
 }
 
 /**
- * What happens to a call. `error`: it fails; a write may have left any part of itself, a datasync
- * loses what it should have synced. `lie`: a datasync or syncDirectory that answers well and does
- * nothing. `delay`: takes that much longer. `stall`: does not answer until `releaseStalls`. `lose`: a
- * write that answers well and is not there; with `elsewhere` it is at that offset instead, over whatever
- * was there (disk-silent.ts). `misread`: a read that answers what is at another offset.
+ * A fault injected into one call:
+ * - `error`: the call fails. A write may be partly applied, and a datasync loses what it should have synced.
+ * - `lie`: a datasync or syncDirectory reports success but does nothing.
+ * - `delay`: the call takes that much longer.
+ * - `stall`: the call does not complete until `releaseStalls`.
+ * - `lose`: a write reports success but is lost. With `elsewhere`, it overwrites that offset instead
+ *   (disk-silent.ts).
+ * - `misread`: a read returns the data at another offset.
  */
 export type SimDiskFault =
   | { readonly kind: 'error'; readonly errno: string }
@@ -51,43 +53,45 @@ export type SimDiskOptions = {
   readonly random: SimRandom
   readonly clock?: Clock
   readonly latencyMs?: (call: SimDiskCall) => number
-  /** Asked at every call; a writeAndSync asks twice, as `write` and as `datasync`. */
+  /** Consulted for every call. A writeAndSync counts as two calls, `write` and `datasync`. */
   readonly faults?: (call: SimDiskCall) => SimDiskFault | null
-  /** Sum of all file sizes; default unlimited. */
+  /** The limit on the sum of all file sizes. Unlimited by default. */
   readonly capacityBytes?: number
 }
 
 export interface SimDisk {
-  /** The disk as the running process sees it. `crash` and `kill` end it; ask again for the next. */
+  /**
+   * The running process' view of the disk. `crash` and `kill` invalidate it; call this again for a new one.
+   */
   disk(): Disk
   /** Power loss. */
   crash(): void
-  /** The process dies, the operating system lives: open files die, no byte is lost. */
+  /** A process crash: open files become invalid, but the operating system keeps all written data. */
   kill(): void
   setFaults(faults: ((call: SimDiskCall) => SimDiskFault | null) | null): void
   setCapacity(capacityBytes: number): void
   freeBytes(): number
-  /** Space taken by engines, by name: see engine-space.ts. */
+  /** The space used by each engine, by name. See engine-space.ts. */
   readonly engineBytes: Map<string, number>
   releaseStalls(): void
-  /** Bit rot, at rest. */
+  /** Corrupts stored data. */
   flipBit(path: string, offset: number, bit: number): void
   zeroSector(path: string, sector: number): void
   /** Reads of this sector fail with EIO until it is written again. */
   breakSector(path: string, sector: number): void
-  /** Cuts the end off a file, at rest. */
+  /** Truncates a stored file. */
   cutFile(path: string, sizeBytes: number): void
-  /** A rename that was durable and is not any more. */
+  /** Reverts a rename that was already durable. */
   undoRename(from: string, to: string): void
-  /** Writes that the disk lost silently, for good. */
+  /** The number of writes that the disk lost silently and permanently. */
   readonly silentLosses: number
-  /** Removes the file and the durable memory of it, as a file system that lost it would. */
+  /** Removes the file durably, as if the file system had lost it. */
   loseFile(path: string): void
-  /** A whole file from elsewhere, at rest. Its folder exists. */
+  /** Stores a complete, durable file. Its directory must exist. */
   putFile(path: string, bytes: Uint8Array): void
   paths(): readonly string[]
   bytes(path: string): Buffer
-  /** An independent copy of everything, including what is not yet synced. */
+  /** An independent copy of the disk, including unsynced data. */
   fork(random: SimRandom, clock?: Clock): SimDisk
   readonly calls: number
 }
@@ -216,7 +220,7 @@ class MemoryDisk implements SimDisk {
     return { call, fault, latencyMs: this.options.latencyMs?.(call) ?? 0 }
   }
 
-  /** Runs `settle` when the call's time has come. */
+  /** Runs `settle` after the call's latency, delay or stall. */
   after(plan: Plan, settle: () => void): void {
     if (plan.fault?.kind === 'stall') {
       this.#stalled.push(settle)
@@ -235,7 +239,10 @@ type Plan = {
   readonly latencyMs: number
 }
 
-/** One process' view. Once dead, calls have no effect and their promises never settle. */
+/**
+ * One process' view of the disk. After the process dies, calls have no effect and their promises never
+ * settle.
+ */
 class IncarnationDisk implements Disk {
   readonly #owner: MemoryDisk
   isDead = false
@@ -298,8 +305,8 @@ class IncarnationDisk implements Disk {
   }
 
   /**
-   * One call: `begin` has its effects now and returns what to do at completion. A `DiskFault`
-   * thrown by either, or an injected error, rejects at completion.
+   * Performs one call. `begin` applies its effects now and may return a function to run at completion. A
+   * `DiskFault` thrown by either, or an injected error, rejects the promise at completion.
    */
   operate<Result>(
     operation: DiskOperation,
@@ -312,7 +319,7 @@ class IncarnationDisk implements Disk {
     return new Promise<Result>((resolve, reject) => {
       if (this.isDead) return
       const plan = this.#owner.plan(operation, path, offset, length)
-      // The fault may have been a crash, just before this call.
+      // The fault callback may have crashed the disk.
       if (this.isDead) return
       let finish: () => void
       if (plan.fault?.kind === 'error') {
@@ -371,7 +378,7 @@ class IncarnationFile implements DiskFile {
     this.#mustBeOpen()
     assert(this.#isWritable, `${this.path} was opened for reading`)
     assert(Number.isSafeInteger(offset) && offset >= 0)
-    // Not a copy: all effects happen at the call, and the inode copies what it keeps.
+    // No copy is needed: the write takes effect during the call, and the inode copies what it keeps.
     const [only] = chunks
     const bytes = chunks.length === 1 && only !== undefined ? only : Buffer.concat(chunks)
     const random = this.#disk.owner.options.random

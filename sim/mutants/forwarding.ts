@@ -33,8 +33,8 @@ export const FORWARDING_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         SENT,
-        "this.#giveUp((stream) => stream.term <= term, { kind: 'unknown' })",
-        "this.#giveUp((stream) => stream.term <= term, { kind: 'notCommitted' })",
+        "this.#failStreams((stream) => stream.term <= term, { kind: 'unknown' })",
+        "this.#failStreams((stream) => stream.term <= term, { kind: 'notCommitted' })",
       ),
     ],
   },

@@ -1,14 +1,14 @@
 /**
- * Faults of the peers' protocol above TCP: frames of one node that are lost, doubled, overtaken by
- * others, or come again long after they were sent.
+ * Injects faults into the peer protocol above TCP: a node's frames are dropped, duplicated, reordered, or
+ * replayed long after they were sent.
  *
- * TCP does none of this within a connection. A proxy, a bug in a system below, or a node that comes
- * back with an old state may look like it to the receiver; consensus claims that none of it can
- * harm (docs/internals/formats/peer-messages.md), so it is done. Hellos and signs of life pass untouched: a
- * connection without them would only be closed.
+ * TCP does none of this within a connection, but a proxy, a bug in a lower layer, or a node that returns with
+ * old state can look the same to the receiver. Consensus must tolerate all of it
+ * (docs/internals/formats/peer-messages.md). Hellos and keepalives pass unchanged, because a connection
+ * without them would simply be closed.
  *
- * What was sent to peers is remembered, bounded, across the processes of the machine, so that an
- * earlier incarnation can be heard again.
+ * A bounded history of sent frames survives process restarts, so that frames of an earlier incarnation can be
+ * replayed.
  */
 import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../src/base/bytes.ts'
@@ -18,7 +18,7 @@ import type { SimRandom } from '../world/random.ts'
 import { eventTag, type Scheduler } from '../world/scheduler.ts'
 import { TappedConnection } from './tapped-connection.ts'
 
-/** Each the share of frames that it happens to. */
+/** Each value is the probability of that fault per frame. */
 export type FrameFaults = {
   readonly drop: number
   readonly duplicate: number
@@ -26,7 +26,7 @@ export type FrameFaults = {
   readonly replay: number
 }
 
-/** What one connection to a peer sent, from its hello on. */
+/** The frames that one connection sent to a peer, starting with its hello. */
 export type Recording = {
   readonly host: string
   readonly port: number
@@ -50,7 +50,7 @@ const TOUCHED: ReadonlySet<number> = new Set([
   FrameType.request,
   FrameType.response,
 ])
-/** Without an answer, so that it may come over any connection at any time. */
+/** These frames have no response, so they may arrive on any connection at any time. */
 const REPLAYED: ReadonlySet<number> = new Set([FrameType.raft, FrameType.notice])
 
 export class FrameMeddler {
@@ -60,11 +60,11 @@ export class FrameMeddler {
   readonly #remembers: boolean
   #faults: FrameFaults | null = null
   #recordings: Recording[] = []
-  /** By host: the newest frames, in no order. */
+  /** The newest frames sent to each host, unordered. */
   readonly #sent = new Map<string, Buffer[]>()
   #sentCount = 0
 
-  /** `remembers`: whether frames may come again. */
+  /** `remembers` enables recording frames for replay. */
   constructor(scheduler: Scheduler, random: SimRandom, peerPort: number, remembers: boolean) {
     this.#scheduler = scheduler
     this.#random = random
@@ -80,7 +80,10 @@ export class FrameMeddler {
     this.#faults = faults
   }
 
-  /** Another machine under the same name: connections say from now on that they are somebody else's. */
+  /**
+   * Called when another machine takes over this name. Its connections announce a new identity, so old frames
+   * must not be replayed on them.
+   */
   forgetSent(): void {
     this.#sent.clear()
   }
@@ -144,7 +147,7 @@ export class FrameMeddler {
 
   #record(recording: Recording, bytes: Uint8Array): void {
     if (!this.#remembers || bytes.length > REMEMBERED_FRAME_BYTES_MAX) return
-    // No copy: bytes that were written never change.
+    // No copy is needed, because written bytes never change.
     const frame = Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes)
     if (recording.bytes + frame.length <= RECORDING_BYTES_MAX) {
       recording.frames.push(frame)

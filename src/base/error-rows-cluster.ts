@@ -1,6 +1,6 @@
 /**
- * Errors of consensus and of the gateway (8xxx), and of a node as such: its start, its directory,
- * its configuration (9xxx). See `error-row.ts` for what the columns mean.
+ * Consensus and gateway errors (8xxx), and node errors about startup, the data directory and configuration
+ * (9xxx). `error-row.ts` describes the columns.
  */
 import type { ErrorRow } from './error-row.ts'
 
@@ -32,7 +32,7 @@ export const CLUSTER_ERRORS = {
     what: 'The group cannot reach a majority of its replicas; nothing was changed.',
     hint: 'Start the missing nodes or restore connectivity; the group recovers automatically. holdfast status lists them.',
   },
-  // Permanent, so that no layer repeats it: the write may have happened.
+  // Permanent, so that no layer retries it: the write may have been applied.
   outcomeUnknown: {
     code: 8004,
     type: 'permanent',

@@ -1,54 +1,64 @@
 /**
  * The contract of a replicated state machine whose data is on disk.
  *
- * A machine is pure and synchronous: it reads through a `MachineView`, and either finishes, with
- * the records it writes and a reply, or says what it needs that is not in memory. The replica
- * fetches that asynchronously and executes the same command again (prefetch and commit, after
- * TigerBeetle). So `execute` may run several times for one log entry and must have no effect of
- * its own: same view, command and context give the same outcome, on every replica, for ever.
+ * A machine is pure and synchronous. It reads through a `MachineView`, and returns either its writes and a
+ * reply, or the records that it needs and that are not in memory. The replica fetches those asynchronously
+ * and executes the command again (prefetch and commit, as in TigerBeetle). `execute` may therefore run
+ * several times for one log entry and must have no side effects. The same view, command and context must
+ * always give the same outcome on every replica.
  *
- * Keys live in one of two spaces. Keys that begin with `META_PREFIX` are the machine's own
- * bookkeeping; all others are data. `clearsData` removes every data record at once, at no cost
- * per record; bookkeeping stays.
+ * There are two key spaces. Keys that begin with `META_PREFIX` hold the machine's metadata, and all others
+ * hold data. `clearsData` removes every data record at once, at no cost per record, and keeps the metadata.
  */
 import type { ByteReader } from './byte-reader.ts'
 import type { ByteWriter } from './byte-writer.ts'
 import type { ByteString } from './bytes.ts'
 
 export const META_PREFIX = '\x00'
-/** The partition under which bookkeeping is hashed; data records use their slot, 0–16,383. */
+/** The partition under which metadata is hashed. Data records use their slot, 0–16,383. */
 export const META_PARTITION = 16_384
 export const PARTITION_COUNT = 16_385
 
-/** Longest key of a record. */
 export const RECORD_KEY_BYTES_MAX = 1024 * 1024
-/** Keys and values that one command may write: it takes effect at once, and what it takes to store them is several times that. */
+/**
+ * The key and value bytes that one command may write. It is applied atomically, which takes several times
+ * that much memory.
+ */
 export const COMMAND_WRITE_BYTES_MAX = 128 * 1024 * 1024
-/** Values that one command may read at once, since all of them are in memory then: as much as it may write, and what that replaces. */
+/**
+ * The value bytes that one command may hold in memory at once: as much as it may write, plus the values that
+ * it replaces.
+ */
 export const COMMAND_READ_BYTES_MAX: number = 2 * COMMAND_WRITE_BYTES_MAX
 
-/** Rounds of fetch-and-execute that one command, or one step of it, may take. More is a bug in the machine. */
+/**
+ * The fetch-and-execute rounds that one command, or one step of it, may take. Exceeding this is a bug in the
+ * machine.
+ */
 export const NEED_ROUNDS_MAX = 20_000
 
-/** Ascending keys in [from, to), at most `limit` of them; both bounds in the same space. */
+/** At most `limit` ascending keys in [from, to). Both bounds must be in the same key space. */
 export type KeyRange = {
   readonly from: ByteString
   readonly to: ByteString
   readonly limit: number
-  /** Set where all its records are of one partition: the host may remember such a range. */
+  /** Set if all records of the range are in one partition, which lets the host cache the range. */
   readonly partition?: number
-  /** Of keys and values. Absent: any number. */
+  /** A limit on key and value bytes. Absent: unlimited. */
   readonly bytesMax?: number
 }
 export type KeyValue = { readonly key: ByteString; readonly value: ByteString }
-/** `isCut`: it ends with the record with which there are more than `bytesMax` bytes, and more records may follow. */
+/** `isCut` means that the last record took the total above `bytesMax`, and more records may follow. */
 export type RangePart = {
   readonly records: readonly KeyValue[]
   readonly bytes: number
   readonly isCut: boolean
 }
 
-/** What a host answers that has these records of the range, or more than it asks for: the same on every replica. */
+/**
+ * Truncates `records` to the limits of the range, so that every replica returns the same part however many
+ * records it has in memory.
+ */
 export function partOf(records: readonly KeyValue[], { limit, bytesMax }: KeyRange): RangePart {
   let bytes = 0
   const end = Math.min(limit, records.length)
@@ -62,16 +72,19 @@ export function partOf(records: readonly KeyValue[], { limit, bytesMax }: KeyRan
 }
 
 export interface MachineView {
-  /** The value; null when the key is absent; undefined when that isn't known in memory (`need` it). */
+  /**
+   * Returns null if the key is absent, and undefined if it is not in memory and must be requested with a
+   * `Need`.
+   */
   get(key: ByteString): ByteString | null | undefined
   /**
-   * The hashes of the partitions in [from, to), 8 bytes each, by which replicas compare their state (base/hash64.ts).
-   * Only while an entry is applied.
+   * The 8-byte hashes of the partitions in [from, to), by which replicas compare their state
+   * (base/hash64.ts). Available only while an entry is being applied.
    */
   hashes?(from: number, to: number): ByteString
   /**
-   * The first `limit` records of the range, fewer where they are large; undefined when that isn't known in memory. Once it was
-   * needed, it is answered by exactly these bounds and limits only.
+   * The first `limit` records of the range, or fewer if they exceed `bytesMax`. Undefined if they are not in
+   * memory. A range fetched for a `Need` is found only under exactly the same bounds and limits.
    */
   range(range: KeyRange): RangePart | undefined
 }
@@ -82,13 +95,15 @@ export type Write = {
   readonly key: ByteString
   readonly value: ByteString | null
   /**
-   * What this write replaces, where the machine knows: from a range that it has read, or because the key was never used.
-   * Undefined: the host looks it up, if it must on the disk, before the command takes effect.
+   * The value that this write replaces, if the machine knows it from a range that it read or because the key
+   * is new. If undefined, the host looks it up, on disk if necessary, before the command takes effect.
    */
   readonly before?: ByteString | null | undefined
 }
 
-/** The host may fetch a part of it, at least the first: the machine then asks for the rest. */
+/**
+ * The host may fetch only part of a `Need`, but at least its first item. The machine then asks for the rest.
+ */
 export type Need = {
   readonly kind: 'need'
   readonly keys: readonly ByteString[]
@@ -99,11 +114,11 @@ export type Done<Reply> = {
   readonly reply: Reply
   /** In order; a later write to a key replaces an earlier one. */
   readonly writes: readonly Write[]
-  /** All data records vanish BEFORE `writes` take effect. */
+  /** Deletes all data records before `writes` take effect. */
   readonly clearsData: boolean
-  /** From the next command on. Absent: as it was. */
+  /** The new `Context.scope`, effective from the next command. Absent: unchanged. */
   readonly scope?: ByteString
-  /** Logical time is at least this from the next command on. */
+  /** A lower bound on logical time, effective from the next command. */
   readonly timeMs?: number
   /** What the command announces to clients. Events are not stored and decide nothing. */
   readonly events?: readonly MachineEvent[]
@@ -130,48 +145,50 @@ export type MachineEvent =
       readonly payload: ByteString
     }
 /**
- * Only from `query`: the answer depends on whether logical time has reached `timeMs`, and the
- * reader's clock says that it should have. The leader advances time through the log and asks again.
+ * Returned only by `query`: the result depends on whether logical time has reached `timeMs`, and by the
+ * reader's clock it should have. The leader advances time through the log and repeats the query.
  */
 export type NeedTime = { readonly kind: 'needTime'; readonly timeMs: number }
-/** `value: null`: there is no such record. */
+/** `value` is null if the record does not exist. */
 export type Found = { readonly key: ByteString; readonly value: ByteString | null }
-/** What a walk reads: all records of a range, ascending; each of some keys, in their order; nothing. */
+/**
+ * The input of a walk: all records of a range in ascending order, the given keys in their order, or nothing.
+ */
 export type WalkSource =
   | { readonly kind: 'range'; readonly from: ByteString; readonly to: ByteString }
   | { readonly kind: 'keys'; readonly keys: Iterator<ByteString> }
   | { readonly kind: 'nothing' }
 /**
- * Only from `query`: the answer takes more work than one turn of the host should. The host freezes the
- * state, asks the same query of it once more, and then calls what that one returned bit by bit, with
- * other work in between. So the pages are of one moment, however long it takes.
+ * Returned only by `query`, if the result takes too much work for one event loop turn. The host freezes the
+ * state, repeats the query on the frozen state, and drives the returned walk incrementally between other
+ * work. All pages therefore show one point in time, however long the walk takes.
  */
 export type Walk<Reply> = {
   readonly kind: 'walk'
   readonly source: WalkSource
-  /** Shown page by page. Null: go on. */
+  /** Receives each page. Returns null to continue. */
   readonly take: (page: readonly Found[]) => NeedTime | null
-  /** After the last page. Undefined: there is more to do, call it again. */
+  /** Called after the last page, and again for as long as it returns undefined. */
   readonly finish: () => Reply | undefined
 }
 
 export type Context = {
-  /** The group's logical time: stamped by the leader, carried in the log, never running backwards. */
+  /** The group's logical time. The leader stamps it into the log, and it never decreases. */
   readonly timeMs: number
-  /** Drawn by the leader; all randomness of the command derives from it. Unsigned, 32 bits. */
+  /** An unsigned 32-bit seed drawn by the leader. All randomness of the command derives from it. */
   readonly seed: number
-  /** The version every replica has agreed to run (raised by a log entry only). */
+  /** The version that every replica has agreed to run. Only a log entry raises it. */
   readonly machineVersion: number
   /**
-   * What the machine itself last said it has to know for every command, in its own words: which part of the data is
-   * this group's, say. Empty until it says something.
+   * The machine's last `Done.scope`: state that it needs for every command, such as which part of the data
+   * this group owns. Opaque to the host, and initially empty.
    */
   readonly scope: ByteString
   /** Whether the outcome should list its `events`. Local to a replica, so it must affect nothing else. */
   readonly wantsEvents?: boolean
 }
 export type QueryContext = Context & {
-  /** The reader's own clock: only ever a reason to ask for `needTime`, never an answer. */
+  /** The reader's local clock. It may trigger `needTime`, but must never affect a result. */
   readonly clockMs: number
 }
 
@@ -180,15 +197,20 @@ export interface Machine<Command, Reply> {
   readonly version: number
   /** The oldest version that can apply the command. Absent: 1 for every command. */
   minimumVersion?(this: void, command: Command): number
-  /** The partition of a record's key: what `Write.partition` says for it. For verifying whole states. */
+  /** The partition of a record, equal to the `Write.partition` of its key. Used to verify a whole state. */
   partitionOf(key: ByteString): number
-  /** Appends the command in its log form; `decode` reads back an equal command and nothing beyond it. */
+  /**
+   * Appends the command's log encoding. `decode` must read exactly those bytes and return an equal command.
+   */
   encode(command: Command, writer: ByteWriter): void
   decode(reader: ByteReader): Command
   execute(view: MachineView, command: Command, context: Context): Done<Reply> | Need
   /** For a command that may take long: the outcome of `execute`, in steps. Null for any other command. */
   executeInSteps?(view: MachineView, command: Command, context: Context): Steps<Done<Reply>> | null
-  /** Whether watchers of the state may hear of the command's writes in several batches. Such a command sets no scope or time. */
+  /**
+   * Whether state watchers may receive the command's writes in several batches. Such a command sets no scope
+   * or time.
+   */
   hasDivisibleWrites?(command: Command): boolean
   query(
     view: MachineView,

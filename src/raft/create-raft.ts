@@ -1,4 +1,4 @@
-/** Makes a replica of one group: the interface of raft.ts over the record of core.ts. */
+/** Creates one replica of a group: implements the interface of raft.ts on the state record of core.ts. */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../base/ids.ts'
 import type { LogIndex, Term } from '../base/log-entry.ts'
@@ -201,7 +201,8 @@ class Replica implements Raft {
     const peer = this.#core.peerById.get(to)
     if (peer === undefined || peer.state !== 'snapshot') return
     const reached = Math.min(Math.max(peer.match, index ?? 0), this.#core.log.lastIndex)
-    // Its acknowledgement is on the way, or the stream failed: either way, wait for a sign of life.
+    // Either the acknowledgement is in flight or the stream failed. In both cases, wait for the peer's next
+    // reply.
     peer.toProbeLater((reached + 1) as LogIndex)
   }
 

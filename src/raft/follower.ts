@@ -1,10 +1,10 @@
 /**
- * Receiving the log: appends, heartbeats and snapshots from a leader of the current term
+ * The follower's side of replication: appends, heartbeats and snapshots from the leader of the current term
  * (Raft §5.3, Fig. 2 and Fig. 13).
  *
- * Messages may be late, doubled or reordered. So: only a real conflict truncates, never a message
- * that is merely shorter than the log; and only what the message itself has shown to agree with
- * the leader's log is committed, never what happens to lie beyond it.
+ * Messages may be delayed, duplicated or reordered. Therefore only a real conflict truncates the log, never a
+ * message that is merely shorter than it. Likewise, the commit index advances only over entries that the
+ * message itself shows to match the leader's log.
  */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../base/ids.ts'
@@ -17,7 +17,7 @@ import type { SnapshotPosition } from './raft.ts'
 import { endRepair, learnRepairGoal } from './repair.ts'
 import { becomeFollower } from './roles.ts'
 
-/** There is one leader in a term, and `from` is it. */
+/** Accepts `from` as the leader of the current term, and asserts that there is no other. */
 export function followLeader(core: Core, from: ReplicaId): void {
   if (core.role === 'leader') assert.fail(`replica ${from} leads term ${core.term} as well`)
   if (core.role !== 'follower' || core.leader !== from) {
@@ -37,12 +37,12 @@ export function handleAppend(core: Core, message: Append): void {
   followLeader(core, message.from)
   const { log } = core
   if (message.previous.index < core.commit) {
-    // Late: all of it up to the commit index is here already.
+    // A stale append: the log already holds everything up to the commit index.
     accept(core, message.from, core.commit)
     return
   }
   if (!log.matches(message.previous)) {
-    refuse(core, message)
+    rejectAppend(core, message)
     return
   }
   appendNew(core, message.entries)
@@ -56,8 +56,8 @@ export function handleAppend(core: Core, message: Append): void {
 
 export function handleHeartbeat(core: Core, message: Heartbeat): void {
   followLeader(core, message.from)
-  // The leader only names what this replica had acknowledged as durable. A damaged log proves nothing of
-  // that: other entries may stand there, or none.
+  // The leader sends only an index that this replica acknowledged as durable. A corrupt log may have since
+  // lost those entries or hold stale ones in their place.
   if (!isRepairing(core)) {
     const { lastIndex } = core.log
     assert(
@@ -69,7 +69,7 @@ export function handleHeartbeat(core: Core, message: Heartbeat): void {
   answerHeartbeat(core, message)
 }
 
-/** Also the answer to a leader of an earlier term: our term makes it step down. */
+/** Also used to answer a leader of an earlier term, which steps down when it sees the current term. */
 export function answerHeartbeat(
   core: Core,
   message: { readonly from: ReplicaId; readonly round?: number },
@@ -85,9 +85,9 @@ export function answerHeartbeat(
 }
 
 /**
- * Accepts a snapshot that is news; true when it will be in the next Ready. If the log already holds
- * its position, the snapshot has nothing to add and the log stays. If not, the WHOLE log goes:
- * whatever follows a position that conflicts is not the leader's log.
+ * Accepts a snapshot that is ahead of the log, and returns true if it will be in the next Ready. If the log
+ * already holds the snapshot's position, the snapshot adds nothing and the log is kept. Otherwise the entire
+ * log is discarded, because entries after a conflicting position are not the leader's.
  */
 export function offerSnapshot(core: Core, snapshot: SnapshotPosition, from: ReplicaId, term: Term): boolean {
   if (term < core.term) return false
@@ -105,7 +105,7 @@ export function offerSnapshot(core: Core, snapshot: SnapshotPosition, from: Repl
     accept(core, from, position.index)
     return false
   }
-  // Only with a damaged log: the engine is further than this snapshot; a later one will do.
+  // Possible only with a corrupt log: the engine is ahead of this snapshot, so wait for a later one.
   if (position.index < core.applied) return false
   core.durability.discard(position.index, core.commit)
   core.log.reset(position)
@@ -131,7 +131,9 @@ function appendNew(core: Core, entries: readonly Entry[]): void {
   for (; at < entries.length; at++) appendEntry(core, entries[at] as Entry)
 }
 
-/** Acknowledges the log up to `index`: leaves once that is durable. One such message stands for all before it. */
+/**
+ * Acknowledges the log up to `index` once it is durable. Consecutive acknowledgements are merged into one.
+ */
 function accept(core: Core, to: ReplicaId, index: LogIndex): void {
   const last = core.messagesAfterPersist[core.messagesAfterPersist.length - 1]
   const isSame =
@@ -141,7 +143,7 @@ function accept(core: Core, to: ReplicaId, index: LogIndex): void {
   answerAppend(core, to, highest, null)
 }
 
-function refuse(core: Core, message: Append): void {
+function rejectAppend(core: Core, message: Append): void {
   const from = Math.min(message.previous.index, core.log.lastIndex) as LogIndex
   const index = core.log.lastIndexWithTermAtMost(from, message.previous.term)
   const term = core.log.termAt(index) ?? TERM_ZERO

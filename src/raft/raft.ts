@@ -1,19 +1,19 @@
 /**
- * The consensus core's public face: one replica of one group.
+ * The public interface of the consensus core: one replica of one group.
  *
- * Pure: no clock, disk, socket, promise or randomness of its own. The host feeds it ticks,
- * messages and the fate of its disk writes, and carries out what `takeReady` returns:
+ * The core is pure: it has no clock, disk, socket, promise or randomness of its own. The host feeds it ticks,
+ * messages and write completions, and carries out each Ready that `takeReady` returns:
  *
- *   1. send `messages` at once;
- *   2. append `hardState`, `snapshot` and `entries` to the log; when they are durable call
- *      `persisted(ready.number)`, then send `messagesAfterPersist`;
- *   3. apply `committed`, in order; then call `applied(index)`;
- *   4. answer `reads` whose index is applied.
+ * 1. Send `messages` immediately.
+ * 2. Append `hardState`, `snapshot` and `entries` to the log. When they are durable, call
+ *    `persisted(ready.number)`, then send `messagesAfterPersist`.
+ * 3. Apply `committed` in order, then call `applied(index)`.
+ * 4. Serve each of `reads` once its index is applied.
  *
- * Steps 1–4 of one Ready run side by side, and later Readys may be taken before earlier ones are
- * persisted or applied; `persisted` is called in the order of the Readys. A vote, an acknowledgement
- * or a vote request never leaves before what it promises is durable: they are in
- * `messagesAfterPersist`, and the core counts its own vote and its own log only from `persisted`.
+ * The four steps run concurrently, and later Readys may be taken before earlier ones are persisted or
+ * applied. `persisted` must be called in Ready order. Votes, vote requests and acknowledgements are in
+ * `messagesAfterPersist`, so they are never sent before the state they promise is durable. The core counts
+ * its own vote and log entries only after `persisted`.
  */
 import type { ReplicaId } from '../base/ids.ts'
 import type { Entry, HardState, LogIndex, LogPosition, Term } from '../base/log-entry.ts'
@@ -25,23 +25,29 @@ export type RaftOptions = {
   /** Election timeout: drawn from [electionTicks, 2 × electionTicks). */
   readonly electionTicks: number
   readonly heartbeatTicks: number
-  /** Payload bytes of one append message; a larger single entry travels alone. */
+  /** Payload bytes per append message. A larger single entry is sent alone. */
   readonly maxMessageBytes: number
   readonly maxInflightMessages: number
   readonly maxInflightBytes: number
-  /** Proposals are refused while more payload bytes than this are not yet committed. */
+  /** Proposals are rejected while uncommitted payload bytes would exceed this. */
   readonly maxUncommittedBytes: number
   /** Bytes of entries in one Ready's `committed`. */
   readonly maxApplyBytes: number
-  /** Who has more than this still to apply lets the others campaign first: it could lead, but not serve. */
+  /**
+   * A replica with a larger apply backlog lets the others campaign first: it could lead, but could not serve
+   * yet.
+   */
   readonly maxCampaignLagBytes: number
-  /** Uniform in [0, 1); drawn for election timeouts, and once to tell this incarnation's reads from earlier ones. */
+  /**
+   * Uniform in [0, 1). Used for election timeouts, and to distinguish this incarnation's requests from
+   * earlier ones.
+   */
   readonly random: () => number
 }
 
-/** What storage found. For a new group: zeros, an empty log and the founding membership. */
+/** The state recovered from storage. A new group has zeros, an empty log and the bootstrap membership. */
 export type RaftState = {
-  /** Its term may be behind the log's only where the log is damaged, or is nothing but a base: a snapshot's. */
+  /** Its term may be behind the log's only if the log is corrupt or consists only of a snapshot's base. */
   readonly hardState: HardState
   /** The log starts after this position. */
   readonly base: LogPosition
@@ -51,64 +57,69 @@ export type RaftState = {
   /** ≥ base.index; entries up to here are not handed out again. */
   readonly applied: LogIndex
   /**
-   * The log lost synced bytes (see storage): this replica neither votes nor campaigns, and what it
-   * holds counts for no quorum, until a leader has brought its durable log to this index, the
-   * highest that it is known to have acknowledged, and to what that leader has committed. `applied`
-   * and the commit index may then lie beyond the log. Null when the log is whole.
+   * Null if the log is intact. Otherwise storage lost synced records, and this is the highest index that the
+   * replica is known to have acknowledged. The replica does not vote, campaign or count towards a quorum
+   * until a leader has brought its durable log up to both this index and the leader's commit index. Until
+   * then, `applied` and the commit index may exceed the end of the log.
    */
   readonly mayVoteFrom: LogIndex | null
   /**
-   * What the log lost may be the newest term and vote. Then the repair also waits until every other voter
-   * has told its term, and this replica votes only in later ones (docs/internals/design/0005-lost-votes.md).
+   * The lost records may include the latest term and vote. The repair then also waits until every other voter
+   * has reported its term, and this replica votes only in later terms
+   * (docs/internals/design/0005-lost-votes.md).
    */
   readonly isVoteLost: boolean
 }
 
 export type Ready = {
-  /** Counts up by one from 1. */
+  /** Starts at 1 and increases by one. */
   readonly number: number
-  /** Not null when it must be written: must be durable BEFORE `messagesAfterPersist` leave. */
+  /** Non-null if it must be written. It must be durable before `messagesAfterPersist` are sent. */
   readonly hardState: HardState | null
-  /** To append, replacing everything from `entries[0].index` on. */
+  /** Entries to append, replacing the log from `entries[0].index` onwards. */
   readonly entries: readonly Entry[]
   /**
-   * A snapshot that the host received and that the core accepted: it replaces the WHOLE log; install
-   * it BEFORE `entries`. `persisted` says that it is installed as well, and it then counts as applied.
+   * A received snapshot that the core accepted. It replaces the entire log and must be installed before
+   * `entries` are appended. Calling `persisted` also confirms the installation, and the snapshot then counts
+   * as applied.
    */
   readonly snapshot: SnapshotPosition | null
   readonly messages: readonly Message[]
   readonly messagesAfterPersist: readonly Message[]
   /**
-   * Committed and not yet handed out: to apply in order. Durable on a majority AND in this replica's
-   * own log, so that after a crash the engine is never ahead of the log.
+   * Newly committed entries, to be applied in order. They are durable both on a majority and in this
+   * replica's own log, so the engine is never ahead of the log after a crash.
    */
   readonly committed: readonly Entry[]
   readonly reads: readonly ReadGrant[]
-  /** Peers too far behind for the log: stream them a snapshot, then `reportSnapshot`. */
+  /** Peers that need compacted entries. Stream each a snapshot, then call `reportSnapshot`. */
   readonly snapshotsToSend: readonly SnapshotRequest[]
-  /** Reads that can't be granted any more (leadership lost): the caller asks the new leader. */
+  /** Reads that can no longer be granted, for example after a leader change. The caller retries them. */
   readonly droppedReads: readonly number[]
 }
 
 export type SnapshotPosition = { readonly position: LogPosition; readonly membership: Membership }
 export type SnapshotRequest = { readonly to: ReplicaId; readonly minIndex: LogIndex }
 
-/** The read asked for with `context` may be served from any state at or after `index`. */
+/** The read requested with `context` may be served from any state at or after `index`. */
 export type ReadGrant = { readonly context: number; readonly index: LogIndex }
 
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader'
 
 export type ProposeResult =
-  /** Appended at `position`; it commits there or not at all: check the term when it does. */
+  /**
+   * Appended at `position`. The entry commits at that index or not at all, so check the term of the committed
+   * entry.
+   */
   | { readonly kind: 'accepted'; readonly position: LogPosition }
   | { readonly kind: 'notLeader'; readonly leader: ReplicaId | null }
-  /** Too many uncommitted bytes, leadership being handed over, or a membership change under way. */
+  /** Too many uncommitted bytes, or a leadership transfer or membership change is in progress. */
   | { readonly kind: 'refused'; readonly reason: 'uncommittedLimit' | 'transferring' | 'membershipPending' }
 
-/** What the Readys so far asked to write, as far as it still counts. */
+/** The live state that all Readys so far have asked the host to write. */
 export type WrittenState = {
   readonly base: LogPosition
-  /** In force at `base`. */
+  /** The membership in force at `base`. */
   readonly membership: Membership
   readonly entries: readonly Entry[]
   readonly hardState: HardState
@@ -124,7 +135,7 @@ export type RaftStatus = {
   readonly applied: LogIndex
   readonly firstIndex: LogIndex
   readonly lastIndex: LogIndex
-  /** Durable here. */
+  /** The last index that is durable on this replica. */
   readonly persistedIndex: LogIndex
   readonly membership: Membership
   readonly membershipPending: boolean
@@ -132,20 +143,20 @@ export type RaftStatus = {
   readonly unappliedBytes: number
   /** Bytes of payload held in memory. */
   readonly logBytes: number
-  /** Not null while the log is damaged. */
+  /** Non-null while the log is corrupt. */
   readonly repair: RepairStatus | null
   /** Only on the leader. */
   readonly progress: ReadonlyMap<ReplicaId, PeerProgress> | null
 }
 
 export type RepairStatus = {
-  /** What this replica's log must reach, as far as that is known. */
+  /** The index that this replica's log must reach, as far as it is known. */
   readonly goal: LogIndex
-  /** A leader has shown what it committed. */
+  /** A leader has reported its commit index. */
   readonly isGoalKnown: boolean
-  /** Voters that have not told their term yet, because they don't answer or their own disk lost it. */
+  /** Voters that have not reported their term, because they are unreachable or lost their own hard state. */
   readonly waitsFor: readonly ReplicaId[]
-  /** Those of them that said that their own disk lost it. */
+  /** The members of `waitsFor` that reported losing their own hard state. */
   readonly damagedPeers: readonly ReplicaId[]
 }
 
@@ -156,7 +167,7 @@ export type PeerProgress = {
   readonly inflightMessages: number
   readonly inflightBytes: number
   readonly recentlyActive: boolean
-  /** It has said that its log is damaged: it counts for no quorum. */
+  /** The peer reported a corrupt log, and counts towards no quorum. */
   readonly isRepairing: boolean
 }
 
@@ -183,13 +194,13 @@ export interface Raft {
   readonly lastIndex: LogIndex
   /** Payload bytes of the entries held in memory. */
   readonly logBytes: number
-  /** The log was damaged and no leader has brought it back yet. */
+  /** The log was corrupt and has not been repaired yet. */
   readonly isRepairing: boolean
-  /** Leadership is on offer: neither taken, nor given up yet. */
+  /** A leadership transfer has started, and has neither completed nor timed out. */
   readonly isTransferring: boolean
   /**
-   * On the leader: how many committed entries this member has not acknowledged; null where it is no member, or is
-   * not sent entries one after the other (agreement is sought, or it needs a snapshot), or its log is damaged.
+   * On the leader, the number of committed entries that `member` has not acknowledged. Null if it is not a
+   * member, is being probed, needs a snapshot or has a corrupt log.
    */
   lagOf(member: ReplicaId): number | null
 
@@ -197,50 +208,57 @@ export interface Raft {
   /** A message with a conflict must not be passed to `step`. Changes nothing. */
   findConflict(message: Message): Conflict | null
   step(message: Message): void
-  /** A hint that the connection to `peer` closed: if it leads, start a pre-vote at once. Never more than a hint. */
+  /**
+   * A hint that the connection to `peer` closed. If it is the leader, an election starts early. Never affects
+   * safety.
+   */
   peerClosed(peer: ReplicaId): void
   /**
-   * The process of `peer` is another one than before; nothing that the earlier one sent is stepped after this.
-   * Its disk may have lost what it acknowledged: that counts again once it has said that its log is whole.
+   * The process of `peer` has restarted; the host steps no further messages from the old process. The peer
+   * may have lost acknowledged entries, so they count again only after it reports an intact log.
    */
   peerRestarted(peer: ReplicaId): void
-  /** It is alive, though none of its messages is here yet: a large one is on its way, to it or from it. */
+  /** `peer` is alive, although no complete message has arrived: a large one is in transit to or from it. */
   peerHeard(peer: ReplicaId): void
   /** Starts an election now (after a pre-vote), as if the timeout had passed. */
   campaign(): void
   propose(payload: Uint8Array): ProposeResult
-  /** Goes through joint consensus to exactly these members. One change at a time. */
+  /** Changes to exactly these members through joint consensus. Only one change may be in progress. */
   proposeMembership(target: {
     readonly voters: readonly ReplicaId[]
     readonly learners: readonly ReplicaId[]
   }): ProposeResult
   /**
-   * Asks for a linearizable read (Raft thesis §6.4). `context` comes back in `Ready.reads` or
-   * `Ready.droppedReads`; contexts are unique per replica lifetime. On a follower the request
-   * travels to the leader. False when no leader is known, or when too many reads wait already.
+   * Requests a linearizable read (Raft thesis §6.4). `context` is returned in `Ready.reads` or
+   * `Ready.droppedReads`, and must be unique for the replica's lifetime. A follower forwards the request to
+   * the leader. Returns false if no leader is known or too many reads are waiting.
    */
   readIndex(context: number): boolean
   /**
-   * What a linearizable read of this very moment may be served from, where no other replica has a say: at a
-   * leader that is the only voter. Null elsewhere: ask by `readIndex`.
+   * On a leader that is the only voter, the index at which a linearizable read can be served right now. Null
+   * otherwise: use `readIndex`.
    */
   soleReadIndex(): LogIndex | null
   /**
-   * False when `to` can't take over (unknown, learner) or this replica does not lead. Another one that was asked before has
-   * its chance first, for an election timeout: ask again.
+   * Returns false if `to` is not a voter or this replica is not the leader. If a transfer to another target
+   * is in progress, it continues for up to an election timeout, and the caller must try again.
    */
   transferLeadership(to: ReplicaId): boolean
-  /** Leader steps down at once, since its disk or clock is not fit to lead, and asks the best successor to campaign. */
+  /**
+   * Steps down immediately, for a leader whose disk or clock is unhealthy, and asks the best successor to
+   * campaign.
+   */
   resign(): void
 
   /** The membership in force at `index`, for log bases and snapshots. Throws below the log's base. */
   membershipAt(index: LogIndex): Membership
-  /** Null when the log does not hold `index` (any more). */
+  /** Null if `index` is outside the log. */
   termAt(index: LogIndex): Term | null
 
   /**
-   * For a log that lost something while this replica lives: written as it is, it stands for every Ready taken so far.
-   * Null until a snapshot that was accepted is `applied`: the log must not begin behind what the engine has.
+   * The state with which to rewrite a WAL that lost records while this replica was running. Writing it
+   * satisfies every Ready taken so far. Null until an accepted snapshot is applied, because the log's base
+   * must not be ahead of the engine.
    */
   written(): WrittenState | null
 
@@ -249,19 +267,23 @@ export interface Raft {
   persisted(readyNumber: number): void
   applied(index: LogIndex): void
   /**
-   * Where the log may be cut: the highest index ≤ `upTo` (and ≤ applied) behind which at least
-   * `keepBytes` of payload remain, with its term and the membership in force there. Null when that
-   * is not beyond the present base.
+   * The highest index ≤ `upTo` (and ≤ applied) to which the log can be compacted while keeping at least
+   * `keepBytes` of payload, with its term and membership. Null if that is not beyond the current base.
    */
   compactionPoint(upTo: LogIndex, keepBytes: number): SnapshotPosition | null
-  /** Entries up to `index` (applied, and durable in the engine) may be forgotten. */
+  /** Discards the entries up to `index`, which must be applied and durable in the engine. */
   compact(index: LogIndex): void
-  /** Offers a completely received and verified snapshot; the core accepts it in a Ready, or ignores it. True when accepted. */
+  /**
+   * Offers a fully received and verified snapshot. Returns true if the core accepts it; the next Ready then
+   * includes it.
+   */
   offerSnapshot(snapshot: SnapshotPosition, from: ReplicaId, term: Term): boolean
-  /** The stream of a snapshot to `to` ended: at this index, or in failure (null). */
+  /** Reports the end of a snapshot stream to `to`: the snapshot's index on success, or null on failure. */
   reportSnapshot(to: ReplicaId, index: LogIndex | null): void
   /** Messages to `to` are being dropped: probe instead of pipelining. */
   reportUnreachable(to: ReplicaId): void
-  /** Throws when an internal invariant does not hold. Costly: tests and the simulator call it after every step. */
+  /**
+   * Throws if an internal invariant is violated. Expensive; tests and the simulator call it after every step.
+   */
   checkInvariants(): void
 }

@@ -1,13 +1,13 @@
 /**
- * Engines without a disk: for the simulator, tests, and nodes that are told to forget.
+ * In-memory engines for the simulator, tests and nodes that run without persistence.
  *
- * Crash model: `crash` keeps, for each engine on its own, everything a `persist` or a clean `close`
- * covered, and a random prefix of the batches written since. Promises of engines that were open at
- * the crash never settle. Deterministic: the only choice comes from `random`; every promise settles
- * in microtasks, so a virtual clock may drive it.
+ * Crash model: for each engine independently, `crash` keeps everything that a `persist` or a clean `close`
+ * covered, plus a random prefix of the later batches. Promises of engines that were open at the crash never
+ * settle. The store is deterministic: its only choices come from `random`, and every promise settles in
+ * microtasks, so it works under a virtual clock.
  *
- * Fault model: `faultFor` may make any operation fail. A write that failed may or may not be there
- * after the engine was opened again, as on a real disk.
+ * Fault model: `faultFor` can make any operation fail. As on a real disk, a failed write may or may not be
+ * present after the engine is reopened.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
@@ -42,12 +42,12 @@ export type EngineCall =
 export type MemoryEngineOptions = {
   /** Decides what a crash keeps. Without it a crash keeps every batch that was written. */
   readonly random?: Random
-  /** Asked before each operation; what it returns is thrown instead. `name` is empty for `list`. */
+  /** Called before each operation, which fails with the returned fault. `name` is empty for `list`. */
   readonly faultFor?: (call: EngineCall, name: string) => EngineFault | null
 }
 
 export interface MemoryEngineStore extends EngineStore {
-  /** The process dies now: open engines are dead, and what was not persisted may be gone. */
+  /** Simulates a process crash: open engines stop, and unpersisted batches may be lost. */
   crash(): void
   /** Replaces all engines with independent copies of the source's, as a disk snapshot would. */
   copyFrom(source: MemoryEngineStore): void
@@ -55,7 +55,7 @@ export interface MemoryEngineStore extends EngineStore {
 
 type Batch = readonly EngineOperation[]
 
-/** What one engine has on its imaginary disk; outlives the `MemoryEngine` that is open on it. */
+/** The simulated files of one engine. They outlive the `MemoryEngine` that opened them. */
 type Files = {
   persisted: MemoryTable
   /** Written after `persisted`, oldest first. */
@@ -153,7 +153,7 @@ class MemoryEngine implements Engine {
   readonly #files: Files
   readonly #options: MemoryEngineOptions
   #state: 'open' | 'closed' | 'dead' = 'open'
-  /** The failure after which no more writes are taken, and the batch whose outcome is unknown. */
+  /** The failure that blocked further writes, and the batch whose outcome is unknown. */
   #failure: { readonly fault: EngineFault; readonly batch: Batch | null } | null = null
 
   constructor(name: string, files: Files, options: MemoryEngineOptions) {
@@ -218,8 +218,8 @@ class MemoryEngine implements Engine {
   }
 
   /**
-   * Takes effect at once, so that operations are ordered by their calls, and settles a microtask
-   * later, unless a crash came between. `batch` is given by the calls that a failure makes final.
+   * Runs the operation synchronously, so that operations take effect in call order, and settles a microtask
+   * later unless a crash intervenes. Calls whose failure blocks further writes pass `batch`.
    */
   #perform<Result>(call: EngineCall, run: () => Result, batch: Batch | null = null): Promise<Result> {
     if (this.#state === 'dead') return new Promise(() => {})
@@ -247,8 +247,8 @@ class MemoryEngine implements Engine {
   }
 
   #resolveUnknownOutcome(batch: Batch | null): void {
-    const isThere = batch !== null && (this.#options.random?.next() ?? 0) >= 0.5
-    if (!isThere) return
+    const isApplied = batch !== null && (this.#options.random?.next() ?? 0) >= 0.5
+    if (!isApplied) return
     this.#files.unsynced.push(batch)
     applyBatch(this.#files.current, batch)
   }

@@ -1,9 +1,9 @@
 /**
- * What this replica's gateway sent to the leader, until the log tells what became of it: the gateway's side of
- * docs/internals/design/0008-writes-through-followers.md.
+ * Tracks the commands that this replica's gateway forwarded to the leader until the log shows their outcome:
+ * the gateway side of docs/internals/design/0008-writes-through-followers.md.
  *
- * The log decides, never the leader's word, with one exception: a leader that closes a stream takes nothing of it
- * any more.
+ * Outcomes come from the log, never from the leader's responses. The one exception is that a leader that
+ * closes a stream accepts no further commands from it.
  */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../../base/ids.ts'
@@ -12,10 +12,10 @@ import type { Failure } from '../outcome.ts'
 import type { ProposalMark } from './proposal-mark.ts'
 import { type Sender, type Sent, SentStream } from './sent-stream.ts'
 
-/** Who is told what applying an entry's commands brings. */
+/** Receives the results of applying an entry's commands. */
 export type Waiters<Reply> = {
   readonly onReply: (ordinal: number, reply: Reply) => void
-  /** The commands from `ordinal` on will not be answered: nothing here will execute them. */
+  /** The commands from `ordinal` on get no reply, because this replica will not execute them. */
   readonly onAbandoned: (ordinal: number) => void
 }
 
@@ -24,9 +24,12 @@ const EVERYTHING = Number.MAX_SAFE_INTEGER
 export class SentProposals<Command, Reply> {
   readonly #gateway: ReplicaId
   readonly #incarnation: number
-  /** Counts for all replicas that this process ever made, so that no number comes twice under one incarnation. */
+  /**
+   * Shared by all replicas that this process creates, so that stream numbers are unique within an
+   * incarnation.
+   */
   readonly #nextStream: () => number
-  /** Ascending by number, and so by term. */
+  /** In ascending order of number, and therefore of term. */
   #streams: SentStream<Command, Reply>[] = []
 
   constructor(gateway: ReplicaId, incarnation: number, nextStream: () => number) {
@@ -35,37 +38,42 @@ export class SentProposals<Command, Reply> {
     this.#nextStream = nextStream
   }
 
-  /** The stream for what goes to this leader in this term. */
+  /** The open stream to this leader in this term, created if necessary. */
   streamTo(leader: ReplicaId, term: Term): SentStream<Command, Reply> {
     const newest = this.#streams.at(-1)
     if (newest !== undefined && newest.term === term && !newest.isClosed) {
       assert(newest.leader === leader, 'a term has one leader')
       return newest
     }
-    assert(newest === undefined || newest.term <= term, 'terms never fall')
+    assert(newest === undefined || newest.term <= term, 'terms never decrease')
     const stream = new SentStream<Command, Reply>(this.#nextStream(), leader, term)
     this.#streams.push(stream)
     return stream
   }
 
-  /** An entry of this term is about to be applied: what was meant for an earlier term comes no more. */
+  /** Called before an entry of this term is applied. Commands sent in earlier terms can no longer commit. */
   reachedTerm(term: Term): void {
-    this.#giveUp((stream) => stream.term < term, { kind: 'notCommitted' })
+    this.#failStreams((stream) => stream.term < term, { kind: 'notCommitted' })
   }
 
-  /** The entry that is about to be applied has these marks; null: none of its commands were sent from here. */
+  /**
+   * Resolves the marks of the entry about to be applied. Returns null if this gateway sent none of its
+   * commands.
+   */
   takeMarked(term: Term, marks: readonly ProposalMark[]): Waiters<Reply> | null {
     let own: (Sender<Reply> | undefined)[] | null = null
     for (const { gateway, incarnation, stream: number, first, ordinal, count } of marks) {
       if (gateway !== this.#gateway || incarnation !== this.#incarnation) continue
       // A process that started from an old copy of the disk can share its incarnation with an earlier one.
       if (term < (this.#streams[0]?.term ?? term)) continue
-      // One of a later stream is executed: of the earlier ones the leader has dropped what is not.
-      this.#giveUp((earlier) => earlier.number < number, { kind: 'unknown' })
+      // A command of a later stream is being applied, so the leader has dropped whatever remains of earlier
+      // streams.
+      this.#failStreams((earlier) => earlier.number < number, { kind: 'unknown' })
       const stream = this.#streams[0]
       if (stream?.number !== number) continue
-      assert(stream.term === term, 'a stream is of one term')
-      // The leader dropped them after it took them; what came behind is executed, so they can't follow.
+      assert(stream.term === term, 'a stream belongs to one term')
+      // The leader accepted these commands and then dropped them. Later ones are being applied, so they
+      // cannot follow.
       failAll(stream.resolveBefore(first), { kind: 'unknown' })
       own ??= []
       while (own.length < ordinal + count) own.push(undefined)
@@ -76,7 +84,7 @@ export class SentProposals<Command, Reply> {
     return own === null ? null : waitersOf(own)
   }
 
-  /** The leader took everything before `next`. `closedBy`: and will take nothing more. */
+  /** The leader accepted all commands before `next`. If `closedBy` is set, it will accept no more. */
   onTaken(stream: SentStream<Command, Reply>, next: number, closedBy: Failure | null): void {
     stream.tookBefore(next)
     if (closedBy === null || stream.isClosed) return
@@ -85,27 +93,33 @@ export class SentProposals<Command, Reply> {
     failAll(never, closedBy)
   }
 
-  /** A snapshot whose last entry is of this term replaced the log: whether these were part of it can't be told. */
+  /**
+   * A snapshot that ends in this term replaced the log. It may or may not include the commands of streams up
+   * to that term.
+   */
   skipTo(term: Term): void {
-    this.#giveUp((stream) => stream.term <= term, { kind: 'unknown' })
+    this.#failStreams((stream) => stream.term <= term, { kind: 'unknown' })
   }
 
-  /** The replica ends. */
+  /** Called when the replica stops. */
   failAll(failure: Failure): void {
-    this.#giveUp(() => true, failure)
+    this.#failStreams(() => true, failure)
   }
 
-  /** Whoever is told may send again at once, in a stream of its own. */
-  #giveUp(isOver: (stream: SentStream<Command, Reply>) => boolean, failure: Failure): void {
+  /**
+   * Removes the streams before failing their commands, because a sender may retry immediately on a new
+   * stream.
+   */
+  #failStreams(hasEnded: (stream: SentStream<Command, Reply>) => boolean, failure: Failure): void {
     if (this.#streams.length === 0) return
-    const over = this.#streams.filter(isOver)
-    if (over.length === 0) return
-    this.#streams = this.#streams.filter((stream) => !over.includes(stream))
-    for (const stream of over) failAll(stream.resolveBefore(EVERYTHING), failure)
+    const ended = this.#streams.filter(hasEnded)
+    if (ended.length === 0) return
+    this.#streams = this.#streams.filter((stream) => !ended.includes(stream))
+    for (const stream of ended) failAll(stream.resolveBefore(EVERYTHING), failure)
   }
 }
 
-/** By ordinal. */
+/** `own` is indexed by ordinal. */
 function waitersOf<Reply>(own: readonly (Sender<Reply> | undefined)[]): Waiters<Reply> {
   return {
     onReply: (ordinal, reply) => own[ordinal]?.reply(reply),

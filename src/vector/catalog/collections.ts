@@ -1,6 +1,6 @@
 /**
- * What databases and collections there are: the state of the control group's part for vectors. Small enough to be one record;
- * what its rows are lies in shards.
+ * The collection catalog: the control group's state for vector databases and collections. It is small enough
+ * to be one record. Rows are stored in shards.
  */
 import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
 import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
@@ -18,12 +18,12 @@ export type Index = {
   readonly name: string
   /** The field's id. */
   readonly field: number
-  /** As the client named them: index_type, metric_type, and those of the type. */
+  /** As supplied by the client: index_type, metric_type, and the parameters of the index type. */
   readonly parameters: Properties
 }
 
 export type Collection = {
-  /** Never used again, so that shards of different collections can't meet. */
+  /** Never reused, so that the shard ids of different collections cannot collide. */
   readonly id: number
   readonly database: string
   readonly name: string
@@ -34,20 +34,22 @@ export type Collection = {
   readonly consistencyLevel: number
   readonly properties: Properties
   readonly partitions: readonly Partition[]
-  /** Some were dropped: there may be rows of them, which nobody must see. */
+  /** Set once a partition has been dropped. Its rows may still exist and must stay invisible. */
   readonly hasDroppedPartitions?: true
-  /** Rows go to one of the partitions by the hash of a field; clients name none. */
+  /** Rows are assigned to partitions by the hash of a field, and clients cannot name a partition. */
   readonly hasPartitionKey: boolean
   readonly indexes: readonly Index[]
   /** Set by a restore: generated keys below this may be in use, although this cluster did not assign them. */
   readonly minRowId?: number
   /** Set by a restore: for each shard, the `next` of its head once it is complete. A replica that lags may not be there yet. */
   readonly restoredNext?: readonly number[]
-  /** Partitions whose rows are searched; null: none are, and none is in memory for that. */
+  /**
+   * The ids of the loaded partitions. Null if the collection is not loaded and takes no memory for searches.
+   */
   readonly loaded: readonly number[] | null
   readonly createdMs: number
   readonly updatedMs: number
-  /** Of the request that made it: a repeat of that is answered as if it were the first. */
+  /** The id of the request that created the collection. A retry gets the same reply as the original. */
   readonly request: string
 }
 
@@ -61,17 +63,17 @@ export type Database = {
 
 export type Alias = { readonly database: string; readonly name: string; readonly collection: number }
 
-/** Its shards still have records. */
+/** A dropped collection whose shards still have records. */
 export type DroppedCollection = { readonly id: number; readonly shardCount: number }
 
 export type Collections = {
-  /** Counts the changes: of two states the higher one is the later. */
+  /** Increases with every change. */
   readonly version: number
   /** Grants of an earlier revision may name objects that have since been dropped or renamed. Absent before cluster version 4. */
   readonly accessRevision?: number
-  /** Of collections, partitions, databases and indexes. */
+  /** Shared by collections, partitions, databases and indexes. */
   readonly nextId: number
-  /** Rows whose keys the collection makes have lower ones. */
+  /** All generated primary keys are below this. */
   readonly nextRowId: number
   readonly databases: readonly Database[]
   readonly collections: readonly Collection[]
@@ -80,7 +82,7 @@ export type Collections = {
 }
 
 export const COLLECTIONS_KEY: ByteString = `${META_PREFIX}collections`
-/** The record is written, sent and read as a whole at each change. */
+/** The whole record is written, replicated and read at every change. */
 export const COLLECTIONS_BYTES_MAX: number = 16 * 1024 * 1024
 export const SHARDS_MAX = 16
 export const DEFAULT_DATABASE = 'default'
@@ -101,12 +103,15 @@ export function encodeCollections(collections: Collections): ByteString {
   return utf8ToBytes(toWideJson({ format: FORMAT_VERSION, ...collections }))
 }
 
-/** Null: nothing was stored yet. */
+/** `stored` is null if the catalog has never been written. */
 export function decodeCollections(stored: ByteString | null): Collections {
   return stored === null ? NO_COLLECTIONS : decodeStored(stored)
 }
 
-/** The machine and whoever watches it read the same, one change apart at most. Each may have megabytes. */
+/**
+ * Cached because a catalog can take megabytes. The state machine and its watchers read versions at most one
+ * change apart.
+ */
 const decodeStored = rememberLast(2, parseCollections)
 
 function parseCollections(stored: ByteString): Collections {
@@ -121,13 +126,13 @@ export function databaseNamed({ databases }: Collections, name: string): Databas
   return databases.find((database) => database.name === name) ?? null
 }
 
-/** Under its name or an alias. */
+/** Resolves a collection name or an alias. */
 export function collectionNamed(collections: Collections, database: string, name: string): Collection | null {
-  const isThere = (one: { readonly database: string; readonly name: string }): boolean =>
+  const matches = (one: { readonly database: string; readonly name: string }): boolean =>
     one.database === database && one.name === name
-  const alias = collections.aliases.find(isThere)
+  const alias = collections.aliases.find(matches)
   if (alias !== undefined) return collectionWithId(collections, alias.collection)
-  return collections.collections.find(isThere) ?? null
+  return collections.collections.find(matches) ?? null
 }
 
 export function collectionWithId({ collections }: Collections, id: number): Collection | null {
