@@ -9,7 +9,7 @@
  */
 
 import assert from 'node:assert/strict'
-import type { StorageError } from '../base/errors.ts'
+import { type StorageError, toStorageError } from '../base/errors.ts'
 import type { GroupId, ReplicaId } from '../base/ids.ts'
 import type { LogIndex } from '../base/log-entry.ts'
 import { type Engine, EngineFault, type VerifyPace } from '../env/engine.ts'
@@ -496,7 +496,11 @@ export class Group<Command, Reply> {
         error,
       })
     }
-    await this.#engine.close()
+    await this.#engine.close().catch((error: unknown) => {
+      if (toStorageError(error).name !== 'diskFull') throw error
+      const message = 'the disk is too full for a last flush; the next start replays the WAL'
+      this.#world.logger.warning(message, { group: this.id, error })
+    })
   }
 
   #pump(): void {

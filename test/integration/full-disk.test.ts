@@ -68,6 +68,17 @@ test('a node starts with 0 bytes free and no reserve file', { skip }, async (t) 
   await run.verify()
 })
 
+test('SIGTERM exits with 0 when the last flush meets ENOSPC', { skip }, async (t) => {
+  const { node, run, start } = await begin(t, { items: 5 })
+  // Without the reserve, the node cannot make space for the flush.
+  rmSync(join(node.directory, RESERVE_FILE))
+  node.takeFreeSpace()
+  await node.stop('SIGTERM')
+  assert.match(node.log, /too full for a last flush/)
+  await start()
+  await run.verify()
+})
+
 test('a log file that fills drops lines, and reports them when it is writable again', { skip }, async (t) => {
   const disk = new SmallNode(1)
   const path = join(disk.directory, '..', 'node.log')

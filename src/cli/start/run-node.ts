@@ -1,8 +1,8 @@
 /**
  * The process of `holdfast start`: runs a node until a signal or a fatal error, and chooses the exit code.
  *
- * A graceful shutdown exits with 0, a failed start or a fatal error with 1, a removed node with 78, a second signal
- * with 130. No exit loses an acknowledged write: a graceful one only avoids an election and a recovery.
+ * A graceful shutdown exits with 0, a failed start, a fatal error or a hung shutdown with 1, a removed node with 78, a second
+ * signal with 130. No exit loses an acknowledged write: a graceful one only avoids an election and a recovery.
  */
 
 import { resolve } from 'node:path'
@@ -28,8 +28,13 @@ import { hasReplacement, settleReplacement } from './replace-data.ts'
 import { watchStopSignals } from './stop-signals.ts'
 import { tuneCollector } from './tune-collector.ts'
 
-/** Beyond the node's own drain timeout, for flushing and closing. */
-const CLOSE_TIMEOUT_MS = 1_000
+/**
+ * Beyond the drain timeout, for flushing and closing. This detects a hang, so it must outlast the work that closing an engine
+ * may have to do on a busy host: waiting for a compaction, and checksumming its output.
+ */
+const CLOSE_TIMEOUT_MS = 20_000
+/** Beyond the drain timeout, for a start that is in progress when the signal arrives. */
+const START_GRACE_MS = 1_000
 
 /** Resolves with the process's exit code. */
 export async function runNode(
@@ -79,13 +84,14 @@ async function serve(run: Run, failsOnCorruption: boolean): Promise<number | Sto
   const { resolved, context, logger, isPretty, signals } = run
   const { values } = resolved
   const stopMs = values['drain-timeout'] + CLOSE_TIMEOUT_MS
+  const startMs = values['drain-timeout'] + START_GRACE_MS
   const corruptionIn = (failure: unknown): StorageError | null =>
     failsOnCorruption && isCorruption(toStorageError(failure)) ? toStorageError(failure) : null
   const starting = finishFallback(run)
     .then(() => startRuntime(resolved, { processId: context.processId, logger, isPretty, failsOnCorruption }))
     .catch((failure: unknown) => ({ failure }))
-  const started = await Promise.race([starting, signals.requested.then(() => afterMs(stopMs))])
-  // A start that takes longer than a stop may: recovery begins again next time.
+  const started = await Promise.race([starting, signals.requested.then(() => afterMs(startMs))])
+  // The start is abandoned; recovery begins again next time.
   if (started === null) return EXIT_OK
   if ('failure' in started) {
     const corruption = corruptionIn(started.failure)

@@ -343,7 +343,9 @@ export class RocksEngine implements Engine {
 
   async #flush(): Promise<void> {
     const { folder } = this.#options
-    if (!(await lacksHeadroom(this.#database, folder))) return this.#database.flush()
+    // Closing cancels the compaction, so there is no need to wait for it.
+    if (this.#closing !== null || !(await lacksHeadroom(this.#database, folder)))
+      return this.#database.flush()
     const flushed = this.#database.flush().then(() => waitForBackgroundCompaction(this.#database, folder))
     this.#exclusiveFlush = flushed.catch(ignore)
     await flushed.finally(() => {

@@ -308,6 +308,9 @@ export const OPTIONS = {
     kind: durationKind(0, 60_000),
     default: 4_000,
     summary: 'Time allowed at shutdown to transfer leadership and finish in-flight requests',
+    detail:
+      'The node then flushes and closes its storage. If that has not ended 20 s after this timeout, the node exits with ' +
+      'code 1, and the next start replays the WAL.',
     section: 'Timing',
   }),
   'max-value-size': option({
