@@ -121,8 +121,8 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     edits: [
       edit(
         MEMORY,
-        'if (before !== null) this.#hash.subtract(',
-        'if (before !== null && write.value !== null) this.#hash.subtract(',
+        'if (before !== null && isInHash) this.#hash.subtract(',
+        'if (before !== null && isInHash && value !== null) this.#hash.subtract(',
       ),
     ],
   },

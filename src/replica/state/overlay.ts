@@ -9,7 +9,7 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import { type KeyRange, type KeyValue, META_PREFIX } from '../../base/machine.ts'
 import { hashOf } from './location-index.ts'
-import { RecordTable } from './record-table.ts'
+import { RecordTable, type RewrittenVisitor, type SetResult } from './record-table.ts'
 
 /** What one overlay entry costs besides its bytes. */
 const ENTRY_OVERHEAD_BYTES = 96
@@ -44,11 +44,17 @@ export class Overlay {
     return (isMeta ? this.#flushing.meta : this.#flushing.data).get(key, hash)
   }
 
-  set(key: ByteString, value: ByteString | null, hash = hashOf(key)): void {
+  set(key: ByteString, value: ByteString | null, hash = hashOf(key), partition = 0): SetResult {
     const records = isMetaKey(key) ? this.#active.meta : this.#active.data
-    records.set(key, hash, value)
     // Replaced values stay counted until the flush: an upper bound is what the limit needs.
     this.#active.bytes += key.length + (value === null ? 0 : value.length) + ENTRY_OVERHEAD_BYTES
+    return records.set(key, hash, value, partition)
+  }
+
+  /** See `RecordTable.takeRewritten`. Call it before `beginFlush`: it covers only the active layer. */
+  takeRewritten(visit: RewrittenVisitor): void {
+    this.#active.meta.takeRewritten(visit)
+    this.#active.data.takeRewritten(visit)
   }
 
   clearData(): void {

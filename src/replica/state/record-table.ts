@@ -17,10 +17,24 @@ const SLOTS_FIRST = 16
 const SLOT_WORDS = 2
 const NO_SLOTS = new Uint32Array(0)
 
+const NOT_REWRITTEN = -1
+
+/** A write adds a key, rewrites it for the first time since `takeRewritten`, or rewrites it again. */
+export type SetResult = 'added' | 'rewritten' | 'rewrittenAgain'
+export type RewrittenVisitor = (
+  partition: number,
+  key: ByteString,
+  value: ByteString | null,
+  hash: number,
+) => void
+
 export class RecordTable {
   readonly #keys: ByteString[] = []
   readonly #hashes: number[] = []
   readonly #values: (ByteString | null)[] = []
+  /** By place: the partition of a record that was rewritten since `takeRewritten`, or `NOT_REWRITTEN`. */
+  readonly #partitions: number[] = []
+  #rewritten: number[] = []
   #slots = NO_SLOTS
   /** Places of the keys that found no slot. */
   #crowded: Map<ByteString, number> | null = null
@@ -36,18 +50,38 @@ export class RecordTable {
     return place === 0 ? undefined : this.#values[place - 1]
   }
 
-  set(key: ByteString, hash: number, value: ByteString | null): void {
+  set(key: ByteString, hash: number, value: ByteString | null, partition: number = 0): SetResult {
     const known = this.#find(key, hash)
     if (known !== 0) {
       this.#values[known - 1] = value
-      return
+      if (this.#partitions[known - 1] !== NOT_REWRITTEN) return 'rewrittenAgain'
+      this.#partitions[known - 1] = partition
+      this.#rewritten.push(known - 1)
+      return 'rewritten'
     }
     this.#keys.push(key)
     this.#hashes.push(hash)
     this.#values.push(value)
+    this.#partitions.push(NOT_REWRITTEN)
     // Never more than half full: runs stay short, and most keys that are not there are told from one look.
     if (this.#keys.length * SLOT_WORDS * 2 > this.#slots.length) this.#grow()
     else this.#place(this.#keys.length)
+    return 'added'
+  }
+
+  /** Visits the current value of each record that was rewritten since the last call. */
+  takeRewritten(visit: RewrittenVisitor): void {
+    for (const at of this.#rewritten) {
+      const partition = this.#partitions[at] as number
+      this.#partitions[at] = NOT_REWRITTEN
+      visit(
+        partition,
+        this.#keys[at] as ByteString,
+        this.#values[at] as ByteString | null,
+        this.#hashes[at] as number,
+      )
+    }
+    this.#rewritten = []
   }
 
   /** No iterator: one takes three times as long. */

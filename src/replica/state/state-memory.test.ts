@@ -39,3 +39,28 @@ test('what a write says that it replaces is not looked up, and counts in the has
   memory.write(replace('4', '3'), false, null)
   assert.throws(() => memory.write(replace('5', '3'), false, null), /replaces something else/)
 })
+
+test('a record that is rewritten within a batch reaches the hash and the cache with its last value', () => {
+  const memory = new StateMemory({ applied: FRESH, hash: new StoredHash() }, 1024 * 1024)
+  let before: string | null = null
+  const write = (...values: (string | null)[]): void => {
+    for (const value of values) {
+      memory.write([{ partition: 7, key: 'a', value, before }], false, null)
+      before = value
+    }
+  }
+  write('1', '2', null, '3')
+  assert.equal(memory.digest(), digestOf('3'))
+  write('4', null)
+  assert.equal(memory.hashes(7, 8), '\0'.repeat(8))
+  write('5', '6')
+  const batch = memory.beginBatch(FRESH)
+  write('7', '8')
+  memory.endBatch(batch)
+  memory.endBatch(memory.beginBatch(FRESH))
+  assert.equal(memory.get('a'), '8')
+  assert.equal(memory.digest(), digestOf('8'))
+  write('9', '10')
+  memory.write([], true, null)
+  assert.equal(memory.digest(), digestOf(null))
+})

@@ -2,6 +2,10 @@
  * What is known of the applied state without asking the engine: the writes that are not in it yet, the values
  * that were read or written lately, the state hash, and under which epochs the engine has the rest.
  *
+ * Counters, tree roots and the last page of a queue are rewritten many times per batch. Only their first write
+ * updates the state hash and the cache at once. `#catchUp` adds the last value when the hash is read or a batch begins;
+ * until then the overlay hides the stale cache entry.
+ *
  * Synchronous: it makes the engine's batches as data; `state-store.ts` decides when one may be written and
  * what may happen meanwhile.
  */
@@ -105,10 +109,12 @@ export class StateMemory {
   }
 
   digest(): string {
+    this.#catchUp()
     return this.#hash.digest()
   }
 
   hashes(from: number, to: number): ByteString {
+    this.#catchUp()
     return this.#hash.lanesOf(from, to)
   }
 
@@ -157,23 +163,17 @@ export class StateMemory {
   write(writes: readonly Write[], clearsData: boolean, fetched: Fetched | null): void {
     const metaBefore = clearsData ? this.#metaValues(writes, fetched) : null
     if (clearsData) this.#clearData()
+    const toCache: (readonly [Write, hash: number])[] = []
     for (const write of writes) {
       const hash = hashOf(write.key)
       const known = this.#oldValue(write, hash, clearsData, fetched)
       const before = known !== undefined ? known : metaBefore?.get(write.key)
       assert(before !== undefined, 'a write without its old value would spoil the state hash')
-      if (before === write.value) continue
-      if (before !== null) this.#hash.subtract(write.partition, write.key, before)
-      this.#writtenBytes += write.value?.length ?? 0
-      if (before !== null) this.#countGarbage(write, before)
-      if (write.value !== null) this.#hash.add(write.partition, write.key, write.value)
-      if (write.value !== null) this.#emptyStretches.put(write.key)
-      this.#overlay.set(write.key, write.value, hash)
-      this.#ranges.written(write.partition, write.key)
+      const isCached = before === write.value || this.#replace(write, hash, before)
+      if (isCached && write.partition !== META_PARTITION) toCache.push([write, hash])
     }
     // After all of them: room for one may cost the old value of another.
-    for (const { partition, key, value } of writes)
-      if (partition !== META_PARTITION) this.#cache.set(key, value)
+    for (const [{ key, value }, hash] of toCache) this.#cache.set(key, value, hash)
     if (!clearsData) for (const range of fetched?.ranges ?? []) this.#learnStretch(range)
   }
 
@@ -207,6 +207,7 @@ export class StateMemory {
 
   /** Everything written since the last batch; it keeps answering reads until `endBatch`. */
   beginBatch(applied: AppliedRecord): Batch {
+    this.#catchUp()
     const layer = this.#overlay.beginFlush()
     return { operations: this.#operationsFor(layer, applied), layer }
   }
@@ -251,6 +252,27 @@ export class StateMemory {
     const merged = this.#overlay.merge({ ...range, to }, records, true)
     assert(merged !== undefined && range.bytesMax !== undefined)
     return merged.length === range.limit || bytesOf(merged) > range.bytesMax ? merged : undefined
+  }
+
+  /** Returns whether the cache should get the value now. */
+  #replace(write: Write, hash: number, before: ByteString | null): boolean {
+    const { partition, key, value } = write
+    const result = this.#overlay.set(key, value, hash, partition)
+    const isInHash = result !== 'rewrittenAgain'
+    if (before !== null && isInHash) this.#hash.subtract(partition, key, before)
+    if (value !== null && result === 'added') this.#hash.add(partition, key, value)
+    this.#writtenBytes += value?.length ?? 0
+    if (before !== null) this.#countGarbage(write, before)
+    if (value !== null) this.#emptyStretches.put(key)
+    this.#ranges.written(partition, key)
+    return result === 'added'
+  }
+
+  #catchUp(): void {
+    this.#overlay.takeRewritten((partition, key, value, hash) => {
+      if (value !== null) this.#hash.add(partition, key, value)
+      if (partition !== META_PARTITION) this.#cache.set(key, value, hash)
+    })
   }
 
   #countGarbage({ key, value }: Write, before: ByteString): void {
