@@ -7,6 +7,7 @@ import { type KeyRun, renderKeySummary } from './report.ts'
 import { RESULTS, type RunRecord, readRuns } from './results.ts'
 import { Rounds } from './rounds.ts'
 import { keyTargets, targetTable } from './targets.ts'
+import { renderTypes, type TypesRun, typeTargets } from './types-report.ts'
 import { DATA_SET_NAMES } from './vectors/data-set.ts'
 import type { VectorResults, VectorRun } from './vectors/figures.ts'
 import { renderPlot } from './vectors/plot.ts'
@@ -19,6 +20,7 @@ const { values } = parseArgs({
   options: { results: { type: 'string', default: RESULTS }, output: { type: 'string', default: DOCS } },
 })
 const keys = readRuns<KeyRun>(values.results, 'keys')
+const types = readRuns<TypesRun>(values.results, 'types')
 const vectors = Object.fromEntries(
   DATA_SET_NAMES.map((name) => [name, readRuns<VectorRun>(values.results, `vectors-${name}`)]),
 ) as VectorResults
@@ -29,16 +31,18 @@ function describeHosts(runs: readonly RunRecord[]): string {
   return `Measured on ${hosts}. The load average at the start of a run was at most ${load.toFixed(1)}.\n`
 }
 
-const runs = [...keys, ...Object.values(vectors).flat()]
+const runs = [...keys, ...types, ...Object.values(vectors).flat()]
 if (runs.length === 0) throw new Error(`${values.results} has no results; run a benchmark first`)
 const blocks = {
   targets: targetTable([
     ...vectorTargets(vectors),
     ...keyTargets(keys.map(({ rounds }) => new Rounds(rounds))),
+    ...types.flatMap(typeTargets),
   ]),
   servers: renderServers(vectors),
   libraries: renderLibraries(vectors),
   keys: renderKeySummary(keys),
+  types: types.map(renderTypes).join(''),
   host: describeHosts(runs),
 }
 let page = readFileSync(join(DOCS, 'performance.md'), 'utf8')

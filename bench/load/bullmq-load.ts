@@ -22,13 +22,13 @@ export function useExactTrimming(): () => void {
   }
 }
 
-/** Adds jobs for `produceMs` while a worker runs. Returns jobs per second, from the first add to the last completion. */
+/** Adds jobs for `produceMs` while a worker runs. The rate is measured from the first add to the last completion. */
 export async function runJobs(
   server: Endpoint,
   name: string,
   produceMs: number,
   concurrency: number,
-): Promise<number> {
+): Promise<{ readonly jobs: number; readonly perSecond: number }> {
   const { Queue, Worker } = load('bullmq') as BullMq
   // Kvrocks has the commands that BullMQ needs, but reports Redis 4.0.
   const options = {
@@ -49,7 +49,7 @@ export async function runJobs(
     worker.on('completed', () => completed++)
     await Promise.all(Array.from({ length: concurrency }, produce))
     while (completed < added) await once(worker, 'completed')
-    return (1_000 * completed) / (performance.now() - beginMs)
+    return { jobs: completed, perSecond: (1_000 * completed) / (performance.now() - beginMs) }
   } finally {
     await Promise.all([queue.close(), worker.close()])
   }
