@@ -1,5 +1,6 @@
 /** The commands of the key machine: what a log entry of a data group carries. */
 import type { ByteString } from '../base/bytes.ts'
+import type { Done, MachineEvent } from '../base/machine.ts'
 import type { Reply } from './reply.ts'
 import type { SlotCommand } from './slots/slot-command.ts'
 
@@ -54,7 +55,16 @@ export type TransactionCommand = {
 }
 
 /** `reply` replaces the commands' replies. `slot` holds the session, and follows from the declared keys. */
-export type ScriptResult = { readonly slot: number; readonly reply: Reply }
+export type ScriptResult = { readonly slot: number; readonly reply: Reply; readonly outcome?: ScriptOutcome }
+
+/**
+ * The result of applying the transaction, as the leader computed it while it ran the script. It is not encoded, so only
+ * that leader has it. `counter` is the version counter of the state that the script ran on.
+ */
+export type ScriptOutcome = Pick<Done<Reply>, 'writes' | 'clearsData'> & {
+  readonly counter: ByteString | null
+  readonly events: readonly MachineEvent[]
+}
 
 /** For whoever executes commands on shards: base/shard.ts. Replies what that answers. */
 export type ShardCommand = {

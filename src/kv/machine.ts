@@ -30,6 +30,7 @@ import { findCommand } from './find-command.ts'
 import { maintain, waitingWork } from './maintenance.ts'
 import { partitionOf } from './record-keys.ts'
 import type { Reply } from './reply.ts'
+import { reusedOutcome } from './script/script-outcome.ts'
 import { executeOnce } from './session.ts'
 import { executeShard, noShards, queryShard } from './shards.ts'
 import { takeStep } from './slots/move-slots.ts'
@@ -82,7 +83,10 @@ export function createKvMachine(options: KvMachineOptions = {}): Machine<KvComma
     execute: (view, command, context) =>
       execute(view, command, context, applyLimits(command, context), shards),
     executeInSteps: (view, command, context) =>
-      isFromClient(command) && isLarge(command, context) && isInScope(command, context)
+      isFromClient(command) &&
+      isLarge(command, context) &&
+      isInScope(command, context) &&
+      reusedOutcome(view, command, context) === null
         ? executeStaged(view, command, context, applyLimits(command, context), 'resumed')
         : null,
     hasDivisibleWrites: isFromClient,
@@ -105,7 +109,10 @@ function execute(
   const refusal = transaction.scope === null ? null : outOfScope(transaction.scope, command)
   if (refusal !== null) return { kind: 'done', reply: refusal, writes: NO_WRITES, clearsData: false }
   if (command.kind === 'transaction' || (command.kind === 'client' && isLarge(command, context)))
-    return untilNeed(executeStaged(view, command, context, limits, 'restarted'))
+    return (
+      reusedOutcome(view, command, context) ??
+      untilNeed(executeStaged(view, command, context, limits, 'restarted'))
+    )
   const reply = carryOut(transaction, command, shards)
   if (transaction.isWaiting) return transaction.need()
   assert(reply !== undefined, 'a command stopped although nothing was missing')

@@ -23,9 +23,6 @@ export class StagedView implements MachineView {
   #order = new KeyOrder(this.#keys)
   #bytes = 0
   #clearsData = false
-  /** What the commands have read below, by key or the beginning of a range. */
-  readonly #read = new Map<ByteString, number>()
-  #readBytes = 0
   /** Lives of hashes from this one on began in this transaction: below there is nothing of them. */
   #firstNewVersion = Number.POSITIVE_INFINITY
 
@@ -36,11 +33,6 @@ export class StagedView implements MachineView {
   /** All that was written, one write for each key. */
   get writes(): readonly Write[] {
     return [...this.#writes.values()]
-  }
-
-  /** Of what the commands have read below: all of it is in memory. */
-  get readBytes(): number {
-    return this.#readBytes
   }
 
   /** Of all keys and values that were written. */
@@ -64,7 +56,7 @@ export class StagedView implements MachineView {
       if (earlier === undefined) this.#keys.push(write.key)
       this.#bytes += bytesOf(write) - (earlier === undefined ? 0 : bytesOf(earlier))
       // What both replace is what the first one did.
-      this.#writes.set(write.key, earlier === undefined ? write : { ...write, before: earlier.before })
+      this.#writes.set(write.key, earlier === undefined ? write : replacing(write, earlier))
     }
   }
 
@@ -72,9 +64,7 @@ export class StagedView implements MachineView {
     const write = this.#writes.get(key)
     if (write !== undefined) return write.value
     if (this.#hidesBelow(key)) return null
-    const value = this.#below.get(key)
-    if (typeof value === 'string') this.#count(key, value.length)
-    return value
+    return this.#below.get(key)
   }
 
   /**
@@ -84,7 +74,6 @@ export class StagedView implements MachineView {
   range(range: KeyRange): RangePart | undefined {
     const below = this.#hidesBelow(range.from) ? NOTHING : this.#below.range(this.belowRange(range))
     if (below === undefined) return undefined
-    this.#count(range.from, below.bytes)
     // Behind its end nobody knows what lies below.
     const end = below.isCut ? `${below.records.at(-1)?.key ?? ''}\x00` : range.to
     const staged = this.#stagedIn({ from: range.from, to: end })
@@ -112,13 +101,6 @@ export class StagedView implements MachineView {
     return missing === 0 ? range : { ...range, limit: range.limit + missing }
   }
 
-  #count(name: ByteString, bytes: number): void {
-    const before = this.#read.get(name) ?? 0
-    if (bytes <= before) return
-    this.#read.set(name, bytes)
-    this.#readBytes += bytes - before
-  }
-
   #stagedIn({ from, to }: Pick<KeyRange, 'from' | 'to'>): readonly Write[] {
     const found: Write[] = []
     const end = this.#order.rankOf(to)
@@ -143,6 +125,10 @@ export class StagedView implements MachineView {
     this.#keys = [...this.#writes.keys()]
     this.#order = new KeyOrder(this.#keys)
   }
+}
+
+function replacing({ partition, key, value }: Write, earlier: Write): Write {
+  return { partition, key, value, before: earlier.before }
 }
 
 function bytesOf({ key, value }: Write): number {

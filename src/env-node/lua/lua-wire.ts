@@ -59,7 +59,7 @@ export function readWire(heap: Buffer, address: number): WireValue {
     at = type === Type.array ? start : start + length
     if (type === Type.array) return Array.from({ length }, read)
     if (type === Type.null) return null
-    if (type === Type.string) return heap.toString('latin1', start, at)
+    if (type === Type.string) return heap.latin1Slice(start, at)
     if (type !== Type.integer)
       return { kind: 'error', text: heap.toString('latin1', type === Type.raised ? start + 4 : start, at) }
     const value = heap.readInt32LE(start + 4) * TWO_TO_32 + heap.readUInt32LE(start)
@@ -79,7 +79,7 @@ export function readArguments(heap: Buffer, address: number): ByteString[] {
   for (let left = heap.readUInt32LE(address); left > 0; left--) {
     const start = at + 4
     at = start + heap.readUInt32LE(at)
-    args.push(heap.toString('latin1', start, at))
+    args.push(heap.latin1Slice(start, at))
   }
   return args
 }
@@ -90,7 +90,7 @@ function writeHeader(heap: Buffer, at: number, type: number, length: number): nu
 }
 
 function writeText(heap: Buffer, at: number, text: ByteString): number {
-  if (text.length > SHORT_BYTES) return at + heap.write(text, at, 'latin1')
+  if (text.length > SHORT_BYTES) return at + heap.latin1Write(text, at, text.length)
   for (let index = 0; index < text.length; index++) heap[at + index] = text.charCodeAt(index)
   return at + text.length
 }

@@ -8,14 +8,20 @@ import {
   COMMAND_WRITE_BYTES_MAX,
   type Context,
   type Machine,
+  type MachineEvent,
   type MachineView,
 } from '../../base/machine.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import { TOO_MUCH_READ, TOO_MUCH_WRITTEN } from '../../kv/errors.ts'
 import { stepSeed } from '../../kv/execute-transaction.ts'
+import { ReadLedger } from '../../kv/read-ledger.ts'
 import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
+import { replyBytes } from '../../kv/reply-size.ts'
 import { StagedView } from '../../kv/staged-view.ts'
 import { transactionCommandsMax } from '../../kv/transaction-limits.ts'
+
+/** Far below the limits on the reads, writes and replies of a transaction. */
+const REUSED_BYTES_MAX = 32 * 1024 * 1024
 
 export type Effect = { readonly args: readonly ByteString[]; readonly database: number }
 
@@ -33,15 +39,22 @@ function tooManyWrites(countMax: number): ErrorReply {
 export class Effects {
   readonly #scope: EffectsScope
   readonly #parent: Effects | null
-  readonly staged: StagedView
+  readonly #below: MachineView
+  /** An upper bound on the peak size of the staged writes, plus the size of the recorded commands' replies. */
+  #workBytes = 0
+  #reads: ReadLedger
+  staged: StagedView
   readonly list: Effect[] = []
+  readonly events: MachineEvent[] = []
   /** The size of the recorded arguments. */
   bytes = 0
 
   constructor(scope: EffectsScope, below: MachineView, parent: Effects | null = null) {
     this.#scope = scope
     this.#parent = parent
-    this.staged = new StagedView(below)
+    this.#below = below
+    this.#reads = new ReadLedger(below)
+    this.staged = new StagedView(this.#reads)
   }
 
   get context(): Context {
@@ -57,23 +70,38 @@ export class Effects {
   get excess(): ErrorReply | null {
     const countMax = transactionCommandsMax(this.context.machineVersion)
     if (this.count > countMax) return tooManyWrites(countMax)
-    if (this.staged.readBytes > COMMAND_READ_BYTES_MAX) return TOO_MUCH_READ
+    if (this.#reads.bytes > COMMAND_READ_BYTES_MAX) return TOO_MUCH_READ
     return Math.max(this.bytes, this.staged.bytes) > COMMAND_WRITE_BYTES_MAX ? TOO_MUCH_WRITTEN : null
+  }
+
+  /** True if no replica can refuse the recorded commands for their size, so applying them yields `staged` and `events`. */
+  get isReusable(): boolean {
+    return this.#workBytes + this.#reads.bytes <= REUSED_BYTES_MAX
   }
 
   /** Undefined if something is not in memory. */
   execute(args: readonly ByteString[], database: number): Reply | undefined {
     const { machine, context, limit } = this.#scope
     const { timeMs, machineVersion, scope } = context
-    const step = { timeMs, seed: stepSeed(context.seed, this.count), machineVersion, scope }
+    const step = {
+      timeMs,
+      seed: stepSeed(context.seed, this.count),
+      machineVersion,
+      scope,
+      wantsEvents: true,
+    }
     const outcome = machine.execute(
       this.staged,
       { kind: 'client', args, database, session: null, ...limit },
       step,
     )
+    this.#reads.commit()
     if (outcome.kind === 'need') return undefined
     if (outcome.writes.length > 0 || outcome.clearsData || isPublication(args)) {
+      const stagedBytes = this.staged.bytes
       this.staged.stage(outcome.writes, outcome.clearsData)
+      this.#workBytes += Math.max(0, this.staged.bytes - stagedBytes) + replyBytes(outcome.reply)
+      for (const event of outcome.events ?? []) this.events.push(event)
       this.list.push({ args, database })
       for (const argument of args) this.bytes += argument.length
     }
@@ -82,11 +110,16 @@ export class Effects {
 
   /** A layer for one attempt of a script. Drop it, or `absorb` it. */
   fork(): Effects {
-    return new Effects(this.#scope, this.staged, this)
+    return new Effects(this.#scope, this.list.length === 0 ? this.#below : this.staged, this)
   }
 
   absorb(fork: Effects): void {
-    this.staged.stage(fork.staged.writes, fork.staged.clearsData)
+    if (this.list.length === 0) {
+      this.staged = fork.staged
+      this.#reads = fork.#reads
+    } else this.staged.stage(fork.staged.writes, fork.staged.clearsData)
+    for (const event of fork.events) this.events.push(event)
+    this.#workBytes += fork.#workBytes
     for (const effect of fork.list) this.list.push(effect)
     this.bytes += fork.bytes
   }

@@ -3,11 +3,13 @@ import assert from 'node:assert/strict'
 import { after, test } from 'node:test'
 import { FRESH_APPLIED } from '../../../test/replica-parts.ts'
 import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
+import type { Done } from '../../base/machine.ts'
 import type { Clock } from '../../env/clock.ts'
 import { NodeLua } from '../../env-node/lua/node-lua.ts'
 import { createNodeClock } from '../../env-node/node-clock.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import { createKvMachine, KV_MACHINE_VERSION } from '../../kv/machine.ts'
+import { VERSION_COUNTER_KEY } from '../../kv/record-keys.ts'
 import type { Reply } from '../../kv/reply.ts'
 import { ExecutionView } from '../../replica/execution.ts'
 import { StateStore } from '../../replica/state/state-store.ts'
@@ -17,8 +19,9 @@ import { LuaRunner } from './lua-runner.ts'
 import { containsScript, prepareBatch } from './script-batch.ts'
 import { ScriptCommands } from './script-commands.ts'
 
+/** Without a cache, every record is cold at the start of a command. */
 const LIMITS = { flushRecords: 1e6, flushBytes: 2 ** 30, overlayBytesMax: 2 ** 30, cacheBytes: 0 }
-const CONTEXT = { timeMs: 1, seed: 1, machineVersion: KV_MACHINE_VERSION, scope: '' }
+const CONTEXT = { timeMs: 1, seed: 1, machineVersion: KV_MACHINE_VERSION, scope: '', wantsEvents: true }
 const FETCHES_MAX = 150
 
 const machine = createKvMachine()
@@ -30,10 +33,11 @@ const clock: Clock = { ...createNodeClock(), monotonicMs: () => 0 }
 type Group = {
   /** The fetches during the evaluation of the last script. */
   fetches: number
+  isReused: boolean
   call(...args: string[]): Promise<Reply>
 }
 
-/** A replica without a cache, so every record is cold at the start of a command. */
+/** Each script also checks that the leader's outcome equals the one that followers compute. */
 async function openGroup(): Promise<Group> {
   const engine = await createMemoryEngineStore().open('group')
   const found = { applied: FRESH_APPLIED, hash: new StoredHash() }
@@ -50,33 +54,50 @@ async function openGroup(): Promise<Group> {
   const batch = { store, contextOf: () => CONTEXT, isCancelled: () => false, admitGrowth: () => null }
   const group: Group = {
     fetches: 0,
+    isReused: false,
     async call(...args) {
       const command: KvCommand = { kind: 'client', args, session: null }
       if (!containsScript(command)) return apply(store, command)
       fetches = 0
       const [prepared] = await prepareBatch(parts, { ...batch, commands: [command] })
       group.fetches = fetches
-      return apply(store, prepared as KvCommand)
+      assert(prepared?.kind === 'transaction' && prepared.script !== undefined)
+      const { outcome, ...logged } = prepared.script
+      const followers = await execute(store, { ...prepared, script: logged })
+      group.isReused = outcome !== undefined
+      assert.deepEqual(comparable(await execute(store, prepared)), comparable(followers))
+      return apply(store, prepared)
     },
   }
   return group
 }
 
-async function apply(store: StateStore, command: KvCommand): Promise<Reply> {
+async function execute(store: StateStore, command: KvCommand): Promise<Done<Reply>> {
   const view = new ExecutionView(store)
+  await view.fulfil([VERSION_COUNTER_KEY], [])
   for (;;) {
     const outcome = machine.execute(view, command, CONTEXT)
-    if (outcome.kind === 'need') {
-      await view.fulfil(outcome.keys, outcome.ranges)
-      continue
-    }
-    await view.fulfil(store.unknownOldValues(outcome.writes, false, view.fetched), [])
-    store.write(outcome.writes, false, view.fetched, CONTEXT.timeMs)
-    const position = { index: makeLogIndex(store.applied.position.index + 1), term: makeTerm(1) }
-    store.finishEntry(position, CONTEXT.timeMs, KV_MACHINE_VERSION, FRESH_APPLIED.membership)
-    await store.flushAll()
-    return outcome.reply
+    if (outcome.kind === 'done') return outcome
+    await view.fulfil(outcome.keys, outcome.ranges)
   }
+}
+
+function comparable({ writes, ...rest }: Done<Reply>): unknown {
+  return {
+    ...rest,
+    writes: writes.map(({ partition, key, value, before }) => [partition, key, value, before]),
+  }
+}
+
+async function apply(store: StateStore, command: KvCommand): Promise<Reply> {
+  const { writes, clearsData, reply } = await execute(store, command)
+  const view = new ExecutionView(store)
+  await view.fulfil(store.unknownOldValues(writes, clearsData, null), [])
+  store.write(writes, clearsData, view.fetched, CONTEXT.timeMs)
+  const position = { index: makeLogIndex(store.applied.position.index + 1), term: makeTerm(1) }
+  store.finishEntry(position, CONTEXT.timeMs, KV_MACHINE_VERSION, FRESH_APPLIED.membership)
+  await store.flushAll()
+  return reply
 }
 
 async function evaluate(group: Group, source: string): Promise<Reply> {
@@ -90,8 +111,8 @@ const sumOf = (count: number, call: string): string =>
 
 test('a script may write 100,000 times', async () => {
   const group = await openGroup()
-  assert.equal(await evaluate(group, sumOf(100_000, "'sadd', 's', i")), 100_000)
-  assert.equal(await group.call('scard', 's'), 100_000)
+  assert.equal(await evaluate(group, sumOf(100_000, "'hincrby', 'h', 'n', 1")), 5_000_050_000)
+  assert.equal(await group.call('hget', 'h', 'n'), '100000')
 })
 
 test('new and existing members of a large key are fetched in bulk', async () => {
@@ -123,4 +144,28 @@ test('an error after a wrong assumption is discarded with its writes', async () 
     if not redis.call('get', 'guard') then redis.call('set', 'wrong', 1) error('absent') end return 'present'`
   assert.equal(await evaluate(group, source), 'present')
   assert.equal(await group.call('exists', 'wrong'), 0)
+})
+
+test('the leader reuses the outcome of random commands, publications and a flush', async () => {
+  const group = await openGroup()
+  await evaluate(group, sumOf(300, "'sadd', 's', i"))
+  const mixed = `redis.call('spop', 's', 5) redis.call('publish', 'c', 'm') redis.call('select', 1)
+    redis.call('set', 'k', 1, 'ex', 5) redis.call('xadd', 'x', '*', 'f', 'v') return redis.call('del', 'k', 'none')`
+  assert.equal(await evaluate(group, mixed), 1)
+  assert(group.isReused)
+  assert.equal(
+    await evaluate(group, "redis.call('incr', 'a') redis.call('flushall') return redis.call('incr', 'b')"),
+    1,
+  )
+  assert(group.isReused)
+  assert.equal(await group.call('dbsize'), 1)
+})
+
+test('the leader executes the writes again if their replies come near the size limit', async () => {
+  const group = await openGroup()
+  await evaluate(
+    group,
+    "local value = string.rep('x', 2^20) for i = 1, 40 do redis.call('getset', 'k', value .. i) end",
+  )
+  assert(!group.isReused)
 })

@@ -28,6 +28,7 @@ const BATCH_MS_MAX = 50
 /** Each pass can discover records that the previous one did not reach. */
 const OPTIMISTIC_PASSES_MAX = 2
 const LOGGED_BYTES_MAX = 1024 * 1024
+const STAGED_WRITES_MAX = 10_000
 const MEMORY_BYTES_MAX = 32 * 1024 * 1024
 /** The reply of a probe that would have executed. */
 const WOULD_RUN = status('would run')
@@ -72,7 +73,8 @@ class Pass {
   readonly #staged: StagedView
   readonly #functions = new Map<ByteString, Reply>()
   #loggedBytes = 0
-  #knowsVersions = false
+  #isClosed = false
+  #firstCounter: ByteString | null | undefined
 
   constructor(parts: BatchParts, batch: PreparationBatch<KvCommand>, state: BatchState) {
     this.#parts = parts
@@ -96,7 +98,7 @@ class Pass {
       }
       const isFull =
         this.#loggedBytes > LOGGED_BYTES_MAX || this.#state.bytes + this.#staged.bytes > MEMORY_BYTES_MAX
-      if (isFull || this.#state.hasWrongAssumption || clock.monotonicMs() >= endMs) break
+      if (isFull || this.#isClosed || this.#state.hasWrongAssumption || clock.monotonicMs() >= endMs) break
       if (this.#state.isSliceOver) await this.#state.yieldLoop()
     }
     await this.#state.verify()
@@ -141,30 +143,38 @@ class Pass {
     const isGuarded = session !== null || watches.length > 0
     // A repeated command or a failed WATCH gets its reply without running.
     let reply = isGuarded ? (await this.#execute(logged(WOULD_RUN), context)).reply : WOULD_RUN
+    const counter = await this.#versionCounter()
     let effects: Effects | null = null
     if (reply === WOULD_RUN) {
-      await this.#skipNewCollections()
       effects = new Effects({ machine, context, limit }, this.#staged)
       reply = await this.#runCommands(request, effects, withScope(ownership, scope))
       if (isOutOfScope(reply)) return refused(SLOTS_ARE_ELSEWHERE)
       const rejection = this.#rejection(effects, reply)
       if (rejection !== null) [reply, effects] = [rejection, null]
     }
-    const command = withEffects(logged(reply), effects)
+    const command = logged(reply)
     this.#loggedBytes += (effects?.bytes ?? 0) + replyBytes(reply)
-    if (effects !== null) this.#staged.stage(effects.staged.writes, effects.staged.clearsData)
-    // The effects may have changed a watched key, and only the session's records are still to be staged.
-    if (session !== null)
-      await this.#stage(effects === null ? command : { ...logged(reply), watches: [] }, context)
-    return command
+    const sessionWrites = session === null ? [] : (await this.#execute(command, context)).writes
+    const writes = effects?.staged.writes.concat(sessionWrites) ?? sessionWrites
+    const clearsData = effects?.staged.clearsData === true
+    // Staging so many writes would block the event loop, so the script ends the batch instead.
+    if (writes.length > STAGED_WRITES_MAX) this.#isClosed = true
+    else this.#staged.stage(writes, clearsData)
+    if (effects === null) return command
+    const outcome = effects.isReusable
+      ? { outcome: { counter, writes, clearsData, events: effects.events } }
+      : {}
+    return { ...command, ...commandsOf(effects), script: { slot, reply, ...outcome } }
   }
 
-  /** Collections that this batch creates have no records in the engine. */
-  async #skipNewCollections(): Promise<void> {
-    if (this.#knowsVersions) return
-    const counter = await this.#state.settle(() => this.#state.get(VERSION_COUNTER_KEY))
-    this.#staged.beginVersionsAfter(counter === null ? 0 : readU64(counter, 0))
-    this.#knowsVersions = true
+  /** The version counter before the next command. */
+  async #versionCounter(): Promise<ByteString | null> {
+    if (this.#firstCounter === undefined) {
+      this.#firstCounter = await this.#state.settle(() => this.#state.get(VERSION_COUNTER_KEY))
+      // Collections that this batch creates have no records in the engine.
+      this.#staged.beginVersionsAfter(this.#firstCounter === null ? 0 : readU64(this.#firstCounter, 0))
+    }
+    return this.#staged.get(VERSION_COUNTER_KEY) ?? this.#firstCounter
   }
 
   async #runCommands(request: Request, effects: Effects, ownership: Ownership): Promise<Reply> {
@@ -213,9 +223,8 @@ function canStage({ kind }: KvCommand): boolean {
   return kind === 'client' || kind === 'transaction' || kind === 'shard' || kind === 'advanceTime'
 }
 
-function withEffects(command: TransactionCommand, effects: Effects | null): TransactionCommand {
-  if (effects === null) return command
-  const commands = effects.list.map(({ args }) => args)
-  const databases = effects.list.map(({ database }) => database)
-  return { ...command, commands, ...(databases.some((database) => database !== 0) ? { databases } : {}) }
+function commandsOf({ list }: Effects): Pick<TransactionCommand, 'commands' | 'databases'> {
+  const commands = list.map(({ args }) => args)
+  const databases = list.map(({ database }) => database)
+  return databases.some((database) => database !== 0) ? { commands, databases } : { commands }
 }
