@@ -60,7 +60,12 @@ export type LuaOutcome =
 
 /** `call` returns a promise only if it has to wait. */
 export type BackgroundHost = LuaHost<LuaValue | Promise<LuaValue>>
-export type BackgroundJob = { readonly outcome: Promise<LuaOutcome>; stop(): void }
+export type BackgroundJob = {
+  readonly outcome: Promise<LuaOutcome>
+  stop(): void
+  /** The CPU time of the job's thread since the job began. Absent if the runtime cannot measure it. */
+  readonly cpuMs?: () => number
+}
 
 export interface LuaRuntime {
   /** Runs on the caller's thread for a few milliseconds at most. A call that returns undefined interrupts it. */

@@ -43,7 +43,8 @@ export class NodeLua implements LuaRuntime {
       this.close()
       this.#idle = { background, timer: setTimeout(() => this.close(), IDLE_MS).unref() }
     })
-    return { outcome, stop: () => (isOver ? undefined : background.close()) }
+    const stop = (): void => (isOver ? undefined : background.close())
+    return this.#usesThread ? { outcome, stop } : { outcome, stop, cpuMs: startCpuTimer() }
   }
 
   /** Releases the idle interpreter. The owner of a running job stops that job. */
@@ -56,5 +57,13 @@ export class NodeLua implements LuaRuntime {
     this.#idle = null
     clearTimeout(idle?.timer)
     return idle?.background ?? null
+  }
+}
+
+function startCpuTimer(): () => number {
+  const begin = process.threadCpuUsage()
+  return () => {
+    const { user, system } = process.threadCpuUsage(begin)
+    return (user + system) / 1_000
   }
 }

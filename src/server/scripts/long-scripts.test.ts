@@ -28,7 +28,7 @@ const machine = createKvMachine()
 const lua = new NodeLua()
 after(() => lua.close())
 /** Time stands still, so a slow host cannot reach a time limit. */
-const clock: Clock = { ...createNodeClock(), monotonicMs: () => 0 }
+const FROZEN_CLOCK: Clock = { ...createNodeClock(), monotonicMs: () => 0 }
 
 type Group = {
   /** The fetches during the evaluation of the last script. */
@@ -38,7 +38,7 @@ type Group = {
 }
 
 /** Each script also checks that the leader's outcome equals the one that followers compute. */
-async function openGroup(): Promise<Group> {
+async function openGroup(clock: Clock = FROZEN_CLOCK): Promise<Group> {
   const engine = await createMemoryEngineStore().open('group')
   const found = { applied: FRESH_APPLIED, hash: new StoredHash() }
   const store = new StateStore(engine, found, LIMITS, { onFlushed: () => {}, onFailure: assert.ifError })
@@ -48,7 +48,7 @@ async function openGroup(): Promise<Group> {
     fetches += 1
     return fetch(keys, ranges)
   }
-  const runner = new LuaRunner({ lua, clock, logger: {} as never })
+  const runner = new LuaRunner({ lua, clock, logger: { warning: () => {} } as never })
   const commands = new ScriptCommands(runner, clock, () => assert.fail('one group'), assert.ifError)
   const parts = { machine, clock, commands, ownership: { hasAllSlots: true, hasSlot: () => true } }
   const batch = { store, contextOf: () => CONTEXT, isCancelled: () => false, admitGrowth: () => null }
@@ -168,4 +168,18 @@ test('the leader executes the writes again if their replies come near the size l
     "local value = string.rep('x', 2^20) for i = 1, 40 do redis.call('getset', 'k', value .. i) end",
   )
   assert(!group.isReused)
+})
+
+test('time without the CPU counts only toward the limit on wall time', async () => {
+  const descheduled = (stallMs: number): Clock => {
+    let nowMs = 0
+    const setTimer: Clock['setTimer'] = (delayMs, run) => {
+      if (delayMs > 0) nowMs = stallMs
+      return FROZEN_CLOCK.setTimer(Math.min(delayMs, 1), run)
+    }
+    return { ...FROZEN_CLOCK, monotonicMs: () => nowMs, setTimer }
+  }
+  const source = 'for i = 1, 1e7 do end return 1'
+  assert.equal(await evaluate(await openGroup(descheduled(7_000)), source), 1)
+  assert.match(JSON.stringify(await evaluate(await openGroup(descheduled(8_000)), source)), /Script killed/)
 })

@@ -16,7 +16,10 @@ import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
 import { type BatchState, CANCELLED } from './batch-state.ts'
 import type { ScriptCalls } from './script-calls.ts'
 
+/** The CPU time of one attempt, so that a busy host does not shorten it. */
 const SCRIPT_TIMEOUT_MS = 5_000
+/** The wall time of all attempts. Writes that wait behind the script time out after 10 s by default. */
+const WALL_MS_MAX = 8_000
 const INLINE_ATTEMPTS_MAX = 16
 /** Time in commands is not metered as fuel, so the clock is read after this many calls. */
 const CALLS_PER_CLOCK_READ = 32
@@ -63,11 +66,11 @@ export class LuaRunner {
       if (result === 'overBudget') break
     }
     const { clock } = this.#world
-    const discoveryEndMs = clock.monotonicMs() + DISCOVERY_MS_MAX
+    const firstMs = clock.monotonicMs()
     for (let attempt = 0; ; attempt++) {
-      const mayAssume = attempt < DISCOVERY_ATTEMPTS_MAX && clock.monotonicMs() < discoveryEndMs
+      const mayAssume = attempt < DISCOVERY_ATTEMPTS_MAX && clock.monotonicMs() - firstMs < DISCOVERY_MS_MAX
       state.beginAttempt(mayAssume ? 'optimistic' : 'strict')
-      const result = await this.#runInBackground(job, state, begin(), discoveryEndMs)
+      const result = await this.#runInBackground(job, state, begin(), firstMs)
       if (result === null) continue
       // A long job is too costly to repeat for a wrong assumption later in the batch.
       state.beginAttempt('strict')
@@ -96,12 +99,12 @@ export class LuaRunner {
     return this.#resultOf(job, outcome, calls, lines)
   }
 
-  /** Null if the attempt made a wrong assumption. */
+  /** Null if the attempt made a wrong assumption. `firstMs` is the start of the first attempt. */
   async #runInBackground(
     job: LuaJob,
     state: BatchState,
     calls: ScriptCalls,
-    discoveryEndMs: number,
+    firstMs: number,
   ): Promise<JobResult | null> {
     const { lua, clock } = this.#world
     const lines: LogLine[] = []
@@ -127,10 +130,13 @@ export class LuaRunner {
       calls.abort ??= reason
       running.stop()
     }
-    const endMs = clock.monotonicMs() + SCRIPT_TIMEOUT_MS
+    const beginMs = clock.monotonicMs()
     // Verifies assumptions too, because a wrong one can send the job into a loop without calls.
     const watch = async (): Promise<void> => {
-      const isLate = clock.monotonicMs() >= (state.hasWrongAssumption ? discoveryEndMs : endMs)
+      const nowMs = clock.monotonicMs()
+      const isLate =
+        (running.cpuMs?.() ?? nowMs - beginMs) >= SCRIPT_TIMEOUT_MS ||
+        nowMs - firstMs >= (state.hasWrongAssumption ? DISCOVERY_MS_MAX : WALL_MS_MAX)
       if (state.isCancelled || isLate) stop(TIMED_OUT)
       else await state.fetchPart()
     }
