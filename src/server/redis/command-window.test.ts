@@ -21,7 +21,11 @@ test('cheap commands on a fast network queue for milliseconds', () => {
 })
 
 test('expensive commands get a small window', () => {
-  assert.ok(settledSize((commands) => 1 + commands * 3) <= 256)
+  assert.ok(settledSize((commands) => 1 + commands * 3) <= 320)
+})
+
+test('jitter that does not depend on the window leaves it open', () => {
+  assert.ok(settledSize((_commands, round) => (round % 5 === 0 ? 150 : 300)) >= 768)
 })
 
 test('a long round trip gets a large window, also when it begins later', () => {

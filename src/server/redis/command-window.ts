@@ -11,8 +11,12 @@ import type { Clock } from '../../env/clock.ts'
 const WINDOW_UNITS_MIN = 128
 /** The backlog that keeps the leader busy between two rounds. */
 const BACKLOG_UNITS = 512
-/** The backlog shrinks in proportion when the queueing delay exceeds this. */
-const BACKLOG_DELAY_MS = 25
+/**
+ * The backlog shrinks when the queueing delay exceeds the base latency, clamped to this range. A busy host has a high base and as
+ * much jitter, which a smaller window would not reduce.
+ */
+const TOLERANCE_MS_MIN = 25
+const TOLERANCE_MS_MAX = 150
 
 export class CommandWindow<Command> {
   readonly #clock: Pick<Clock, 'monotonicMs'>
@@ -55,7 +59,8 @@ export class CommandWindow<Command> {
     this.#baseMs = isSmallest ? latencyMs : Math.min(this.#baseMs, latencyMs)
     const delayMs = latencyMs - this.#baseMs
     const inTransit = delayMs === 0 ? this.#units : (this.#units * this.#baseMs) / latencyMs
-    const backlog = BACKLOG_UNITS * Math.min(1, BACKLOG_DELAY_MS / delayMs)
+    const toleranceMs = Math.min(TOLERANCE_MS_MAX, Math.max(TOLERANCE_MS_MIN, this.#baseMs))
+    const backlog = BACKLOG_UNITS * Math.min(1, toleranceMs / delayMs)
     const units = Math.min(inTransit + backlog, 2 * this.#units, this.#unitsMax)
     this.#units = Math.max(WINDOW_UNITS_MIN, units)
   }
