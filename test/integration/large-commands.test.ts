@@ -33,8 +33,8 @@ function compressedList(length: number): Buffer {
   const header = Buffer.alloc(6, 0xff)
   header.writeUInt32LE(bytes)
   let packed = `\x07${header.toString('latin1')}\x00\x01`
-  for (let left = 2 * length - 2; left > 0; left -= 264)
-    packed += `\xe0${String.fromCharCode(Math.min(left, 264) - 9)}\x01`
+  const [longestRun, rest] = ['\xe0\xff\x01', '\x01\x00\x01']
+  packed += longestRun.repeat(Math.floor((length - 1) / 132)) + rest.repeat((length - 1) % 132)
   packed += '\x00\xff'
   const wide = (value: number): string =>
     `\x80${Buffer.from(value.toString(16).padStart(8, '0'), 'hex').toString('latin1')}`
