@@ -63,6 +63,7 @@ const SWEEPS = [
   'test/scripts/cluster/failover-sweep.test.ts',
   'test/scripts/cluster/new-addresses.test.ts',
   'test/scripts/cluster/old-copies.test.ts',
+  'test/scripts/cluster/readiness.test.ts',
   'test/scripts/cluster/strong-reads.test.ts',
 ]
 

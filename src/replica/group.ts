@@ -250,6 +250,13 @@ export class Group<Command, Reply> {
     if (this.#admission.query(command, responder)) this.schedule()
   }
 
+  /** Asks for the leader's commit index (ReadIndex). `onIndex` is not called if no leader answers. */
+  askReadIndex(onIndex: (index: LogIndex) => void): void {
+    if (!this.isRunning || this.raft.leader === null) return
+    this.#reader.askIndex(onIndex)
+    this.schedule()
+  }
+
   /** Null: none can be answered at once now. */
   beginImmediateReads(): ImmediateReads<Command, Reply> | null {
     return this.#isFit && this.#immediateReads.begin() ? this.#immediateReads : null

@@ -40,6 +40,7 @@ import { CommitProgress } from './monitoring/commit-progress.ts'
 import type { Metric } from './monitoring/metrics-text.ts'
 import { NodeMonitor } from './monitoring/node-monitor.ts'
 import type { DatedHealth, NodeState, NodeStatus } from './monitoring/node-status.ts'
+import { Readiness } from './monitoring/readiness.ts'
 import { ReplicaMoveProgress } from './monitoring/replica-move-progress.ts'
 import { timeMilvusCalls } from './monitoring/time-milvus-calls.ts'
 import type { NodeEndpoints, NodeOptions, RunningNode } from './node-options.ts'
@@ -76,6 +77,7 @@ export class NodeParts implements RunningNode {
   readonly #scrubber: Scrubber
   readonly #redis: RedisGateway
   readonly #monitor: NodeMonitor
+  readonly #readiness: Readiness
   readonly #commits: CommitProgress
   readonly #replicaMoves: ReplicaMoveProgress
   #peerAddress: Address | null = null
@@ -106,6 +108,7 @@ export class NodeParts implements RunningNode {
     this.#balance = new BalanceService(node, this.#space)
     const scrubOptions = { intervalMs: options.scrubIntervalMs, bytesPerSecond: options.scrubBytesPerSecond }
     this.#scrubber = new Scrubber(world, scrubOptions, () => this.#scrubParts())
+    this.#readiness = new Readiness(node)
     this.#commits = new CommitProgress(world.clock)
     this.#replicaMoves = new ReplicaMoveProgress(world.clock)
     this.#monitor = new NodeMonitor(
@@ -241,6 +244,7 @@ export class NodeParts implements RunningNode {
     this.#monitor.start()
     this.#reportMissingPassword()
     this.access.subscribe(() => this.#reportMissingPassword())
+    this.#readiness.start()
     if (this.#node.options.failsOnCorruption === true)
       this.#corruptionWatch = watchSoleCorruption(this.#node, () => this.status().storage)
     // Also after a crash between founding the groups and the first entry.
@@ -282,6 +286,7 @@ export class NodeParts implements RunningNode {
       uptimeMs: this.#node.world.clock.monotonicMs() - this.#node.startedMs,
       logsDebug: this.#node.options.logsDebug === true,
       state: this.#state,
+      unreadyReplicas: this.#readiness.unreadyReplicas(),
       catalog: this.#node.cluster.catalog,
       groups: this.#node.host?.groups ?? new Map(),
       recoveryOf: (group) => this.#node.host?.recoveryOf(group) ?? null,
@@ -338,6 +343,7 @@ export class NodeParts implements RunningNode {
     this.#stopping ??= Promise.resolve()
     const spaceStopped = this.#space.stop()
     this.#monitor.stop()
+    this.#readiness.stop()
     this.upgrade.stop()
     this.#maintenance?.stop()
     this.#balance.stop()

@@ -1,10 +1,14 @@
 /** `holdfast cluster …`: which nodes and groups there are, which group has which slots, and how to change it. */
 
 import { type Command, InvalidArgumentError } from 'commander'
+import type { CanStopFlags } from '../cluster/can-stop.ts'
 import type { PlacementFlags } from '../cluster/change-placement.ts'
 import type { SurvivorFlags } from '../cluster/recover-alone.ts'
 import type { CommandContext } from '../command-context.ts'
+import { durationFlag } from './duration-flag.ts'
 import { withDirectoryFlags, withNodeFlags } from './node-flags.ts'
+
+const HOUR_MS = 3_600_000
 
 export function addClusterCommand(
   program: Command,
@@ -39,6 +43,19 @@ export function addClusterCommand(
       finish(await rollBack(configuration, flags, context))
     })
   addMemberCommands(add, run)
+  add(
+    'can-stop',
+    'Exit with 0 if every group keeps a quorum of caught-up voters without the node, else with 1.',
+  )
+    .argument('<node>', 'node ID')
+    .option('--wait', 'wait until the node can be stopped')
+    .addOption(
+      durationFlag('--timeout', 'how long --wait waits', HOUR_MS, { minMs: 0, maxMs: 168 * HOUR_MS }),
+    )
+    .action(async (node: string, flags: CanStopFlags) => {
+      const { canStop } = await import('../cluster/can-stop.ts')
+      finish(await canStop(node, flags, context))
+    })
   add('transfer-leader', 'Transfer leadership of a group. Automatic leader balancing may move it again.')
     .argument('<group>', 'group number')
     .argument('<node>', 'ID of a node with a replica of the group')

@@ -51,6 +51,7 @@ type ReadContext = Omit<QueryContext, 'seed'>
 type Round<Command, Reply> = {
   readonly context: number
   readonly reads: readonly PendingRead<Command, Reply>[]
+  readonly onIndex: ((index: LogIndex) => void) | null
   index: LogIndex | null
   /** Monotonic; known with the index. */
   grantedMs: number
@@ -82,6 +83,7 @@ export class Reader<Command, Reply> {
   readonly #walker: LongReadRunner<Command, Reply>
   readonly #trips: ReadBatcher<TrippingRead<Command, Reply>>
   #waiting: PendingRead<Command, Reply>[] = []
+  #onIndex: ((index: LogIndex) => void) | null = null
   #asked: Round<Command, Reply> | null = null
   #granted: Round<Command, Reply>[] = []
   #untilTime: TimedRead<Command, Reply>[] = []
@@ -147,11 +149,25 @@ export class Reader<Command, Reply> {
     return true
   }
 
+  /** Reports the index of the next round, unless that round fails or a later call replaces `onIndex`. */
+  askIndex(onIndex: (index: LogIndex) => void): void {
+    this.#onIndex = onIndex
+  }
+
   /** Asks for a round if reads wait and none is asked for. */
   askRound(): void {
-    if (this.#waiting.length === 0 || this.#asked !== null) return
+    const onIndex = this.#onIndex
+    if ((this.#waiting.length === 0 && onIndex === null) || this.#asked !== null) return
     this.#lastContext += 1
-    const round = { context: this.#lastContext, reads: this.#waiting, index: null, grantedMs: 0, nextRead: 0 }
+    const round = {
+      context: this.#lastContext,
+      reads: this.#waiting,
+      onIndex,
+      index: null,
+      grantedMs: 0,
+      nextRead: 0,
+    }
+    this.#onIndex = null
     this.#waiting = []
     this.#asked = round
     if (this.#raft.readIndex(round.context)) return
@@ -169,7 +185,8 @@ export class Reader<Command, Reply> {
     } else {
       round.index = index
       round.grantedMs = this.#world.clock.monotonicMs()
-      this.#granted.push(round)
+      round.onIndex?.(index)
+      if (round.reads.length > 0) this.#granted.push(round)
       this.runGranted()
     }
     this.askRound()

@@ -9,7 +9,7 @@ import { HealthHistory, healthOf } from '../monitoring/health.ts'
 import type { Measurements } from '../monitoring/measurements.ts'
 import { renderMetrics } from '../monitoring/metrics-text.ts'
 import type { LocalReplicaStatus, NodeStatus, StorageTrouble } from '../monitoring/node-status.ts'
-import { makeHttpRoutes, READY_APPLY_LAG_MAX } from './http-routes.ts'
+import { makeHttpRoutes } from './http-routes.ts'
 
 type Asking = {
   readonly method?: string
@@ -38,6 +38,15 @@ function withLocal(change: Partial<LocalReplicaStatus>): NodeStatus {
   return { ...STATUS, groups: [{ ...GROUP, local: { ...LOCAL, ...change } }] }
 }
 
+function withUnready(isIncoming: boolean): NodeStatus {
+  return { ...STATUS, unreadyReplicas: [{ gid: GROUP.gid, reason: 'no leader is known', isIncoming }] }
+}
+
+const DRAINING: NodeStatus = {
+  ...STATUS,
+  nodes: STATUS.nodes.map((node) => ({ ...node, state: 'draining' })),
+}
+
 test('a starting node is alive and nothing else', async () => {
   assert.equal((await ask('/livez', null)).status, 200)
   for (const path of ['/readyz', '/healthz', '/status'])
@@ -52,15 +61,9 @@ test('a serving node is ready and healthy', async () => {
 })
 
 test('readiness names each thing that is missing', async () => {
-  const leaderless: NodeStatus = { ...STATUS, groups: [{ ...GROUP, leader: null }] }
-  const draining: NodeStatus = {
-    ...STATUS,
-    nodes: STATUS.nodes.map((node) => ({ ...node, state: 'draining' })),
-  }
   const cases: readonly (readonly [NodeStatus, string])[] = [
-    [leaderless, 'group 1 has no leader\n'],
-    [draining, 'the node is draining\n'],
-    [withLocal({ applyLag: READY_APPLY_LAG_MAX + 1 }), 'group 1 has 1001 committed entries still to apply\n'],
+    [withUnready(false), 'group 1: no leader is known\n'],
+    [DRAINING, 'the node is draining\n'],
     [{ ...STATUS, nodes: [] }, 'the node has not loaded its identity yet\n'],
   ]
   for (const [status, body] of cases) {
@@ -69,9 +72,19 @@ test('readiness names each thing that is missing', async () => {
   }
 })
 
-test('a group that has no replica here says nothing about this node', async () => {
-  const elsewhere: NodeStatus = { ...STATUS, groups: [{ ...GROUP, leader: null, local: null }] }
-  assert.equal((await ask('/readyz', elsewhere)).status, 200)
+test('an incoming replica does not make the node unready', async () => {
+  assert.equal((await ask('/readyz', withUnready(true))).status, 200)
+})
+
+test('draining=404 changes the answer of a draining node only', async () => {
+  const query = new Map([['draining', '404']])
+  const answers = await Promise.all(
+    [DRAINING, withUnready(false), null, STATUS].map((one) => ask('/readyz', one, { query })),
+  )
+  assert.deepEqual(
+    answers.map(({ status }) => status),
+    [404, 503, 503, 200],
+  )
 })
 
 test('health names storage and replicas, and does not depend on a leader', async () => {

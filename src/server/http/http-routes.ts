@@ -1,8 +1,10 @@
 /**
  * The routes of the HTTP port, all read-only. The probes, `/status` and `/metrics` need no login; the dashboard does.
  *
- * `/livez` answers whenever the event loop runs. `/readyz` reports whether the node can serve requests, and `/healthz` whether
- * its storage needs attention. An orchestrator must restart a node only on `/livez`: a restart fixes neither a full disk
+ * `/livez` answers whenever the event loop runs. `/readyz` reports whether the node serves and its replicas have caught up
+ * (monitoring/readiness.ts), and `/healthz` whether its storage needs attention.
+ *
+ * An orchestrator must restart a node only on `/livez`: a restart fixes neither a full disk
  * nor quorum loss.
  */
 import { type HttpHandler, type HttpRequest, type HttpResponse, problemResponse } from '../../env/http.ts'
@@ -16,9 +18,6 @@ import {
   type DashboardRoutesOptions,
   isDashboardPath,
 } from './dashboard-routes.ts'
-
-/** A replica with more unapplied committed entries than this is not ready. */
-export const READY_APPLY_LAG_MAX = 1_000
 
 /** Orchestrators and load balancers request these, often without TLS. */
 export const PROBE_PATHS: readonly string[] = ['/livez', '/readyz', '/healthz']
@@ -40,7 +39,7 @@ type Route = { readonly privileges: readonly Privilege[] | 'none'; readonly answ
 export const HTTP_ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
   ['/', { privileges: 'none', answer: listRoutes }],
   ['/livez', { privileges: 'none', answer: () => text(200, 'ok\n') }],
-  ['/readyz', { privileges: 'none', answer: (options) => probe(options, findNotReady) }],
+  ['/readyz', { privileges: 'none', answer: answerReady }],
   ['/healthz', { privileges: 'none', answer: answerHealth }],
   ['/status', { privileges: 'none', answer: answerStatus }],
   ['/metrics', { privileges: 'none', answer: answerMetrics }],
@@ -83,6 +82,15 @@ function answerStatus({ node }: HttpRoutesOptions): HttpResponse {
   return json(200, status)
 }
 
+/** With `?draining=404`, HAProxy can tell a node that finishes its requests from one that has failed. */
+function answerReady(options: HttpRoutesOptions, { query }: HttpRequest): HttpResponse {
+  const answer = probe(options, findNotReady)
+  if (answer.status === 200 || query.get('draining') !== '404') return answer
+  const status = options.node()?.status()
+  const isDraining = status?.nodes.find(({ id }) => id === status.nodeId)?.state === 'draining'
+  return isDraining ? { ...answer, status: 404 } : answer
+}
+
 function answerHealth(options: HttpRoutesOptions, { query, headers }: HttpRequest): HttpResponse {
   const wantsJson =
     query.get('format') === 'json' || headers.get('accept')?.includes('application/json') === true
@@ -114,13 +122,8 @@ export function findNotReady(status: NodeStatus): readonly string[] {
   const self = status.nodes.find(({ id }) => id === status.nodeId)
   if (self === undefined) reasons.push('the node has not loaded its identity yet')
   else if (self.state !== 'serving') reasons.push(`the node is ${self.state}`)
-  const local = status.groups.filter((group) => group.local !== null)
-  for (const { gid, leader, local: replica } of local) {
-    if (leader === null) reasons.push(`group ${gid} has no leader`)
-    if (replica !== null && replica.applyLag > READY_APPLY_LAG_MAX) {
-      reasons.push(`group ${gid} has ${replica.applyLag} committed entries still to apply`)
-    }
-  }
+  for (const { gid, reason, isIncoming } of status.unreadyReplicas ?? [])
+    if (!isIncoming) reasons.push(`group ${gid}: ${reason}`)
   return reasons
 }
 

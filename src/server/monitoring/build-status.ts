@@ -24,6 +24,7 @@ import type {
   NodeSummary,
   RebuildStatus,
   ReplicaStatus,
+  UnreadyReplica,
 } from './node-status.ts'
 import type { ReplicaMoveProgress } from './replica-move-progress.ts'
 import { type StorageSources, storageStatus } from './storage-status.ts'
@@ -39,6 +40,7 @@ export type StatusSources = StorageSources & {
   readonly uptimeMs: number
   readonly logsDebug: boolean
   readonly state: NodeState
+  readonly unreadyReplicas: readonly UnreadyReplica[]
   readonly catalog: Catalog | null
   readonly collections: readonly Collection[]
   readonly milvusAddress: Address | null
@@ -70,6 +72,7 @@ export function buildStatus(sources: StatusSources): NodeStatus {
       .sort((left, right) => left.id - right.id)
       .map((group) => groupStatus(group, sources)),
     groupsElsewhere: (catalog?.groups ?? []).map(({ group }) => group).filter((id) => !groups.has(id)),
+    unreadyReplicas: sources.unreadyReplicas,
     moves: catalog?.moves.length ?? 0,
     migrations: (catalog?.moves ?? []).map((move) => ({
       ...move,
@@ -132,13 +135,14 @@ function groupStatus(group: AnyGroup, sources: StatusSources): GroupStatus {
       lag: match === undefined ? null : Math.max(0, status.commit - match),
     }
   }
-  const { voters, learners } = status.membership
+  const { voters, votersOutgoing, learners } = status.membership
   const slots = catalog?.groups.find((record) => record.group === group.id)?.slots ?? []
   return {
     gid: group.id,
     term: status.term,
     leader: status.leader === null ? null : nameOf(status.leader),
     replicas: [...voters.map((id) => replica(id, 'voter')), ...learners.map((id) => replica(id, 'learner'))],
+    ...(status.membershipPending || votersOutgoing.length > 0 ? { isChangingMembers: true } : {}),
     commit: status.commit,
     keys: group.id === CONTROL_GROUP ? null : countKeys([group]),
     slots: group.id === CONTROL_GROUP ? [] : slots,

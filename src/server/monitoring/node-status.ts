@@ -62,6 +62,8 @@ export type NodeStatus = {
   readonly groups: readonly GroupStatus[]
   /** The others: their nodes tell of them. */
   readonly groupsElsewhere: readonly GroupId[]
+  /** Replicas assigned to this node that are not caught-up voters. Absent in the status of an older release. */
+  readonly unreadyReplicas?: readonly UnreadyReplica[]
   /** Ranges of slots that are on their way from one group to another. */
   readonly moves: number
   /** The same moves in detail. Absent before release 0.3.0. */
@@ -91,6 +93,13 @@ export type RebuildStatus = {
   readonly reason: string
   /** Unix time. */
   readonly detectedMs: number
+}
+
+export type UnreadyReplica = {
+  readonly gid: GroupId
+  readonly reason: string
+  /** It was assigned after the node became ready, and does not make the node unready. */
+  readonly isIncoming: boolean
 }
 
 /** Only the leader of the source group reports `progress`, once it has begun the move. */
@@ -123,6 +132,8 @@ export type GroupStatus = {
   /** null: this node knows of none at the moment. */
   readonly leader: NodeId | null
   readonly replicas: readonly ReplicaStatus[]
+  /** A membership change is uncommitted or in its joint phase. Never reported by an older release. */
+  readonly isChangingMembers?: true
   readonly commit: LogIndex
   /** Keys in the reporting replica; null for the control group, and while the count is not in memory. */
   readonly keys?: number | null

@@ -1,0 +1,178 @@
+/** `/readyz` and `cluster can-stop` on simulated clusters (docs/operations/restarts.md). */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { connectStoryClient, leaderOf } from '../../../sim/cluster/redis-story.ts'
+import type { SimClusterOptions } from '../../../sim/cluster/sim-cluster.ts'
+import { PEER_PORT, type SimNode } from '../../../sim/cluster/sim-node.ts'
+import { beginStory, type Story } from '../../../sim/cluster/story.ts'
+import { makeNodeId } from '../../../src/base/ids.ts'
+import { findStopBlockers } from '../../../src/server/diagnosis/stop-blockers.ts'
+import { findNotReady } from '../../../src/server/http/http-routes.ts'
+import type { NodeStatus } from '../../../src/server/monitoring/node-status.ts'
+import { order } from './operator.ts'
+
+const TIMEOUT_MS = 60_000
+const SHORT_LOG = { groupOptions: { logBytesMax: 2_000, logKeepBytes: 500 } }
+
+const isReady = ({ running }: SimNode): boolean =>
+  running !== null && findNotReady(running.status()).length === 0
+const raftOf = (node: SimNode, gid: number) => node.replicas.find(({ group }) => group === gid)?.raft
+
+async function startReady(options: SimClusterOptions): Promise<Story> {
+  const story = await beginStory(options)
+  await story.cluster.runUntil('all are ready', () => story.cluster.nodes.every(isReady), TIMEOUT_MS)
+  return story
+}
+
+async function write(story: Story, node: SimNode, count: number): Promise<void> {
+  const client = await connectStoryClient(story, node)
+  for (let key = 0; key < count; key++)
+    assert.equal(await client.call(`SET key${key} ${'v'.repeat(500)}`), 'OK')
+}
+
+/** The same for this release and for one that reports no readiness. */
+async function blockersOf({ cluster }: Story, { host }: SimNode): Promise<readonly string[]> {
+  const round = (): NodeStatus[] => cluster.nodes.flatMap(({ running }) => running?.status() ?? [])
+  const before = round()
+  await cluster.run(250)
+  const after = round()
+  const blockers = findStopBlockers(makeNodeId(host), before, after)
+  const older = after.map(({ unreadyReplicas: _unknown, ...status }) => status)
+  assert.equal(findStopBlockers(makeNodeId(host), before, older).length, blockers.length)
+  return blockers.map(({ group, reason }) => `${group}: ${reason}`)
+}
+
+/** The first three hold the replicas. */
+function inJoinOrder({ cluster }: Story): [SimNode, SimNode, SimNode, SimNode] {
+  const idOf = (node: SimNode): number => raftOf(node, 0)?.id ?? assert.fail()
+  return cluster.nodes.toSorted((left, right) => idOf(left) - idOf(right)) as [
+    SimNode,
+    SimNode,
+    SimNode,
+    SimNode,
+  ]
+}
+
+function wipe({ cluster }: Story, node: SimNode): void {
+  node.crash('reset', false)
+  node.wipe(cluster.nodes.filter((other) => other !== node).map(({ host }) => ({ host, port: PEER_PORT })))
+}
+
+function throttle({ cluster }: Story, node: SimNode): void {
+  for (const { host } of cluster.nodes) cluster.network.setLink(host, node.host, { bytesPerMs: 20 })
+}
+
+test('nodes are wiped in turn, each when the previous one is ready, and no write fails', async () => {
+  const story = await startReady({ seed: 'wiped', nodes: 3, node: { ...SHORT_LOG, dataGroups: 2 } })
+  const { cluster } = story
+  await write(story, leaderOf(story), 40)
+  for (const node of cluster.nodes) {
+    wipe(story, node)
+    await write(story, cluster.nodes.find((other) => other !== node) as SimNode, 1)
+    node.start()
+    await cluster.runUntil('it is ready', () => isReady(node), TIMEOUT_MS)
+    for (const gid of [0, 1, 2]) {
+      const raft = raftOf(node, gid) ?? assert.fail(`no replica of group ${gid}`)
+      const { voters, votersOutgoing } = raft.membershipAt(raft.commit)
+      assert.deepEqual([voters.includes(raft.id), votersOutgoing], [true, []])
+    }
+  }
+})
+
+test('a node that waits for a snapshot is not ready, and no other node can be stopped', async () => {
+  const story = await startReady({ seed: 'lagging', nodes: 3, node: SHORT_LOG })
+  const leader = leaderOf(story)
+  const [node, other] = story.cluster.nodes.filter((one) => one !== leader) as [SimNode, SimNode]
+  assert.deepEqual(await blockersOf(story, other), [])
+  node.crash('reset', false)
+  await write(story, leader, 100)
+  assert.deepEqual(
+    await blockersOf(story, other),
+    [0, 1].map((gid) => `${gid}: ${node.host} does not respond`),
+  )
+  assert.deepEqual(await blockersOf(story, node), [])
+  const commit = raftOf(leader, 1)?.commit ?? assert.fail()
+  throttle(story, node)
+  node.start()
+  await story.cluster.run(1_000)
+  assert.match((await blockersOf(story, other)).join(), new RegExp(`1: ${node.host}`))
+  await story.cluster.runUntil('it is ready', () => isReady(node), TIMEOUT_MS)
+  assert((raftOf(node, 1)?.appliedIndex ?? 0) >= commit)
+  assert.deepEqual(await blockersOf(story, other), [])
+})
+
+test('readiness holds under writes with a slow follower and through a leader change', async () => {
+  const story = await startReady({ seed: 'steady', nodes: 3 })
+  const { cluster } = story
+  const leader = leaderOf(story)
+  const [slow, other] = cluster.nodes.filter((one) => one !== leader) as [SimNode, SimNode]
+  slow.disk.setFaults(({ operation }) => (operation === 'datasync' ? { kind: 'delay', delayMs: 700 } : null))
+  const client = await connectStoryClient(story, other)
+  for (let step = 0; step < 200; step++) {
+    if (step === 100) leader.running?.stop().catch(assert.ifError)
+    void client.send('INCR counter')
+    await cluster.run(50)
+    assert.deepEqual([isReady(slow), isReady(other)], [true, true], `step ${step}`)
+  }
+})
+
+test('without a control quorum, nodes that serve keys stay ready, also after a restart', async () => {
+  const story = await startReady({ seed: 'control', nodes: 4 })
+  const { cluster } = story
+  const [first, second, , fourth] = inJoinOrder(story)
+  // The control replicas drop every message, and the data replicas are unaffected.
+  for (const node of cluster.nodes) Object.assign(raftOf(node, 0) ?? assert.fail(), { step: () => {} })
+  for (let step = 0; step < 80; step++) {
+    await cluster.run(100)
+    assert(cluster.nodes.every(isReady), `step ${step}`)
+  }
+  assert(cluster.nodes.every((node) => raftOf(node, 0)?.leader === null))
+  for (const node of cluster.nodes) await write(story, node, 1)
+  assert.deepEqual(await blockersOf(story, first), ['0: it has no leader'])
+  second.crash('close', false)
+  second.start()
+  await cluster.runUntil('it is ready', () => isReady(second), TIMEOUT_MS)
+  await write(story, second, 1)
+  // The fourth node holds no data replica, so only its connections show that it is isolated.
+  for (const node of [first, fourth])
+    cluster.network.partition([
+      [node.host],
+      cluster.nodes.filter((one) => one !== node).map(({ host }) => host),
+    ])
+  await cluster.runUntil(
+    'isolated nodes are not ready',
+    () => !isReady(first) && !isReady(fourth),
+    TIMEOUT_MS,
+  )
+})
+
+test('a node that receives a replica stays ready, and its group keeps its other nodes from stopping', async () => {
+  const story = await startReady({ seed: 'incoming', nodes: 4, node: SHORT_LOG })
+  const { cluster } = story
+  const [first, , dead, spare] = inJoinOrder(story)
+  await write(story, first, 100)
+  dead.crash('reset', false)
+  await cluster.run(1_000)
+  throttle(story, spare)
+  await order(cluster, ['REMOVENODE', dead.host])
+  const isIncoming = (): boolean => spare.running?.status().unreadyReplicas?.[0]?.isIncoming === true
+  await cluster.runUntil('the replica is assigned', isIncoming, TIMEOUT_MS)
+  assert.match((await blockersOf(story, first)).join(), /1: /)
+  const isFilled = (): boolean => {
+    assert(isReady(spare))
+    return !isIncoming()
+  }
+  await cluster.runUntil('the replica votes', isFilled, TIMEOUT_MS)
+  await cluster.run(2_000)
+  assert.deepEqual(await blockersOf(story, first), [])
+})
+
+test('a node of a cluster of one or two is ready, and cannot be stopped', async () => {
+  for (const nodes of [1, 2]) {
+    const story = await startReady({ seed: 'small', nodes })
+    assert.match(
+      (await blockersOf(story, leaderOf(story))).join(),
+      new RegExp(`1: it has ${nodes} of the 3 voters`),
+    )
+  }
+})
