@@ -100,6 +100,12 @@ export class Atlas {
     if (!this.#isUnrecoverable) this.hurt(node, false)
   }
 
+  /** It reports that it has refilled its replaced disk. Unless it was damaged since, the next machine may lose its own. */
+  rebuilt(node: SimNode): void {
+    if (this.#victim === node && !this.#damaged.has(node) && this.#hurtUntilMs <= node.startedMs)
+      this.#victim = null
+  }
+
   /** The cluster let go of it: nobody counts on what it had. Its vote may still be missing, if an earlier disk of it had one. */
   removed(node: SimNode): void {
     this.#damaged.delete(node)

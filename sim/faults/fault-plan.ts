@@ -57,6 +57,7 @@ export type FaultKind =
   | 'rollback'
   | 'oldProgram'
   | 'rollingUpgrade'
+  | 'rollingRestart'
   | 'clockLeap'
   | 'secondLoss'
 

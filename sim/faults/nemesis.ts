@@ -26,6 +26,7 @@ import { NETWORK_FAULTS } from './network-faults.ts'
 import { PROCESS_FAULTS } from './process-faults.ts'
 import { RELEASE_FAULTS } from './release-faults.ts'
 import { REPLICATION_FAULTS } from './replication-faults.ts'
+import { ROLLING_RESTART } from './rolling-restart.ts'
 import { isTooOld, ROLLING_UPGRADE, startOnPreviousRelease } from './rolling-upgrade.ts'
 import { SECOND_LOSS } from './second-loss.ts'
 
@@ -46,6 +47,7 @@ const PERFORMERS: Performers = {
   ...PROCESS_FAULTS,
   ...RELEASE_FAULTS,
   ...ROLLING_UPGRADE,
+  ...ROLLING_RESTART,
   ...DISK_FAULTS,
   ...NETWORK_FAULTS,
   ...REPLICATION_FAULTS,

@@ -72,6 +72,10 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'src/replica/forwarding/streams.test.ts',
     title: 'every command executes at most once',
   },
+  'ready-before-catching-up': {
+    file: 'test/scripts/cluster/readiness.test.ts',
+    title: 'a node that waits for a snapshot',
+  },
   'refusal-taken-for-proof': {
     file: 'src/server/routing/proposal-sender.test.ts',
     title: 'a leader that refuses decides nothing',

@@ -23,6 +23,7 @@ import { ELECTION_MUTANTS } from './raft-election.ts'
 import { MEMBERSHIP_MUTANTS } from './raft-membership.ts'
 import { READ_MUTANTS } from './raft-reads.ts'
 import { REPLICATION_MUTANTS } from './raft-replication.ts'
+import { READINESS_MUTANTS } from './readiness.ts'
 import { REPLICA_MUTANTS } from './replica.ts'
 import { SECOND_LOSS_MUTANTS } from './second-losses.ts'
 import { SERVER_MUTANTS } from './server.ts'
@@ -42,6 +43,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...SERVER_MUTANTS,
   ...FORWARDING_MUTANTS,
   ...GROWING_MUTANTS,
+  ...READINESS_MUTANTS,
   ...MOVE_MUTANTS,
   ...COLLECTION_MUTANTS,
   ...COLLECTION_SNAPSHOT_MUTANTS,

@@ -152,6 +152,7 @@ function drawFaults(random: SimRandom, { upgrades, leaps, losses, hosts, wipes }
     faults = withFault(faults, random.fork('upgrade kind').chance(0.5) ? 'oldProgram' : 'rollingUpgrade')
   if (hosts ?? random.fork('addresses').chance(share)) faults = withFault(faults, 'addressChange')
   if (hosts ?? random.fork('rollbacks').chance(share)) faults = withFault(faults, 'rollback')
+  if (random.fork('restarts').chance(3 * share)) faults = withFault(faults, 'rollingRestart')
   if (leaps ?? random.fork('leaps').chance(share)) faults = withFault(faults, 'clockLeap')
   if (losses ?? random.fork('losses').chance(share)) faults = withFault(faults, 'secondLoss')
   return faults

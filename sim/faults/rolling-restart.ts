@@ -1,0 +1,78 @@
+/**
+ * An operator restarts every node in turn, some on an empty disk, each as soon as the previous one reports that it is ready.
+ * Other faults go on meanwhile. Each report is checked against the Raft state of the node.
+ */
+import assert from 'node:assert/strict'
+import { CONTROL_GROUP, type GroupId } from '../../src/base/ids.ts'
+import { findNotReady } from '../../src/server/http/http-routes.ts'
+import type { NodeStatus } from '../../src/server/monitoring/node-status.ts'
+import type { SimNode } from '../cluster/sim-node.ts'
+import type { Harm, Performers } from './harm.ts'
+
+const POLL_MS = 20
+/** A cluster of up to this many nodes assigns every group to every node. */
+const REPLICAS = 3
+
+/** The groups in which a node voted when it stopped, and their commit indexes at that time. */
+type Duties = ReadonlyMap<GroupId, number>
+
+const restarting = new WeakSet<Harm>()
+
+export const ROLLING_RESTART: Performers = {
+  rollingRestart: (harm) => {
+    if (restarting.has(harm)) return false
+    restarting.add(harm)
+    restartInTurn(harm, harm.random.shuffle([...harm.cluster.nodes]), harm.random.pick([0, 0.5, 1]))
+    return true
+  },
+}
+
+function restartInTurn(harm: Harm, [node, ...rest]: readonly SimNode[], wipeShare: number): void {
+  if (node === undefined) return void restarting.delete(harm)
+  const { running } = node
+  const { isFrozen, stoppingSinceMs, mayBeDisplacedUntilMs } = harm.factsOf(node)
+  if (running === null || isFrozen || stoppingSinceMs !== null) return restartInTurn(harm, rest, wipeShare)
+  const duties = dutiesOf(harm, node)
+  const wipes = harm.random.chance(wipeShare) && mayBeDisplacedUntilMs === 0 && harm.atlas.permits(node)
+  harm.note(node, 'is next in a rolling restart', { wipes })
+  if (wipes || harm.random.chance(0.3)) harm.crash(node, false, harm.downMs())
+  else harm.stop(node)
+  if (wipes) harm.rejoin(node)
+  const diskAtStart = node.disk
+  const poll = (): void => {
+    if (harm.isHealing) return
+    const status = node.running === running ? undefined : node.running?.status()
+    if (status === undefined || findNotReady(status).length > 0) return harm.after(POLL_MS, poll)
+    if (!harm.factsOf(node).mayBeRemoved && node.failure === null) {
+      checkReady(harm, node, status, duties)
+      const holdsAll = harm.cluster.nodes.length === REPLICAS && status.changes.length === 0
+      if (wipes && holdsAll && node.disk === diskAtStart) harm.atlas.rebuilt(node)
+    }
+    restartInTurn(harm, rest, wipeShare)
+  }
+  harm.after(POLL_MS, poll)
+}
+
+function dutiesOf({ cluster }: Harm, node: SimNode): Duties {
+  const voting = node.replicas.filter(({ id, raft }) => raft.membershipAt(raft.commit).voters.includes(id))
+  return new Map(voting.map(({ group }) => [group, cluster.checkers.get(group)?.commit ?? 0]))
+}
+
+function checkReady({ cluster }: Harm, node: SimNode, status: NodeStatus, duties: Duties): void {
+  const groups = [...status.groups.map(({ gid }) => gid), ...status.groupsElsewhere]
+  for (const [group, commit] of duties) {
+    const replica = node.replicas.find((one) => one.group === group)
+    const { voters = [], votersOutgoing = [] } = replica?.raft.membershipAt(replica.raft.lastIndex) ?? {}
+    const votes = replica !== undefined && voters.includes(replica.id)
+    // In a larger cluster, the replica may have moved to another node meanwhile.
+    const isAssigned = cluster.nodes.length <= REPLICAS || (votes && status.changes.length === 0)
+    if (!groups.includes(group) || !isAssigned) continue
+    const claim = `${node.host} reports that it is ready, but its replica of group ${group}`
+    assert(votes && !replica.raft.isRepairing, `${claim} does not vote`)
+    assert(votersOutgoing.length === 0 || votersOutgoing.includes(replica.id), `${claim} is still joining`)
+    // The control group may have no leader to catch up with.
+    if (group === CONTROL_GROUP) continue
+    const { appliedIndex } = replica.raft
+    assert(appliedIndex >= commit, `${claim} has applied ${appliedIndex} of ${commit} entries`)
+  }
+}
