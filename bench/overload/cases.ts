@@ -23,6 +23,7 @@ export const CASES: Readonly<Record<string, OverloadCase>> = {
     count: 100_000,
     run: (to, count) => countUp(to, count, (key) => ['EVAL', SCRIPT, '2', key, `${key}:last`, 'x']),
   },
+  'long-scripts': { count: 50_000, run: runLongScripts },
   connections: { count: 1_000_000, run: countUpInParallel },
   'large-gets': { count: 2_000, flags: ['--max-client-memory=128MiB'], run: getLargeValues },
   'write-first': { count: 40_000, run: writeBeforeReading },
@@ -34,6 +35,22 @@ export const CASES: Readonly<Record<string, OverloadCase>> = {
 function countUp(to: Endpoint, count: number, commandOf: (key: string) => string[]): Promise<string[]> {
   const command = commandOf(`{counter}${performance.now()}`)
   return runPipeline(to, { count, command: () => command, expected: (index) => `:${index + 1}` })
+}
+
+/** Each script makes `count` writes to one key, and replies with its size. */
+function runLongScripts(to: Endpoint, count: number): Promise<string[]> {
+  const calls = [
+    ["'rpush', KEYS[1], i", 'llen'],
+    ["'sadd', KEYS[1], i", 'scard'],
+    ["'zadd', KEYS[1], math.random(1e9), i", 'zcard'],
+  ]
+  const key = `long${performance.now()}`
+  const command = (index: number): string[] => {
+    const [write, size] = calls[index] as string[]
+    const script = `for i = 1, ${count} do redis.call(${write}) end return redis.call('${size}', KEYS[1])`
+    return ['EVAL', script, '1', `${key}:${size}`]
+  }
+  return runPipeline(to, { count: calls.length, command, expected: () => `:${count}` })
 }
 
 async function countUpInParallel(to: Endpoint, count: number): Promise<string[]> {
