@@ -1,5 +1,6 @@
 # Three nodes on one host, for trying Holdfast out:
 #   HOLDFAST_PASSWORD=... docker compose --file deploy/docker/compose.yaml up --build --wait
+# To restart them without an outage, see docs/operations/restarts.md.
 name: holdfast
 
 x-node: &node

@@ -18,6 +18,8 @@ import { temporaryDirectory } from '../integration/holdfast-process.ts'
 
 export type ContainerSpec = {
   readonly hostName: string
+  /** Replaces the entry point and its arguments. */
+  readonly command?: readonly string[]
   readonly args?: readonly string[]
   readonly environment: Readonly<Record<string, string>>
   /** By mount path: the files that the volume starts with. */
@@ -27,8 +29,10 @@ export type ContainerSpec = {
 export type Container = {
   readonly address: string
   start(): void
-  /** Resolves with the exit code. */
-  stop(signal: NodeJS.Signals): Promise<number | null>
+  /** Of all its processes so far. */
+  output(): string
+  /** Resolves with the exit code. Signal 0 only waits. */
+  stop(signal: NodeJS.Signals | 0): Promise<number | null>
   /** As `docker exec`; resolves with the standard output. */
   exec(words: readonly string[]): Promise<string>
   /** Polls until `check` is true. Fails with the container's output if it exits first. */
@@ -57,6 +61,8 @@ export async function createContainers(
     join(root, 'hosts'),
     specs.map(({ hostName }, index) => `${addressOf(index)} ${hostName}\n`).join(''),
   )
+  const program = `#!/bin/sh\nexec '${process.execPath}' '${join(PROJECT_ROOT, 'src/cli/main.js')}' "$@"\n`
+  writeFileSync(join(root, 'holdfast'), program, { mode: 0o755 })
   containers.push(...specs.map((spec, index) => createContainer(root, spec, addressOf(index))))
   return containers
 }
@@ -68,13 +74,15 @@ function createContainer(root: string, spec: ContainerSpec, address: string): Co
     for (const [name, text] of Object.entries(files))
       writeFileSync(join(home, mountPath, name), text, { mode: 0o440 })
   }
-  const env: Record<string, string> = { PATH: `${dirname(process.execPath)}:${process.env['PATH']}` }
-  for (const [name, value] of Object.entries({ ...IMAGE_ENVIRONMENT, ...spec.environment })) {
+  const env: Record<string, string> = { PATH: `${root}:${dirname(process.execPath)}:${process.env['PATH']}` }
+  const onHost = (value: string): string => {
     const isMounted = Object.keys(spec.volumes).some((mountPath) => `${value}/`.startsWith(`${mountPath}/`))
-    assert(isMounted || !value.startsWith('/'), `${name} is outside every volume`)
-    env[name] = isMounted ? join(home, value) : value.replace(/^0\.0\.0\.0$/, address)
+    assert(isMounted || !value.startsWith('/'), `${value} is outside every volume`)
+    return isMounted ? join(home, value) : value.replace(/^0\.0\.0\.0$/, address)
   }
-  const inNamespace = ([program = '', ...words]: readonly string[]): string[] => [
+  for (const [name, value] of Object.entries({ ...IMAGE_ENVIRONMENT, ...spec.environment }))
+    env[name] = onHost(value)
+  const inNamespace = (words: readonly string[]): string[] => [
     ...[
       '--map-root-user',
       '--mount',
@@ -83,7 +91,6 @@ function createContainer(root: string, spec: ContainerSpec, address: string): Co
       'mount --bind "$0" /etc/hosts && exec "$@"',
       join(root, 'hosts'),
     ],
-    ...(program === 'holdfast' ? [process.execPath, join(PROJECT_ROOT, 'src/cli/main.js')] : [program]),
     ...words,
   ]
   let child: ReturnType<typeof spawn> | undefined
@@ -92,12 +99,16 @@ function createContainer(root: string, spec: ContainerSpec, address: string): Co
   return {
     address,
     start: () => {
-      const words = [...imageCommand('ENTRYPOINT'), ...(spec.args ?? imageCommand('CMD'))]
+      const words = spec.command?.map(onHost) ?? [
+        ...imageCommand('ENTRYPOINT'),
+        ...(spec.args ?? imageCommand('CMD')),
+      ]
       child = spawn('unshare', inNamespace(words), { env, stdio: ['ignore', 'pipe', 'pipe'] })
       exited = once(child, 'close')
       for (const stream of [child.stdout, child.stderr])
         stream?.on('data', (chunk) => (output += String(chunk)))
     },
+    output: () => output,
     stop: async (signal) => {
       child?.kill(signal)
       await exited

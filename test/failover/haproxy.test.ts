@@ -15,6 +15,7 @@ import { isListening } from '../integration/holdfast-process.ts'
 import { connectMilvus as connectSdk, milvusAddress } from '../integration/milvus-client.ts'
 import type { NodeProcess } from '../nemesis/node-process.ts'
 import { type RealCluster, startCluster } from '../nemesis/real-cluster.ts'
+import { connectResp } from '../nemesis/resp-connection.ts'
 import {
   assertEachRowOnce,
   counterSteps,
@@ -105,6 +106,27 @@ test(
     await untilState(node, 'UP')
   },
 )
+
+test('the idle timeouts outlast a subscriber that is silent for weeks', async () => {
+  const config = await readFile(join(cluster.directory, 'haproxy.cfg'), 'utf8')
+  const timeouts = config.match(/^ *timeout (client|server|tunnel) .*$/gm)?.map((line) => line.trim())
+  assert.deepEqual(timeouts, ['timeout client 24d', 'timeout server 24d'])
+  assert.match(config, /^ *option tcpka$/m)
+})
+
+// Last, because it leaves the cluster without a quorum: only then does a request stay open for the whole drain.
+test('a draining node gets no new connections and keeps its own', TEST, async (t) => {
+  const [node, ...others] = cluster.nodes as [NodeProcess, ...NodeProcess[]]
+  const direct = await connectResp(node.redis)
+  t.after(() => direct.close())
+  for (const other of others) other.signal('SIGSTOP')
+  const pending = Promise.allSettled([direct.call('SET', 'pending', 'value')])
+  log = ''
+  await sleep(100)
+  await Promise.all([node.terminate(), pending])
+  assert.match(log, /Server redis\/n1 is stopping/)
+  assert.doesNotMatch(log, /redis\/n1 is DOWN, reason: Layer7/)
+})
 
 async function startClients(t: TestContext, name: string, plainSteps: (redis: Redis) => Step[]) {
   const plainRedis = new Redis({

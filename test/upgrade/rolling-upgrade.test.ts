@@ -89,6 +89,7 @@ async function upgradeInTurn(t: TestContext, previous: PreviousRelease): Promise
     'slots move in the mixed cluster',
     async () => (await n2.status()).groups[2]?.slots[0]?.[0] === 0,
   )
+  assert.match(await n3.cli('cluster', 'can-stop', 'n2', '--wait'), /^n2 can be stopped/)
   await cluster.restart(n2, 'SIGKILL', 'current')
   await untilBlockedBy(n1, 'n3 runs an older release')
   assert.match(
@@ -97,6 +98,7 @@ async function upgradeInTurn(t: TestContext, previous: PreviousRelease): Promise
   )
   // Release 0.1 has no stored holds.
   if (clusterVersion === 1) assert.match(await n3.cli('upgrade', 'hold'), /--hold-cluster-version/)
+  assert.match(await n1.cli('cluster', 'can-stop', 'n3', '--wait'), /^n3 can be stopped/)
   await cluster.restart(n3, 'SIGTERM', 'current')
   await cluster.finish()
   assert.match(await n1.cli('status'), AT_NEWEST)

@@ -32,7 +32,18 @@ gateway:
   replicas: 0
   storage: 1Gi
   resources:
-    requests: { cpu: 500m, memory: 512Mi }
+    requests: { cpu: 500m, memory: 1Gi }
+
+# Limits a pod's memory to its request, unless resources.limits.memory or config.max-memory is set.
+limitMemory: true
+
+rollout:
+  # A Job restarts the data pods, each when `holdfast cluster can-stop` allows it. It needs a Role to evict them.
+  # If false, Kubernetes restarts them, even while another pod is down.
+  enabled: true
+  resources:
+    requests: { cpu: 100m, memory: 256Mi }
+    limits: { memory: 256Mi }
 
 storageClass: ''
 clusterDomain: cluster.local

@@ -23,6 +23,7 @@ import {
   EXIT_REMOVED,
 } from '../command-context.ts'
 import { reportError } from '../report-error.ts'
+import { idleUntil } from './idle-when-removed.ts'
 import { readyLine } from './ready-line.ts'
 import { hasReplacement, settleReplacement } from './replace-data.ts'
 import { watchStopSignals } from './stop-signals.ts'
@@ -60,7 +61,7 @@ export async function runNode(
   endOnUncaught(logger, context)
   const run = { resolved, context, logger, isPretty, signals }
   const first = await serve(run, values['restore-on-corruption'])
-  if (typeof first === 'number') return first
+  if (typeof first === 'number') return idleIfRemoved(run, first)
   const { fallBackToBackup } = await import('./backup-fallback.ts')
   const restoring = fallBackToBackup({ ...run, corruption: first }).catch((error: unknown) =>
     logger.error('no backup was restored; starting on the existing data', { error }),
@@ -68,7 +69,13 @@ export async function runNode(
   // The next start discards or finishes an interrupted fallback.
   if ((await Promise.race([restoring, signals.requested])) !== undefined) return EXIT_OK
   // One fallback per process: a failing disk would otherwise lose writes again and again.
-  return (await serve(run, false)) as number
+  return idleIfRemoved(run, (await serve(run, false)) as number)
+}
+
+async function idleIfRemoved({ resolved, logger, signals }: Run, exitCode: number): Promise<number> {
+  if (exitCode === EXIT_REMOVED && resolved.values['idle-when-removed'])
+    await idleUntil(signals.requested, resolved, logger)
+  return exitCode
 }
 
 type Run = {

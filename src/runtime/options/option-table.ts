@@ -504,6 +504,13 @@ export const OPTIONS = {
       'The Prometheus rule file is not affected.',
     section: 'Process',
   }),
+  'idle-when-removed': option({
+    kind: switchKind,
+    default: false,
+    summary: 'After removal from the cluster, stay alive and unready instead of exiting with code 78',
+    detail: 'For supervisors that restart every exit, such as Kubernetes.',
+    section: 'Process',
+  }),
   'stop-with-stdin': option({
     kind: switchKind,
     default: false,

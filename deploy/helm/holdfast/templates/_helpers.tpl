@@ -24,6 +24,74 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end -}}
 {{- end -}}
 
+{{/* Not empty unless the Job is disabled. `helm upgrade --reuse-values` from an earlier chart has no `rollout`. */}}
+{{- define "holdfast.hasRollout" -}}
+{{- if dig "enabled" true (default dict .Values.rollout) }}true{{ end -}}
+{{- end -}}
+
+{{- define "holdfast.podSettings" -}}
+enableServiceLinks: false
+imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+nodeSelector: {{ toJson .Values.nodeSelector }}
+tolerations: {{ toJson .Values.tolerations }}
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 1000
+  runAsGroup: 1000
+  fsGroup: 1000
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
+{{- end -}}
+
+{{- define "holdfast.containerSettings" -}}
+image: {{ printf "%s:%v" .Values.image.repository (default .Chart.AppVersion .Values.image.tag) | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+{{- end -}}
+
+{{- define "holdfast.clientTlsVariables" -}}
+{{- if .Values.clientTlsSecret }}
+- { name: HOLDFAST_CLIENT_TLS_DIR, value: /etc/holdfast/client-tls }
+{{- end }}
+{{- if .Values.clientCaSecret }}
+- { name: HOLDFAST_CLIENT_CA_FILE, value: /etc/holdfast/client-ca/ca.crt }
+{{- end }}
+{{- end -}}
+
+{{- define "holdfast.clientTlsMounts" -}}
+{{- if .Values.clientTlsSecret }}
+- { name: client-tls, mountPath: /etc/holdfast/client-tls, readOnly: true }
+{{- end }}
+{{- if .Values.clientCaSecret }}
+- { name: client-ca, mountPath: /etc/holdfast/client-ca, readOnly: true }
+{{- end }}
+{{- end -}}
+
+{{- define "holdfast.clientTlsVolumes" -}}
+{{- with .Values.clientTlsSecret }}
+- { name: client-tls, secret: { secretName: {{ . | quote }}, defaultMode: 288 } }
+{{- end }}
+{{- with .Values.clientCaSecret }}
+- { name: client-ca, secret: { secretName: {{ . | quote }}, defaultMode: 288 } }
+{{- end }}
+{{- end -}}
+
+{{/*
+Changes whenever a Secret changes that nodes read only at startup. They reload certificates by themselves.
+It holds versions, not contents, because more users can read a pod than a Secret.
+*/}}
+{{- define "holdfast.secretVersions" -}}
+{{- $names := list .Values.auth.existingSecret -}}
+{{- range .Values.env }}{{ $names = append $names (dig "valueFrom" "secretKeyRef" "name" "" .) }}{{ end -}}
+{{- range .Values.envFrom }}{{ $names = append $names (dig "secretRef" "name" "" .) }}{{ end -}}
+{{- range compact $names -}}
+{{ . }}={{ dig "metadata" "resourceVersion" "" (lookup "v1" "Secret" $.Release.Namespace .) }};
+{{- end -}}
+{{- end -}}
+
 {{- define "holdfast.validate" -}}
 {{- if not .Values.image.repository }}{{ fail "set image.repository to an image built from deploy/docker/Dockerfile" }}{{ end -}}
 {{- if eq (empty .Values.auth.existingSecret) (empty .Values.auth.password) }}{{ fail "set exactly one of auth.existingSecret and auth.password" }}{{ end -}}

@@ -26,6 +26,10 @@ spec:
   # Bootstrap, and recovery from a full stop, need several pods before any is ready.
   podManagementPolicy: Parallel
   minReadySeconds: 5
+  {{- if and (eq $component "data") (include "holdfast.hasRollout" $) }}
+  # The rollout Job replaces the pods. The null removes the default that an installed StatefulSet has stored.
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
+  {{- end }}
   selector:
     matchLabels: {{- $selector | nindent 6 }}
   template:
@@ -33,6 +37,7 @@ spec:
       labels: {{- $selector | nindent 8 }}
       annotations:
         checksum/config: {{ list $.Values.config $.Values.auth | toJson | sha256sum | quote }}
+        checksum/secrets: {{ include "holdfast.secretVersions" $ | sha256sum | quote }}
         {{- if $.Values.istio.enabled }}
         # Nodes detect a crashed peer by its closed connection, which a sidecar would delay.
         traffic.sidecar.istio.io/excludeInboundPorts: {{ $.Values.ports.peer | quote }}
@@ -40,23 +45,13 @@ spec:
         {{- end }}
         {{- with $.Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
-      enableServiceLinks: false
       {{- with $.Values.serviceAccountName }}
       serviceAccountName: {{ . | quote }}
       {{- else }}
       automountServiceAccountToken: false
       {{- end }}
       terminationGracePeriodSeconds: {{ add $.Values.drain.delaySeconds $.Values.drain.timeoutSeconds 25 }}
-      imagePullSecrets: {{ toJson $.Values.image.pullSecrets }}
-      nodeSelector: {{ toJson $.Values.nodeSelector }}
-      tolerations: {{ toJson $.Values.tolerations }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
+      {{- include "holdfast.podSettings" $ | nindent 6 }}
       affinity:
         podAntiAffinity:
           {{- if eq $.Values.antiAffinity "required" }}
@@ -75,12 +70,15 @@ spec:
             {{- end }}
       containers:
         - name: holdfast
-          image: {{ printf "%s:%v" $.Values.image.repository (default $.Chart.AppVersion $.Values.image.tag) | quote }}
-          imagePullPolicy: {{ $.Values.image.pullPolicy }}
+          {{- include "holdfast.containerSettings" $ | nindent 10 }}
           args: [start{{ if eq $component "gateway" }}, --gateway-only{{ end }}]
           env:
             - name: HOLDFAST_NODE_ID
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            # Empty, and ignored, unless Kubernetes copies the label from the pod's node.
+            - name: HOLDFAST_ZONE
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
+            - { name: HOLDFAST_IDLE_WHEN_REMOVED, value: 'true' }
             - { name: HOLDFAST_ADVERTISE_HOST, value: "$(HOLDFAST_NODE_ID).{{ include "holdfast.peerDomain" $ }}" }
             - { name: HOLDFAST_MEMBERS, value: {{ include "holdfast.members" $ | quote }} }
             - { name: HOLDFAST_CONFIG, value: /etc/holdfast/config/holdfast.yaml }
@@ -92,12 +90,7 @@ spec:
             {{- if $.Values.peerTlsSecret }}
             - { name: HOLDFAST_PEER_TLS_DIR, value: /etc/holdfast/peers }
             {{- end }}
-            {{- if $.Values.clientTlsSecret }}
-            - { name: HOLDFAST_CLIENT_TLS_DIR, value: /etc/holdfast/client-tls }
-            {{- end }}
-            {{- if $.Values.clientCaSecret }}
-            - { name: HOLDFAST_CLIENT_CA_FILE, value: /etc/holdfast/client-ca/ca.crt }
-            {{- end }}
+            {{- include "holdfast.clientTlsVariables" $ | nindent 12 }}
             {{- with $.Values.env }}{{ toYaml . | nindent 12 }}{{ end }}
           envFrom: {{ toJson $.Values.envFrom }}
           ports:
@@ -117,11 +110,12 @@ spec:
           lifecycle:
             preStop:
               exec: { command: [sleep, {{ $.Values.drain.delaySeconds | quote }}] }
-          resources: {{ toJson $nodes.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
+          {{- $resources := deepCopy (default dict $nodes.resources) }}
+          {{- $memory := dig "requests" "memory" "" $resources }}
+          {{- if and $memory $.Values.limitMemory (not (dig "max-memory" "" (default dict $.Values.config))) }}
+          {{- $resources = merge $resources (dict "limits" (dict "memory" $memory)) }}
+          {{- end }}
+          resources: {{ toJson $resources }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/holdfast }
             - { name: tmp, mountPath: /tmp }
@@ -130,12 +124,7 @@ spec:
             {{- if $.Values.peerTlsSecret }}
             - { name: peers, mountPath: /etc/holdfast/peers, readOnly: true }
             {{- end }}
-            {{- if $.Values.clientTlsSecret }}
-            - { name: client-tls, mountPath: /etc/holdfast/client-tls, readOnly: true }
-            {{- end }}
-            {{- if $.Values.clientCaSecret }}
-            - { name: client-ca, mountPath: /etc/holdfast/client-ca, readOnly: true }
-            {{- end }}
+            {{- include "holdfast.clientTlsMounts" $ | nindent 12 }}
       volumes:
         - { name: tmp, emptyDir: {} }
         - { name: config, configMap: { name: {{ $name }} } }
@@ -143,12 +132,7 @@ spec:
         {{- with $.Values.peerTlsSecret }}
         - { name: peers, secret: { secretName: {{ . | quote }}, defaultMode: 288 } }
         {{- end }}
-        {{- with $.Values.clientTlsSecret }}
-        - { name: client-tls, secret: { secretName: {{ . | quote }}, defaultMode: 288 } }
-        {{- end }}
-        {{- with $.Values.clientCaSecret }}
-        - { name: client-ca, secret: { secretName: {{ . | quote }}, defaultMode: 288 } }
-        {{- end }}
+        {{- include "holdfast.clientTlsVolumes" $ | nindent 8 }}
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:
