@@ -1,21 +1,23 @@
 /**
- * The engine on disk: RocksDB, by `rocksdb-native`. Why this one: `docs/internals/design/0001-storage-engine.md`.
+ * The on-disk engine: RocksDB, through `rocksdb-native`. `docs/internals/design/0001-storage-engine.md`
+ * explains the choice.
  *
- * Durability. Writes go to RocksDB's write-ahead log without sync: a killed process loses nothing, a
- * power failure keeps a prefix (the log is replayed up to the first damaged record, and not beyond).
- * `persist` flushes the memory table. RocksDB's flush returns after the table was written and synced
- * (fdatasync), then its folder, then the MANIFEST record that makes it part of the database; only then
- * is the old write-ahead log deleted. Every block of a table carries its checksum. So what a returned
- * `persist` covers is in synced, checksummed table files, and a witness of it is synced too.
+ * Durability. Writes go to RocksDB's WAL without a sync. A process crash loses nothing, and a power failure
+ * keeps a prefix, because replay stops at the first corrupt record. `persist` flushes the memtable. RocksDB's
+ * flush returns after syncing the table (fdatasync), then its directory, then the MANIFEST record that adds
+ * it to the database. Only then is the old WAL deleted. Every table block has a checksum. Once `persist`
+ * returns, the data it covers is in synced, checksummed table files, and the witness file that lists them is
+ * synced too.
  *
- * Order. Native calls run in a thread pool that keeps no order, so writes are handed over one at a
- * time, and a read that is called while writes wait goes after them.
+ * Ordering. Native calls run in a thread pool in no particular order, so writes are submitted one at a time,
+ * and a read waits for all writes called before it.
  *
- * Failure. The first failed write or flush is final: RocksDB may heal from a full disk by itself, and
- * a later batch would then survive an earlier one that failed. Only a new `open` ends it.
+ * Failure. The first failed write or flush is permanent until the next `open`. RocksDB may recover from a
+ * full disk by itself, and a later batch would then survive although an earlier one failed.
  *
- * Stalls. While level 0 has too many files, RocksDB blocks flushes and then writes inside the native call, which cannot be
- * cancelled and keeps the process from exiting. So the engine waits before the call, and gives up when compaction is failing.
+ * Stalls. While level 0 has too many files, RocksDB blocks flushes and then writes inside the native call,
+ * which cannot be cancelled and keeps the process from exiting. The engine therefore waits before the call,
+ * and gives up if compaction is failing.
  */
 
 import assert from 'node:assert/strict'
@@ -54,11 +56,13 @@ import {
   wouldFlushStall,
 } from './rocksdb-space.ts'
 
-/** Between two looks for tables that compactions wrote: soon after a flush, then ever more seldom. */
+/**
+ * The interval between checks for tables written by compactions. It resets after a flush and then backs off.
+ */
 const WATCH_MS_MIN = 1_000
 const WATCH_MS_MAX = 60_000
 const POLL_MS = 20
-/** More than a usual batch has. */
+/** More than a typical batch contains. */
 const OPERATIONS_PER_TURN = 5_000
 /** How long a compaction waits for the snapshots that were open when it was requested. */
 const SNAPSHOT_WAIT_MS = 1_000
@@ -68,10 +72,12 @@ const NO_KEY = '\xff\xff\xff\xff\xff'
 export type RocksEngineOptions = {
   readonly name: string
   readonly folder: string
-  /** Written bytes after which the engine persists on its own account, so that opening it stays quick. */
+  /**
+   * The engine flushes by itself after this many written bytes, which bounds the WAL replay at the next open.
+   */
   readonly flushBytes: number
   readonly writeBufferBytes: number
-  /** As it is on disk. */
+  /** The current contents of the witness file. */
   readonly witness: Witness
   readonly onClosed: () => void
 }
@@ -79,10 +85,10 @@ export type RocksEngineOptions = {
 export class RocksEngine implements Engine {
   readonly #database: RocksDB
   readonly #options: RocksEngineOptions
-  readonly #underWay = new Set<Promise<unknown>>()
+  readonly #inFlight = new Set<Promise<unknown>>()
   #closing: Promise<void> | null = null
   #failure: EngineFault | null = null
-  /** Settles, never rejects, when every write called so far has. Null when none waits. */
+  /** Resolves when all writes called so far have settled, and never rejects. Null if none is pending. */
   #writesDone: Promise<void> | null = null
   #writesPending = 0
   #unflushedBytes = 0
@@ -97,7 +103,7 @@ export class RocksEngine implements Engine {
   #watching: NodeJS.Timeout | undefined
   #watchPauseMs = WATCH_MS_MIN
 
-  /** `database` is open. */
+  /** `database` must be open. */
   constructor(database: RocksDB, options: RocksEngineOptions) {
     assert(options.flushBytes > 0)
     this.#database = database
@@ -117,7 +123,7 @@ export class RocksEngine implements Engine {
   write(operations: readonly EngineOperation[]): Promise<void> {
     const refusal = this.#refusal()
     if (refusal !== null) return Promise.reject(refusal)
-    assert(this.#writesPending < ENGINE_WRITES_PENDING_MAX, 'too many writes wait for the engine')
+    assert(this.#writesPending < ENGINE_WRITES_PENDING_MAX, 'too many writes are queued for the engine')
     if (operations.length === 0) return this.#writesDone ?? Promise.resolve()
     const bytes = batchBytes(operations)
     const ranges = operations.filter((operation) => operation.kind === 'deleteRange')
@@ -192,7 +198,7 @@ export class RocksEngine implements Engine {
       await requireNoCompactionError(this.#database, this.#options)
       await this.#database.compactRange(from, to, { exclusive: false })
     }
-    await this.#inPersistTurn(() => this.#testify())
+    await this.#inPersistTurn(() => this.#updateWitness())
     return 'compacted'
   }
 
@@ -223,13 +229,13 @@ export class RocksEngine implements Engine {
     }
     clearTimeout(this.#watching)
     if (this.#failure === null) await this.#persistInTurn().catch(note)
-    await Promise.allSettled(this.#underWay)
+    await Promise.allSettled(this.#inFlight)
     await this.#database.close().catch(note)
     this.#options.onClosed()
     if (failure !== null) throw failure as EngineFault
   }
 
-  /** The reason why nothing more may be written. */
+  /** The error for a write if the engine is closed or has failed; otherwise null. */
   #refusal(): EngineFault | null {
     return this.#closing !== null ? this.#closedFault() : this.#failure
   }
@@ -239,8 +245,8 @@ export class RocksEngine implements Engine {
   }
 
   #track<Result>(operation: Promise<Result>): Promise<Result> {
-    this.#underWay.add(operation)
-    const forget = () => this.#underWay.delete(operation)
+    this.#inFlight.add(operation)
+    const forget = () => this.#inFlight.delete(operation)
     operation.then(forget, forget)
     return operation
   }
@@ -308,7 +314,7 @@ export class RocksEngine implements Engine {
       throw this.#fail(error)
     }
     this.#unflushedBytes += bytes
-    // Its failure is kept and answers the next write; this one has succeeded.
+    // This write has succeeded. If the flush below fails, the next write reports the failure.
     if (this.#unflushedBytes < this.#options.flushBytes) return
     this.#unflushedBytes = 0
     this.#track(this.#persistInTurn()).catch(ignore)
@@ -319,7 +325,7 @@ export class RocksEngine implements Engine {
     return this.#failure
   }
 
-  /** Flushes run one after the other; each covers every write called before it. */
+  /** Flushes run one at a time. Each covers every write called before it. */
   #persistInTurn(): Promise<void> {
     const writes = this.#writesDone
     const turn = this.#persistDone.then(async () => {
@@ -330,7 +336,7 @@ export class RocksEngine implements Engine {
       this.#unflushedBytes = 0
       try {
         await this.#flush()
-        await this.#testify()
+        await this.#updateWitness()
         this.#watchPauseMs = WATCH_MS_MIN
         this.#watchTables()
       } catch (error) {
@@ -353,7 +359,7 @@ export class RocksEngine implements Engine {
     })
   }
 
-  async #testify(): Promise<void> {
+  async #updateWitness(): Promise<void> {
     const { folder } = this.#options
     const manifest = await sumManifest(folder)
     const witness = { ...manifest, tables: await sumTables(this.#options, this.#witness.tables) }
@@ -361,7 +367,10 @@ export class RocksEngine implements Engine {
     this.#witness = witness
   }
 
-  /** Until what a compaction wrote has a sum, only RocksDB's own reads would notice its damage. */
+  /**
+   * Adds the checksums of tables written by compactions to the witness. Until then, only RocksDB's own reads
+   * would detect their corruption.
+   */
   #watchTables(): void {
     clearTimeout(this.#watching)
     if (this.#refusal() !== null) return
@@ -370,9 +379,9 @@ export class RocksEngine implements Engine {
       const look = async () => {
         const hasNew = (await listFiles(this.#options.folder, '.sst')).some(isNew)
         this.#watchPauseMs = hasNew ? WATCH_MS_MIN : backoff(this.#watchPauseMs, WATCH_MS_MAX, 1)
-        if (hasNew) await this.#testify()
+        if (hasNew) await this.#updateWitness()
       }
-      // Nothing depends on it: the next flush does the same, and its failure counts.
+      // A failure here is harmless: the next flush does the same work and reports its errors.
       this.#track(this.#inPersistTurn(look))
         .catch(ignore)
         .finally(() => this.#watchTables())
@@ -382,7 +391,7 @@ export class RocksEngine implements Engine {
   async #verify(pace: VerifyPace): Promise<readonly string[]> {
     const repaired: string[] = []
     const count = new VerifyCount((progress) => {
-      // Who closes it waits for what is under way.
+      // Abort, because `close` waits for operations in flight.
       if (this.#closing !== null) throw this.#closedFault()
       return pace(progress)
     })
@@ -407,11 +416,14 @@ export class RocksEngine implements Engine {
     return wrong ?? `${name}/WITNESS was corrupt`
   }
 
-  /** What is in them is in memory too, until it is in a table: that makes a damaged one useless, and removes it. */
+  /**
+   * A WAL's records are also in the memtable until they are flushed, so a flush makes a corrupt WAL obsolete
+   * and deletes it.
+   */
   async #verifyLogs(count: VerifyCount): Promise<string | null> {
     const { folder } = this.#options
     const logBytes = new Map<string, number>()
-    // In a write's turn, when no record is half written.
+    // Measure between two writes, when no record is half written.
     const measured = (this.#writesDone ?? Promise.resolve()).then(async () => {
       for (const file of await listFiles(folder, '.log')) logBytes.set(file, await sizeOf(join(folder, file)))
     })
@@ -424,7 +436,8 @@ export class RocksEngine implements Engine {
     } catch (error) {
       if (!(error instanceof EngineFault) || error.kind !== 'corruption' || this.#refusal() !== null)
         throw error
-      // Without anything to flush it would stay, and what is written next would lie behind the damage.
+      // An empty memtable is not flushed, so the WAL would stay and later writes would land after the
+      // corruption.
       await this.write([{ kind: 'delete', key: NO_KEY }])
       await this.#persistInTurn()
       return error.message
@@ -491,7 +504,7 @@ class RocksSnapshot implements EngineSnapshot {
   }
 }
 
-/** All bytes of a batch in one allocation; RocksDB copies them in its own thread. */
+/** Holds all bytes of a batch in one allocation. RocksDB copies them on its own thread. */
 class BatchBuffer {
   readonly #memory: ArrayBufferLike
   readonly #buffer: Buffer

@@ -1,13 +1,13 @@
 /**
- * Linearizable reads of one group (Raft thesis §6.4): the reads of a turn share one ReadIndex round,
- * and only one round is asked for at a time, so that under load rounds carry many reads.
+ * Linearizable reads of one group (Raft thesis §6.4). The reads of one event loop turn share a ReadIndex
+ * round, and only one round is in flight at a time, so rounds carry more reads under load.
  *
- * A granted read runs as soon as the granted index is applied. A read whose answer depends on
- * logical time that has not come yet (`needTime`) waits until the leader has advanced it. One that
- * takes longer than a turn (`walk`) goes on beside all others (long-read-runner.ts).
+ * A granted read runs as soon as its read index is applied. A read whose result depends on a later logical
+ * time (`needTime`) waits until the leader has advanced it. A read that takes longer than one turn (`walk`)
+ * continues in the background (long-read-runner.ts).
  *
- * Failure model: an engine that fails is told to the replica (`onFailure`). A machine that throws on a
- * query fails that read alone: it would throw on every replica that the read is tried on.
+ * Failure model: an engine failure is reported to the replica (`onFailure`). If the machine throws on a
+ * query, only that read fails, because it would throw on every replica that the read is retried on.
  */
 import type { LogIndex } from '../../base/log-entry.ts'
 import type { Done, Machine, NeedTime, QueryContext } from '../../base/machine.ts'
@@ -24,25 +24,32 @@ import { atItsClock, type LongRead, LongReadRunner } from './long-read-runner.ts
 import { ReadBatcher } from './read-batcher.ts'
 import { nextSeed } from './read-seed.ts'
 
-/** Main-loop time one run of granted reads may take before other events get their turn. */
+/** How long one slice of granted reads may block the event loop. */
 const SLICE_MS = 4
-/** Of one read; then it is carried out on a frozen state. Enough for all but the largest. */
+/**
+ * Engine round trips per read, after which it runs on a frozen state. Enough for all but the largest reads.
+ */
 const TRIPS_MAX = 4
-/** Reads of ranges that fetch at the same time: more than the engine reads at once, and what they hold together has an end. */
+/** Concurrent range fetches. More than the engine runs at once, but bounded to limit their total memory. */
 const RANGE_READS_MAX = 16
-/** Reads between two looks at the clock. */
 const READS_PER_CLOCK_READ = 64
-/** A granted read that waits so long for its index shows a replica that is far behind. */
+/** If a granted read waits this long for its index, the replica is far behind. */
 const OVERDUE_MS = 300
 
 type PendingRead<Command, Reply> = {
   readonly command: Command
   readonly responder: Responder<Reply>
-  /** It takes the state for what it is: what has expired by its reader's clock is gone, whatever logical time is. */
+  /**
+   * Reads the local state as it is. Keys that have expired by the reader's clock count as gone, regardless of
+   * logical time.
+   */
   readonly isPeek: boolean
-  /** Its own: what it draws from it must be the same whenever it runs again. */
+  /** Fixed per read, so that its random choices are the same each time it runs. */
   readonly seed: number
-  /** Of a long read that had to wait for logical time: it would find something new to wait for each time. */
+  /**
+   * Fixed for a long read that waited for logical time. With a fresh clock it would find a new reason to wait
+   * each time.
+   */
   readonly clockMs?: number
 }
 
@@ -53,12 +60,12 @@ type Round<Command, Reply> = {
   readonly reads: readonly PendingRead<Command, Reply>[]
   readonly onIndex: ((index: LogIndex) => void) | null
   index: LogIndex | null
-  /** Monotonic; known with the index. */
+  /** Monotonic time. Set together with `index`. */
   grantedMs: number
   nextRead: number
 }
 
-/** A read that memory could not answer, and what its reader's clock said when it began. */
+/** A read that missed the cache, with the reader's clock when it began. */
 type TrippingRead<Command, Reply> = { readonly read: PendingRead<Command, Reply>; readonly clockMs: number }
 
 type TimedRead<Command, Reply> = { readonly timeMs: number; readonly read: PendingRead<Command, Reply> }
@@ -67,7 +74,10 @@ export type ReaderWorld = { readonly clock: Clock; readonly logger: Logger; read
 
 export type ReaderCallbacks = {
   readonly onFailure: (error: unknown) => void
-  /** A read waits for logical time to reach the reader's clock; answered by `timeAdvanced` or `failUntilTime`. */
+  /**
+   * A read is waiting for logical time to reach the reader's clock. Respond with `timeAdvanced` or
+   * `failUntilTime`.
+   */
   readonly onNeedTime: () => void
 }
 
@@ -78,7 +88,7 @@ export class Reader<Command, Reply> {
   readonly #world: ReaderWorld
   readonly #readsMax: number
   readonly #callbacks: ReaderCallbacks
-  /** For reads that memory answers: it never fetches, so all can share it. */
+  /** Shared by all reads served from memory, which is safe because it never fetches. */
   readonly #memoryView: ExecutionView
   readonly #walker: LongReadRunner<Command, Reply>
   readonly #trips: ReadBatcher<TrippingRead<Command, Reply>>
@@ -89,7 +99,7 @@ export class Reader<Command, Reply> {
   #untilTime: TimedRead<Command, Reply>[] = []
   #isTimeAsked = false
   #isYielding = false
-  /** Nothing more will be applied here, and nobody else applies anything: the state as it is will have to do. */
+  /** No replica is applying entries any more, so reads use the current state. */
   #isFrozen = false
   #lastContext = 0
   #lastSeed: number
@@ -127,13 +137,16 @@ export class Reader<Command, Reply> {
     return this.#readsOpen
   }
 
-  /** A read has long been waiting for this replica to catch up: whoever comes now would wait behind it. */
+  /** A read has waited too long for this replica to catch up, and a new read would queue behind it. */
   get isOverdue(): boolean {
     const oldest = this.#granted[0]
     return oldest !== undefined && this.#world.clock.monotonicMs() - oldest.grantedMs > OVERDUE_MS
   }
 
-  /** A read of the state as it is here, without a round: as old as this replica happens to be. Waits for nobody. */
+  /**
+   * Reads the local state without a ReadIndex round. The result is as stale as this replica, but needs no
+   * other node.
+   */
   peek(command: Command, responder: Responder<Reply>): boolean {
     if (this.#readsOpen >= this.#readsMax) return false
     this.#readsOpen += 1
@@ -154,7 +167,7 @@ export class Reader<Command, Reply> {
     this.#onIndex = onIndex
   }
 
-  /** Asks for a round if reads wait and none is asked for. */
+  /** Starts a round if a read or `askIndex` is waiting and no round is in flight. */
   askRound(): void {
     const onIndex = this.#onIndex
     if ((this.#waiting.length === 0 && onIndex === null) || this.#asked !== null) return
@@ -175,7 +188,7 @@ export class Reader<Command, Reply> {
     this.#failReads(round.reads, this.#notLeader())
   }
 
-  /** The round was granted, or (null) can't be granted any more. */
+  /** Completes a round. `index` is null if the round can no longer be granted. */
   settleRound(context: number, index: LogIndex | null): void {
     const round = this.#asked
     if (round === null || round.context !== context) return
@@ -193,21 +206,24 @@ export class Reader<Command, Reply> {
   }
 
   /**
-   * The replica applies nothing any more, and nobody has a newer state: what is committed and not applied was answered
-   * to nobody, so reads of the state before it are right.
+   * Called when this replica stops applying and no replica has a newer state. Entries that are committed but
+   * not applied were never acknowledged, so reading the state before them is still linearizable.
    */
   freeze(): void {
     this.#isFrozen = true
     this.runGranted()
   }
 
-  /** Runs the rounds whose index is applied; call whenever the applied index moved. */
+  /** Runs the rounds whose index is applied. Call it whenever the applied index advances. */
   runGranted(): void {
     if (this.#granted.length > 0 && !this.#isYielding) this.#runSlice()
     if (this.#untilTime.length > 0) this.#runReachedTime()
   }
 
-  /** Logical time was advanced to what the clock showed then: whoever still waits asks his clock again. */
+  /**
+   * Logical time has advanced to an earlier clock reading. Reruns the waiting reads against the current
+   * clock.
+   */
   timeAdvanced(): void {
     this.#isTimeAsked = false
     const waiting = this.#untilTime
@@ -216,7 +232,9 @@ export class Reader<Command, Reply> {
     for (const { read } of waiting) this.#run(read, context)
   }
 
-  /** Logical time can't be advanced from here: those who wait for it ask elsewhere. */
+  /**
+   * This replica cannot advance logical time. Fails the waiting reads, so that they are retried elsewhere.
+   */
   failUntilTime(failure: Failure = this.#notLeader()): void {
     this.#isTimeAsked = false
     const waiting = this.#untilTime
@@ -227,7 +245,7 @@ export class Reader<Command, Reply> {
     )
   }
 
-  /** Fails everything but the reads that are waiting for the engine's next answer. */
+  /** Fails all reads except those with an engine fetch in flight. */
   failAll(failure: Failure): void {
     const rounds = this.#asked === null ? this.#granted : [...this.#granted, this.#asked]
     this.#granted = []
@@ -290,7 +308,7 @@ export class Reader<Command, Reply> {
     return this.#lastSeed
   }
 
-  /** What reads see of time now; those of one slice share it. */
+  /** The context that all reads of one slice share. */
   #context(clockMs = this.#world.clock.wallMs()): ReadContext {
     const { timeMs, scope } = this.#store
     const { machineVersion } = this.#store.applied
@@ -310,7 +328,7 @@ export class Reader<Command, Reply> {
   #runFetched(read: PendingRead<Command, Reply>, clockMs: number, view: ExecutionView): void {
     const outcome = this.#query(read, view, this.#context(clockMs))
     if (outcome === null) return
-    // What it learned makes it want more: from here on it goes alone.
+    // The fetched records led to further misses, so the read continues outside the batch.
     if (outcome.kind === 'need') void this.#runWithFetches(read, clockMs)
     else if (outcome.kind === 'walk') this.#walk(read, clockMs)
     else this.#settle(read, outcome)
@@ -329,14 +347,18 @@ export class Reader<Command, Reply> {
     if (next !== undefined) void this.#runWithFetches(next.read, next.clockMs)
   }
 
-  /** Never rejects. One `clockMs`: a machine that asks for ranges up to now must ask for the same ones in every round. */
+  /**
+   * Never rejects. `clockMs` is fixed, so that a machine that requests ranges up to the current time requests
+   * the same ones in every round.
+   */
   async #fetchAndRun(read: PendingRead<Command, Reply>, clockMs: number): Promise<void> {
     const view = new ExecutionView(this.#store)
     for (let trips = 0; ; trips++) {
       view.refresh()
       const outcome = this.#query(read, view, this.#context(clockMs))
       if (outcome === null) return
-      // Each flush may take what the trips before it brought: where writes are busy, it would never have all of it.
+      // A flush can invalidate the records fetched so far, so under heavy writes the read might never have
+      // all of them.
       if (outcome.kind === 'walk' || (outcome.kind === 'need' && trips === TRIPS_MAX))
         return this.#walk(read, clockMs)
       if (outcome.kind !== 'need') return this.#settle(read, outcome)
@@ -354,7 +376,7 @@ export class Reader<Command, Reply> {
     this.#walker.add(long)
   }
 
-  /** Null when the machine threw; the read is answered then. */
+  /** Returns null if the machine threw. The read has then been failed. */
   #query(read: PendingRead<Command, Reply>, view: ExecutionView, now: ReadContext) {
     const context = { ...now, seed: read.seed }
     try {
