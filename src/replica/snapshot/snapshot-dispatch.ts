@@ -30,11 +30,13 @@ export type SnapshotDispatchWorld = {
 
 /** `isReported` means that Raft requested the snapshot and is waiting for the outcome. */
 type Sending = { isReported: boolean; sentBytes: number; readonly from: LogIndex }
-/** A peer that has received the state at `from` and will soon need the entries after it. */
-type Served = { readonly from: LogIndex; readonly untilMs: number }
+/** A peer that has received a snapshot and still needs the entries after `from`, which it reached at `sinceMs`. */
+type Served = { readonly from: LogIndex; readonly sinceMs: number }
 
-/** How long entries are retained for a peer that has received a snapshot. */
-const SERVED_MS = 5_000
+/** How long entries are retained for such a peer while it acknowledges none. */
+const SILENT_MS_MAX = 5_000
+/** The same if it answers heartbeats: it may still be installing the snapshot. */
+const INSTALL_MS_MAX = 60_000
 
 export class SnapshotDispatch {
   readonly #group: GroupId
@@ -70,17 +72,28 @@ export class SnapshotDispatch {
   }
 
   /**
-   * The log must keep the entries after this index, or a peer that is receiving a snapshot would need
-   * another. Null if there is no such peer.
+   * The log must keep the entries after this index, or a peer that is receiving a snapshot, or the entries
+   * written meanwhile, would need another. Null if there is no such peer.
    */
   get neededAfter(): LogIndex | null {
     if (this.#sendings.size + this.#served.size === 0) return null
-    const progress = this.#raft.status().progress
-    const nowMs = this.#world.clock.monotonicMs()
-    for (const [to, { untilMs }] of this.#served)
-      if (nowMs >= untilMs || progress?.get(to)?.state === 'replicate') this.#served.delete(to)
+    this.#trackServed()
     const from = [...this.#sendings.values(), ...this.#served.values()].map((one) => one.from)
     return from.length === 0 ? null : (Math.min(...from) as LogIndex)
+  }
+
+  /** Follows each served peer until it has been sent the whole log, or makes no progress. */
+  #trackServed(): void {
+    const { progress, lastIndex } = this.#raft.status()
+    const nowMs = this.#world.clock.monotonicMs()
+    for (const [to, { from, sinceMs }] of this.#served) {
+      const peer = progress?.get(to)
+      const isReplicating = peer?.state === 'replicate'
+      const timeoutMs = peer?.recentlyActive === true && !isReplicating ? INSTALL_MS_MAX : SILENT_MS_MAX
+      if (peer === undefined || (isReplicating && peer.next > lastIndex)) this.#served.delete(to)
+      else if (peer.match > from) this.#served.set(to, { from: peer.match, sinceMs: nowMs })
+      else if (nowMs - sinceMs >= timeoutMs) this.#served.delete(to)
+    }
   }
 
   /** Acknowledged bytes of the snapshot in transfer to a peer; null if there is none. */
@@ -114,8 +127,7 @@ export class SnapshotDispatch {
     this.#sendings.set(to, sending)
     const end = (index: LogIndex | null): void => {
       this.#sendings.delete(to)
-      const untilMs = this.#world.clock.monotonicMs() + SERVED_MS
-      if (index !== null) this.#served.set(to, { from: index, untilMs })
+      if (index !== null) this.#served.set(to, { from: index, sinceMs: this.#world.clock.monotonicMs() })
       if (sending.isReported) this.#onEnd(to, index)
     }
     const group = this.#group

@@ -101,6 +101,35 @@ test('a node that waits for a snapshot is not ready, and no other node can be st
   assert.deepEqual(await blockersOf(story, other), [])
 })
 
+test('a wiped node under load receives one snapshot, then the entries that were written meanwhile', async () => {
+  const groupOptions = {
+    logBytesMax: 8_000,
+    logKeepBytes: 2_000,
+    maxInflightMessages: 2,
+    maxMessageBytes: 1_000,
+  }
+  let snapshots = 0
+  const onLine = (line: string): void => {
+    if (/sending a snapshot.*group\W+1\b/.test(line)) snapshots += 1
+  }
+  const story = await startReady({ seed: 'backlog', nodes: 3, node: { groupOptions }, onLine })
+  const { cluster } = story
+  const leader = leaderOf(story)
+  const node = cluster.nodes.find((one) => one !== leader) as SimNode
+  await write(story, leader, 150)
+  const client = await connectStoryClient(story, leader)
+  wipe(story, node)
+  throttle(story, node)
+  snapshots = 0
+  node.start()
+  for (let step = 0; !isReady(node); step++) {
+    assert(step < 300, `not ready after ${snapshots} snapshots`)
+    void client.send(`SET busy ${'v'.repeat(500)}`)
+    await cluster.run(100)
+  }
+  assert.equal(snapshots, 1)
+})
+
 test('readiness holds under writes with a slow follower and through a leader change', async () => {
   const story = await startReady({ seed: 'steady', nodes: 3 })
   const { cluster } = story
