@@ -16,6 +16,7 @@ import { COLLECTION_SNAPSHOT_MUTANTS } from './collection-snapshots.ts'
 import { COLLECTION_MUTANTS } from './collections.ts'
 import { FORWARDING_MUTANTS } from './forwarding.ts'
 import { GROWING_MUTANTS } from './growing.ts'
+import { HOST_MUTANTS } from './hosts.ts'
 import { KV_MUTANTS } from './kv.ts'
 import { MOVE_MUTANTS } from './moves.ts'
 import type { Mutant } from './mutant.ts'
@@ -50,5 +51,6 @@ export const MUTANTS: readonly Mutant[] = [
   ...UPGRADE_MUTANTS,
   ...CLOCK_MUTANTS,
   ...SECOND_LOSS_MUTANTS,
+  ...HOST_MUTANTS,
   ...ACCESS_MUTANTS,
 ]
