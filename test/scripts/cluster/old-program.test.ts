@@ -12,6 +12,7 @@ import { versionEntry } from '../../../sim/faults/release-faults.ts'
 import { missingAt, NumberedWriter } from '../../../sim/workloads/numbered-writer.ts'
 import { driveUntilSettled } from '../../../sim/world/drive.ts'
 import { toStorageError } from '../../../src/base/errors.ts'
+import { CLUSTER_VERSION_MAX as CURRENT } from '../../../src/base/format-versions.ts'
 import { CONTROL_GROUP, type GroupId, makeGroupId } from '../../../src/base/ids.ts'
 import { DEFAULT_GROUP_OPTIONS, type GroupOptions } from '../../../src/replica/group-options.ts'
 import { startNode } from '../../../src/server/node.ts'
@@ -28,7 +29,7 @@ const SHORT_LOGS = {
 
 type Upgrade = { readonly cluster: SimCluster; readonly old: SimNode; readonly written: number[] }
 
-/** Three nodes with the newest program, all groups at version 3. `old` leads none of them. */
+/** Three nodes with the newest program, all groups at the current version. `old` leads none of them. */
 async function begin(groupOptions: Partial<GroupOptions> = {}): Promise<Upgrade> {
   const cluster = createSimCluster({ seed: 'old program', nodes: 3, node: { groupOptions } })
   for (const node of cluster.nodes) node.release = NEWEST_RELEASE
@@ -51,12 +52,12 @@ async function write({ cluster, old, written }: Upgrade): Promise<void> {
   await cluster.run(3_000)
 }
 
-/** The other two go on with version 4. */
+/** The other two nodes raise the group to the next version. */
 async function raise(upgrade: Upgrade, group: GroupId): Promise<void> {
   const replicas = upgrade.cluster.nodes.flatMap((node) => node.replicas)
   const leader = replicas.find((one) => one.group === group && one.raft.role === 'leader')
   assert(leader !== undefined)
-  leader.raft.propose(versionEntry(4))
+  leader.raft.propose(versionEntry(CURRENT + 1))
   await write(upgrade)
 }
 
@@ -70,7 +71,10 @@ async function assertEndsAndComesBack({ cluster, old, written }: Upgrade, group:
   await cluster.runUntil('it ends', () => (old.startFailure ?? old.failure) !== null, PATIENCE_MS)
   const { name, message } = toStorageError(old.startFailure ?? old.failure)
   assert.equal(name, 'newerFormat')
-  assert.match(message, new RegExp(`group ${group} uses state machine version 4; .* up to 3$`))
+  assert.match(
+    message,
+    new RegExp(`group ${group} uses state machine version ${CURRENT + 1}; .* up to ${CURRENT}$`),
+  )
   restart(old, NEWEST_RELEASE)
   const missing = await driveUntilSettled(cluster.scheduler, () => missingAt(cluster, old.host, written))
   assert.deepEqual(missing, [])
@@ -78,7 +82,7 @@ async function assertEndsAndComesBack({ cluster, old, written }: Upgrade, group:
 
 test('an old program ends at the entry that raises the version', async () => {
   const upgrade = await begin()
-  restart(upgrade.old, 3)
+  restart(upgrade.old, CURRENT)
   await write(upgrade)
   await raise(upgrade, KEYS)
   await assertEndsAndComesBack(upgrade, KEYS)
@@ -87,7 +91,7 @@ test('an old program ends at the entry that raises the version', async () => {
 test('an old program does not open what a newer one left in an engine', async () => {
   const upgrade = await begin(SHORT_LOGS)
   await raise(upgrade, KEYS)
-  restart(upgrade.old, 3)
+  restart(upgrade.old, CURRENT)
   await assertEndsAndComesBack(upgrade, KEYS)
 })
 
@@ -95,14 +99,14 @@ test('an old program takes no snapshot of a newer version', async () => {
   const upgrade = await begin(SHORT_LOGS)
   upgrade.old.crash('reset', false)
   await raise(upgrade, KEYS)
-  restart(upgrade.old, 3)
+  restart(upgrade.old, CURRENT)
   await assertEndsAndComesBack(upgrade, KEYS)
 })
 
 test('an old program does not replace a damaged engine by a state of a newer version', async () => {
   const upgrade = await begin(SHORT_LOGS)
   const { cluster, old } = upgrade
-  restart(old, 3)
+  restart(old, CURRENT)
   await write(upgrade)
   // It applies nothing, and gets no new engine before the others have gone on.
   old.rotEngines(1)
