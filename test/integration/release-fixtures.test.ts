@@ -1,7 +1,7 @@
 /** Data directories, backups, snapshots and exports of earlier releases open with every value intact (test/fixtures). */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
-import { globSync, readdirSync, readFileSync } from 'node:fs'
+import { cpSync, existsSync, globSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { pathToFileURL } from 'node:url'
@@ -48,6 +48,9 @@ for (const [fixture, contents] of Object.entries(FIXTURES)) {
     const words = ['backup', 'restore', '--from', from, '--data-dir', data]
     const { code, err } = await runHoldfast(t, words, options)
     assert.equal(code, 0, err)
+    // A backup has only the records of snapshots; docs/backups.md tells the operator to copy their objects.
+    const snapshots = join(await extract(t, fixture, 'data'), 'snapshots')
+    if (existsSync(snapshots)) cpSync(snapshots, join(data, 'snapshots'), { recursive: true })
     await startNodeProcess(t, data, [], options)
     await contents.check(data)
   })
