@@ -19,6 +19,8 @@ export class NodeThread {
   readonly #pending = new Map<number, PromiseWithResolvers<unknown>>()
   #lastId = 0
   #failure: ErrorFields | null = null
+  /** The thread has thrown. It answers nothing more, but exits only when the native calls below it have ended. */
+  #hasThrown = false
   #hasExited = false
   #closing: Promise<void> | null = null
 
@@ -28,6 +30,7 @@ export class NodeThread {
     this.#worker = new Worker(source, { name: 'holdfast-node', execArgv: [] })
     this.#worker.on('message', (message: FromWorker) => this.#receive(message))
     this.#worker.on('error', (error: Error) => {
+      this.#hasThrown = true
       const hint = 'No acknowledged write is lost. Close the database and open it again.'
       this.#fail({ code: 'internalError', message: `the database thread failed: ${error.stack}`, hint })
     })
@@ -56,7 +59,7 @@ export class NodeThread {
   async #close(): Promise<void> {
     await Promise.allSettled([...this.#pending.values()].map(({ promise }) => promise))
     try {
-      if (!this.#hasExited) await this.#send('stop', [])
+      if (!this.#hasExited && !this.#hasThrown) await this.#send('stop', [])
     } finally {
       if (!this.#hasExited) {
         this.#worker.postMessage({ id: 0, operation: 'exit', args: [] } satisfies ToWorker)

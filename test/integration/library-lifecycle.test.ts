@@ -105,3 +105,10 @@ test('close() finishes pending writes; the directory then starts as a server and
   for (const name of ['grown', 'joined'])
     await assert.rejects(open({ dataDir: join(root, name) }), /member of a cluster/)
 })
+
+test('close() succeeds between an uncaught error in the node and the exit of its thread', async () => {
+  const throwing = new URL('data:text/javascript,throw new Error("planted bug")')
+  const closed = Promise.withResolvers<void>()
+  const thread: NodeThread = new NodeThread(throwing, () => closed.resolve(thread.close()))
+  await assert.doesNotReject(closed.promise)
+})
