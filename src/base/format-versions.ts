@@ -12,9 +12,8 @@
  *   2  Writes carry the gateway's value size limit, joins are checked against the node's version range, and slot moves
  *      raise the target group's version. server/upgrade/command-versions.ts lists the commands that require it.
  *   3  Redis databases, collection types and scripts; sparse and full-text fields; replica placement by the control group.
- *   4  The additions of release 0.4:
- *      transactions above 16,384 commands, and large commands in parts (kv/split-command.ts);
- *      grants that follow their object and end with it, and catalog changes that name a collection ID.
+ *   4  Transactions above 16,384 commands, and large commands in parts (kv/split-command.ts); grants that follow their
+ *      object and end with it, and catalog changes that name a collection ID.
  */
 export const CLUSTER_VERSION_MAX = 4
 /** The oldest cluster version that this release can run. */
