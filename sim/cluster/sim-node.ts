@@ -163,6 +163,11 @@ export class SimNode {
     return { host: this.host, port: this.#options().peerPort }
   }
 
+  /** Its disk is an old copy that the nemesis put back. */
+  get isRolledBack(): boolean {
+    return this.#onRestoredReplica !== null
+  }
+
   get isUp(): boolean {
     return this.#clock !== null
   }

@@ -324,6 +324,9 @@ export class Nemesis implements Harm {
     if (isStopDue && !facts.isFrozen && !facts.isExcused) throw new Error(`${node.host} does not stop`)
     const failure = node.startFailure ?? node.failure
     if (failure === null) this.#endLateJoins(node, facts)
+    // No other fault excuses this verdict, because the node would quarantine all its data.
+    else if (toStorageError(failure).name === 'staleDataDirectory' && !node.isRolledBack)
+      throw new Error(`${node.host} mistook its data directory for an old copy`, { cause: failure })
     if (failure === null || stoppingSinceMs !== null) return
     if (facts.mayBeRemoved && DISPLACED.test(String(failure))) {
       this.#endRemoved(node, facts)
