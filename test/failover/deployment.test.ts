@@ -244,6 +244,7 @@ async function installChart(t: TestContext) {
         name: `db-holdfast-data-${ordinal}`,
         labels: { 'controller-revision-hash': isNew ? 'new' : 'old' },
       },
+      spec: sets[0].spec.template.spec,
       status: {
         conditions: [{ type: 'Ready', status: isReady ? 'True' : 'False' }],
         containerStatuses: [

@@ -14,6 +14,9 @@ const POLL_MS = 1_000
 const REQUEST_TIMEOUT_MS = 10_000
 /** With fewer data nodes, no restart keeps a quorum, so waiting for one would never end. */
 const FAULT_TOLERANT_PODS = 3
+const NO_VERDICT_HINT =
+  'If this upgrade turns client TLS on or off, or its image predates 0.4, the check cannot succeed: ' +
+  'delete the outdated pods yourself, one at a time, each when all pods are ready.'
 
 const { env } = process
 const host = isIPv6(env.KUBERNETES_SERVICE_HOST) ? `[${env.KUBERNETES_SERVICE_HOST}]` : env.KUBERNETES_SERVICE_HOST
@@ -68,11 +71,16 @@ async function step() {
 }
 
 function findRefusal(pod, asked) {
-  const address = `${asked.metadata.name}.${env.ROLLOUT_PEER_DOMAIN}:${env.ROLLOUT_HTTP_PORT}`
+  // An outdated pod may listen on another port than the chart now sets.
+  const { ports } = asked.spec.containers.find(({ name }) => name === 'holdfast')
+  const { containerPort } = ports.find(({ name }) => name === 'http')
+  const address = `${asked.metadata.name}.${env.ROLLOUT_PEER_DOMAIN}:${containerPort}`
   const words = ['cluster', 'can-stop', pod.metadata.name, '--http', address]
   const { status, stdout, stderr, error } = spawnSync('holdfast', words, { encoding: 'utf8' })
   if (error !== undefined) throw error
-  return status === 0 ? null : `waiting: ${stdout}${stderr}`.trim()
+  if (status === 0) return null
+  // Only a verdict goes to standard output.
+  return stdout === '' ? `waiting: ${stderr}${NO_VERDICT_HINT}` : `waiting: ${stdout}${stderr}`.trim()
 }
 
 /** An eviction respects the disruption budget, so it cannot overlap with a node drain. */

@@ -78,7 +78,6 @@ spec:
             - { name: ROLLOUT_NAMESPACE, value: {{ .Release.Namespace | quote }} }
             - { name: ROLLOUT_STATEFUL_SET, value: {{ $name }}-data }
             - { name: ROLLOUT_PEER_DOMAIN, value: {{ include "holdfast.peerDomain" . }} }
-            - { name: ROLLOUT_HTTP_PORT, value: {{ .Values.ports.http | quote }} }
             - { name: ROLLOUT_TOKEN_FILE, value: /var/run/secrets/kubernetes.io/serviceaccount/token }
             - { name: NODE_EXTRA_CA_CERTS, value: /var/run/secrets/kubernetes.io/serviceaccount/ca.crt }
             {{- include "holdfast.clientTlsVariables" . | nindent 12 }}
