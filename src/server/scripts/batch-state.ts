@@ -8,7 +8,13 @@
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
-import { type KeyRange, type MachineView, partOf, type RangePart } from '../../base/machine.ts'
+import {
+  COMMAND_READ_BYTES_MAX,
+  type KeyRange,
+  type MachineView,
+  partOf,
+  type RangePart,
+} from '../../base/machine.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import { mayBeAbsent, pageKeysAround } from '../../kv/record-keys.ts'
@@ -49,6 +55,11 @@ export class BatchState implements MachineView {
   #hasWrongAssumption = false
   /** The size of all that was fetched. */
   bytes = 0
+  /**
+   * A command has read a range up to a byte limit, as a flush does. Staged writes do not count toward that limit, so the
+   * command may see other records when it is applied.
+   */
+  hasReadLimitedRange = false
 
   constructor(batch: Batch, clock: Clock) {
     this.#batch = batch
@@ -78,6 +89,7 @@ export class BatchState implements MachineView {
   }
 
   range(range: KeyRange): RangePart | undefined {
+    this.hasReadLimitedRange ||= range.bytesMax !== undefined && range.bytesMax < COMMAND_READ_BYTES_MAX
     const known = this.#memory.range(range)
     if (known !== undefined) return known
     const id = boundsOf(range)

@@ -35,6 +35,8 @@ type Group = {
   fetches: number
   isReused: boolean
   call(...args: string[]): Promise<Reply>
+  /** Evaluates the commands as one batch. */
+  callBatch(...commands: string[][]): Promise<Reply[]>
 }
 
 /** Each script also checks that the leader's outcome equals the one that followers compute. */
@@ -55,18 +57,25 @@ async function openGroup(clock: Clock = FROZEN_CLOCK): Promise<Group> {
   const group: Group = {
     fetches: 0,
     isReused: false,
-    async call(...args) {
-      const command: KvCommand = { kind: 'client', args, session: null }
-      if (!containsScript(command)) return apply(store, command)
+    call: async (...args) => (await group.callBatch(args))[0] as Reply,
+    async callBatch(...all) {
+      const commands = all.map((args): KvCommand => ({ kind: 'client', args, session: null }))
       fetches = 0
-      const [prepared] = await prepareBatch(parts, { ...batch, commands: [command] })
+      const prepared = commands.some(containsScript)
+        ? await prepareBatch(parts, { ...batch, commands })
+        : commands
       group.fetches = fetches
-      assert(prepared?.kind === 'transaction' && prepared.script !== undefined)
-      const { outcome, ...logged } = prepared.script
-      const followers = await execute(store, { ...prepared, script: logged })
-      group.isReused = outcome !== undefined
-      assert.deepEqual(comparable(await execute(store, prepared)), comparable(followers))
-      return apply(store, prepared)
+      const replies: Reply[] = []
+      for (const command of prepared) {
+        if (command.kind === 'transaction' && command.script !== undefined) {
+          const { outcome, ...logged } = command.script
+          const followers = await execute(store, { ...command, script: logged })
+          group.isReused = outcome !== undefined
+          assert.deepEqual(comparable(await execute(store, command)), comparable(followers))
+        }
+        replies.push(await apply(store, command))
+      }
+      return replies
     },
   }
   return group
@@ -146,20 +155,27 @@ test('an error after a wrong assumption is discarded with its writes', async () 
   assert.equal(await group.call('exists', 'wrong'), 0)
 })
 
-test('the leader reuses the outcome of random commands, publications and a flush', async () => {
+test('the leader reuses the outcome of random commands and publications', async () => {
   const group = await openGroup()
   await evaluate(group, sumOf(300, "'sadd', 's', i"))
   const mixed = `redis.call('spop', 's', 5) redis.call('publish', 'c', 'm') redis.call('select', 1)
     redis.call('set', 'k', 1, 'ex', 5) redis.call('xadd', 'x', '*', 'f', 'v') return redis.call('del', 'k', 'none')`
   assert.equal(await evaluate(group, mixed), 1)
   assert(group.isReused)
-  assert.equal(
-    await evaluate(group, "redis.call('incr', 'a') redis.call('flushall') return redis.call('incr', 'b')"),
-    1,
-  )
-  assert(group.isReused)
-  assert.equal(await group.call('dbsize'), 1)
 })
+
+const FLUSH_AND_SET = "redis.call('flushall') return redis.call('incr', '{t}watched')"
+for (const [name, rest] of Object.entries({
+  'in a script': [['eval', FLUSH_AND_SET, '0']],
+  'before a script': [['flushall'], ['eval', "return redis.call('incr', '{t}watched')", '0']],
+}))
+  test(`replicas agree on a flush ${name} whose search for tombstones ends at staged values`, async () => {
+    const group = await openGroup()
+    await group.call('holdfast.watch', '{t}watched')
+    const fill = "for i = 1, 50 do redis.call('setrange', '{t}' .. i, 300000, 'x') end"
+    assert.equal((await group.callBatch(['eval', fill, '0'], ...rest)).at(-1), 1)
+    assert.equal(await group.call('dbsize'), 1)
+  })
 
 test('the leader executes the writes again if their replies come near the size limit', async () => {
   const group = await openGroup()

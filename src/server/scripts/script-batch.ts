@@ -161,9 +161,8 @@ class Pass {
     if (writes.length > STAGED_WRITES_MAX) this.#isClosed = true
     else this.#staged.stage(writes, clearsData)
     if (effects === null) return command
-    const outcome = effects.isReusable
-      ? { outcome: { counter, writes, clearsData, events: effects.events } }
-      : {}
+    const isReusable = effects.isReusable && !this.#state.hasReadLimitedRange
+    const outcome = isReusable ? { outcome: { counter, writes, clearsData, events: effects.events } } : {}
     return { ...command, ...commandsOf(effects), script: { slot, reply, ...outcome } }
   }
 
