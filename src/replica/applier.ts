@@ -234,6 +234,7 @@ export class Applier<Command, Reply> {
       const timeMs = Math.max(work.payload.timeMs, this.#store.timeMs)
       const { scope } = this.#store
       const context = { timeMs, seed: commandSeed(seed, ordinal), machineVersion, scope, wantsEvents }
+      const mayHaveWaitingReads = this.#store.isPartlyWritten
       const outcome = this.#runCommand(commands[ordinal] as Command, context, sliceEndMs)
       if (outcome?.kind !== 'done') {
         if (outcome === null) this.#yieldLoop()
@@ -246,7 +247,7 @@ export class Applier<Command, Reply> {
         if (this.#store.failure !== null) throw this.#store.failure
         return false
       }
-      if (this.#isSliceOver(sliceEndMs)) {
+      if (mayHaveWaitingReads || this.#isSliceOver(sliceEndMs)) {
         this.#yieldLoop()
         return false
       }

@@ -22,7 +22,7 @@ const NO_RANGES: Fetched['ranges'] = []
 
 /**
  * Reads from memory first, then from what was fetched for this command or earlier ones. While the applier has written only
- * a part of a large command, every read misses, and a reader's fetch waits for the rest.
+ * a part of a large command, every read misses, and a reader waits for the rest instead of fetching.
  */
 export class ExecutionView implements MachineView {
   readonly #store: StateStore
@@ -88,7 +88,8 @@ export class ExecutionView implements MachineView {
       this.#rounds <= NEED_ROUNDS_MAX,
       `the machine asked for data ${this.#rounds} times for one command`,
     )
-    if (this.#store.isPartlyWritten && !this.#isForApplier) await this.#store.untilWholeCommand()
+    // The next large command could begin during a fetch, so the reader tries again at once.
+    if (this.#store.isPartlyWritten && !this.#isForApplier) return this.#store.untilWholeCommand()
     const more = await this.#store.fetch(keys, ranges)
     const before = this.#fetched
     if (before === null || !this.#store.isCurrent(before) || before.flushCount !== more.flushCount) {

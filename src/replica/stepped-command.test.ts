@@ -29,9 +29,9 @@ function createLargeMachine(): Machine<TinyCommand, string> {
   }
 }
 
-async function createWorld(cacheBytes = 0) {
+async function createWorld(cacheBytes = 0, stepMs = 10) {
   const clock = new HandClock()
-  clock.stepMs = 10
+  clock.stepMs = stepMs
   const machine = createLargeMachine()
   const engine = await createMemoryEngineStore().open('e')
   const store = freshStore(engine, { cacheBytes }, { onFlushed: () => applier.run() })
@@ -97,3 +97,15 @@ test('a command that is interrupted between its writes is never read or flushed'
   await refused
   assert.equal(store.flushed.position.index, 0)
 })
+
+for (const cacheBytes of [0, 16 * 1024 * 1024])
+  test(`a read is served between consecutive large commands (cache of ${cacheBytes} bytes)`, async () => {
+    const { store, setAll, runUntil, read } = await createWorld(cacheBytes, 0)
+    const count = 10
+    for (let index = 1; index <= count; index++) setAll(index, `v${index}`)
+    await runUntil(() => store.isPartlyWritten)
+    const values = read()
+    await runUntil(() => store.applied.position.index === count)
+    // Without a cache, the read needs a fetch, during which the second command may begin.
+    assert.match((await values).join(), cacheBytes === 0 ? /^(v1,v1|v2,v2)$/ : /^v1,v1$/)
+  })
