@@ -10,6 +10,7 @@ import { estimateReplyBytes } from '../../kv/reply-size.ts'
 import { needsLua } from '../../kv/script/script-names.ts'
 import type { DataRequest, ParsedCommand } from '../../redis/data-request.ts'
 import { CommandWindow } from './command-window.ts'
+import { ScriptPacing, type ScriptRun } from './script-pacing.ts'
 
 /** A command costs one unit, and one more for this many bytes of arguments or expected reply. */
 const BYTES_PER_UNIT = 2 * 1024
@@ -43,12 +44,14 @@ export type FlowCommand = {
   readonly forecast: ReplyForecast
   /** What it occupies in its window while it is in flight. */
   units: number
+  script: ScriptRun | null
 }
 
 export class CommandFlow {
   readonly #sources: FlowSources
   readonly #writes: CommandWindow<FlowCommand>
   readonly #reads: CommandWindow<FlowCommand>
+  readonly #scripts: ScriptPacing
   readonly #forecasts = new Map<string, ReplyForecast>()
   /** During an outage the windows are ignored. Otherwise a pipeline would fail one window per timeout. */
   #isFailing = false
@@ -57,6 +60,7 @@ export class CommandFlow {
     this.#sources = sources
     this.#writes = new CommandWindow(sources.clock, WRITE_UNITS_MAX)
     this.#reads = new CommandWindow(sources.clock, READ_UNITS_MAX)
+    this.#scripts = new ScriptPacing(sources.clock)
   }
 
   forecastOf(request: DataRequest): ReplyForecast {
@@ -71,7 +75,8 @@ export class CommandFlow {
 
   /** `hasOpen`: other commands of the connection are in flight. */
   mustWait({ isWrite, forecast }: FlowCommand, hasOpen: boolean): boolean {
-    if (!this.#isFailing && (isWrite ? this.#writes : this.#reads).isFull) return true
+    const isFull = isWrite ? this.#writes.isFull || this.#scripts.holdsWrites : this.#reads.isFull
+    if (isFull && !this.#isFailing) return true
     if (hasOpen && this.#sources.isCrowded()) return true
     return forecast.bytes >= BYTES_PER_UNIT && this.#sources.isBacklogged(BACKLOG_BYTES_MAX, hasOpen)
   }
@@ -82,10 +87,12 @@ export class CommandFlow {
     if (request.kind === 'command') units += unitsOf(request)
     else units += request.commands.reduce((sum, each) => sum + unitsOf(each), 1)
     command.units = units
+    if (isWrite) command.script = this.#scripts.start(request)
     ;(isWrite ? this.#writes : this.#reads).start(command, units)
   }
 
   finish(command: FlowCommand): void {
+    if (command.script !== null) this.#scripts.finish(command.script)
     ;(command.isWrite ? this.#writes : this.#reads).finish(command, command.units)
   }
 

@@ -4,7 +4,7 @@ import { createSimClock } from '../../../sim/world/clock.ts'
 import { createScheduler } from '../../../sim/world/scheduler.ts'
 import type { GroupId } from '../../base/ids.ts'
 import { error, type Reply } from '../../kv/reply.ts'
-import type { DataRequest, ParsedCommand } from '../../redis/data-request.ts'
+import { type DataRequest, internalCommand, type ParsedCommand } from '../../redis/data-request.ts'
 import { CommandOrder, type OrderedCommand } from './command-order.ts'
 import { MovedCommands } from './moved-commands.ts'
 
@@ -56,6 +56,12 @@ class Harness {
       this.answered.push(name)
       this.replies.set(name, reply)
     })
+  }
+
+  /** The source is the name without its digits. */
+  sendScript(name: string): void {
+    const args = [name, name.replaceAll(/\d/g, ''), '0']
+    this.order.add({ ...internalCommand(['eval']), args }, true, () => {})
   }
 
   answer(name: string, reply: Reply = null): void {
@@ -202,4 +208,33 @@ test('on a crowded node a connection has one command in flight', () => {
   for (const name of ['w1', 'w2', 'w3']) harness.send(name)
   harness.answer('w1')
   assert.deepEqual(harness.started, ['w1', 'w2'])
+})
+
+test('long scripts enter the cluster one at a time, so that other clients can write between them', async () => {
+  const harness = new Harness()
+  const names = ['a1', 'b1', 'a2', 'a3']
+  for (const name of names) harness.sendScript(name)
+  for (const [at, name] of names.entries()) {
+    assert.deepEqual(harness.started, names.slice(0, at + 1))
+    await harness.pass(1_000)
+    harness.answer(name)
+  }
+})
+
+test('a script runs concurrently after a quick reply, until a reply is slow', async () => {
+  const harness = new Harness()
+  for (const name of ['a1', 'a2', 'a3']) harness.sendScript(name)
+  harness.answer('a1')
+  assert.deepEqual(harness.started, ['a1', 'a2', 'a3'])
+  await harness.pass(1_000)
+  for (const name of ['a2', 'a3']) harness.answer(name)
+  for (const name of ['a4', 'a5']) harness.sendScript(name)
+  assert.deepEqual(harness.started.slice(3), ['a4'])
+})
+
+test('only the first of many different quick scripts run one at a time', () => {
+  const harness = new Harness()
+  for (let length = 1; length <= 70; length++) harness.sendScript('a'.repeat(length))
+  for (let length = 1; length <= 64; length++) harness.answer('a'.repeat(length))
+  assert.equal(harness.started.length, 70)
 })

@@ -36,6 +36,7 @@ export class OrderedCommand implements OperationResponder<Reply>, FlowCommand {
   doneBy: Set<string> | null = null
   readonly forecast: ReplyForecast
   units = 0
+  script: FlowCommand['script'] = null
   readonly #order: CommandOrder
   readonly #respond: (reply: Reply) => void
 
