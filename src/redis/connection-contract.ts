@@ -17,7 +17,11 @@ export type RedisConnectionOptions = {
   /** Carries out what is asked of the key machine; calls `respond` exactly once, now or later. */
   readonly execute: (request: DataRequest, respond: (reply: Reply) => void) => void
   /** Repeats a blocking command until it finds data. Calls `respond` exactly once, after returning. */
-  readonly block: (request: BlockingRequest, respond: (reply: Reply) => void) => BlockedCommand
+  readonly block: (
+    request: BlockingRequest,
+    respond: (reply: Reply) => void,
+    isClientGone: () => boolean,
+  ) => BlockedCommand
   /**
    * Answers reads inside the call, where that is possible at the moment; good until the connection executes
    * something else, or returns.

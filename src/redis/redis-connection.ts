@@ -341,7 +341,7 @@ class Connection implements RedisConnection {
     const form = this.#form
     this.#immediate.stop()
     this.#replies.put(request, 0, null)
-    const blocked = this.#options.block(blocking, (reply) => {
+    const respond = (reply: Reply): void => {
       this.session.blocked = null
       if (this.#state === 'closed') return
       // The wait is not latency.
@@ -349,7 +349,12 @@ class Connection implements RedisConnection {
       const isAbandoned = !this.#mayBlock && isEmptyReply(reply)
       if (isAbandoned) this.#state = 'ending'
       this.#answer(this.#replies.take(), isAbandoned ? 0 : form, reply)
-    })
+    }
+    const blocked = this.#options.block(
+      blocking,
+      respond,
+      () => this.#isInputEnded || this.#state === 'closed',
+    )
     this.session.blocked = { command: blocking.command, interrupt: (reply) => blocked.interrupt(reply) }
     if (!this.#mayBlock) this.stopBlocking()
   }

@@ -313,7 +313,8 @@ export class RedisService {
       server: facts,
       table,
       execute: (command, respond) => gate.add(command, respond),
-      block: (request, respond) => this.#options.blocked.block(request, gate.add.bind(gate), respond),
+      block: (request, respond, isClientGone) =>
+        this.#options.blocked.block(request, gate.add.bind(gate), respond, isClientGone),
       immediateReads: () => (order.isIdle && gate.isIdle ? this.#immediateReads() : null),
       write: (bytes: ByteString) => connection.write(bytes),
       bufferedBytes: () => connection.bufferedBytes,

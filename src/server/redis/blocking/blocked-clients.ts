@@ -103,13 +103,14 @@ export class BlockedClients {
     request: BlockingRequest,
     submit: (command: ParsedCommand, respond: (reply: Reply) => void, waiterId: number) => void,
     respond: (reply: Reply) => void,
+    isClientGone: () => boolean,
   ): BlockedCommand {
     const once = (command: ParsedCommand): Promise<Reply> =>
       new Promise((resolve) => submit(command, resolve, waiter.id))
     // A stream keeps its entries, so a lost reply loses nothing.
     const execute = (command: ParsedCommand): Promise<Reply> =>
       command === request.command && request.type !== 'stream'
-        ? this.#pops.execute(command, once)
+        ? this.#pops.execute(command, once, isClientGone)
         : once(command)
     const client = new BlockedClient(request, { execute, enqueue: () => this.#enqueue(waiter) })
     const { clock } = this.#options

@@ -149,3 +149,17 @@ test('several blocked clients keep their order ahead of a later pop', async () =
     [[['q', 'a']], [['q', 'b']]],
   )
 })
+
+test('a pop with an unknown outcome is not repeated for a client that has disconnected', async () => {
+  const { story, leader, others, call, block } = await begin(3)
+  const { cluster } = story
+  cluster.network.partition([[leader.host], others.map(({ host }) => host)])
+  const gone = await block(leader, 'BLPOP q 0')
+  await cluster.run(5_000)
+  gone.redis.close()
+  await cluster.run(7_000)
+  assert.equal(await call('RPUSH q a'), 1)
+  cluster.network.heal()
+  await cluster.run(3_000)
+  assert.deepEqual(await call('LRANGE q 0 -1'), ['a'])
+})

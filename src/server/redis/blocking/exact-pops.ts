@@ -29,12 +29,15 @@ export class ExactPops {
     this.#session = new GatewaySession(clock, random)
   }
 
-  async execute(command: ParsedCommand, execute: Execute): Promise<Reply> {
+  /** `isClientGone`: a repeat could then pop an element that nobody receives. */
+  async execute(command: ParsedCommand, execute: Execute, isClientGone: () => boolean): Promise<Reply> {
     // Open pops keep their old session, and a group stores the replies of each session apart.
     if (!this.#session.hasRoom) this.#session.renew()
     const tag = this.#session.open()
     const first = await execute({ ...command, tag })
-    const reply = isUnknown(first) ? ((await this.#resolve({ ...command, tag }, execute)) ?? first) : first
+    const reply = isUnknown(first)
+      ? ((await this.#resolve({ ...command, tag }, execute, isClientGone)) ?? first)
+      : first
     this.#session.release(tag)
     if (!isError(first) || !first.text.startsWith('SESSION')) return reply
     // The group refused the session, as it does if this node's clock is hours off, and executed nothing.
@@ -43,10 +46,15 @@ export class ExactPops {
   }
 
   /** Undefined if the outcome stays unknown. */
-  async #resolve(tagged: ParsedCommand, execute: Execute): Promise<Reply | undefined> {
+  async #resolve(
+    tagged: ParsedCommand,
+    execute: Execute,
+    isClientGone: () => boolean,
+  ): Promise<Reply | undefined> {
     const endMs = this.#clock.monotonicMs() + REPEAT_MS_MAX
     while (this.#clock.monotonicMs() < endMs) {
       await sleep(this.#clock, REPEAT_PAUSE_MS)
+      if (isClientGone()) break
       const reply = await execute(tagged)
       if (!isError(reply) || reply.text === WRONG_TYPE.text) return reply
       if (!isUnknown(reply) && !TRANSIENT.test(reply.text)) break
