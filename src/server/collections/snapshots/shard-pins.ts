@@ -2,6 +2,9 @@
 import { formatUnpin } from '../../../vector/shard/snapshot-steps.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 
+/** The collections that the sweep sends together, so that they share a quorum round. */
+const SWEEP_BATCH = 32
+
 export async function releaseShardPins(
   { catalog, router }: SnapshotContext,
   owner: { readonly collectionId: number; readonly shardCount: number },
@@ -36,11 +39,15 @@ export class OrphanedPinSweep {
   async run(signal: AbortSignal): Promise<void> {
     await this.#context.catalog.read()
     const { collections, dropped } = await this.#context.collections.read()
-    const remaining = [...collections, ...dropped].filter(({ id }) => id >= this.#nextId)
-    for (const { id, shardCount } of remaining.sort((left, right) => left.id - right.id)) {
+    const remaining = [...collections, ...dropped]
+      .filter(({ id }) => id >= this.#nextId)
+      .map(({ id, shardCount }) => ({ collectionId: id, shardCount }))
+      .sort((left, right) => left.collectionId - right.collectionId)
+    while (remaining.length > 0) {
       signal.throwIfAborted()
-      await releaseShardPins(this.#context, { collectionId: id, shardCount })
-      this.#nextId = id + 1
+      const batch = remaining.splice(0, SWEEP_BATCH)
+      await Promise.all(batch.map((owner) => releaseShardPins(this.#context, owner)))
+      this.#nextId = Math.max(...batch.map(({ collectionId }) => collectionId)) + 1
     }
     this.#isDone = true
   }
