@@ -5,8 +5,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { ClientReply, RedisClient } from '../../../sim/cluster/redis-client.ts'
-import { beginStory, type Story } from '../../../sim/cluster/story.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
+import { beginStory, type Story } from '../../../sim/cluster/story.ts'
 import { companionRangesOfSlots } from '../../kv/record-keys.ts'
 import { slotOf } from '../../kv/slot.ts'
 
