@@ -105,7 +105,7 @@ export default {
     ban(
       'resolves',
       'the import leads nowhere',
-      { pathNot: '^test/redis-libraries/.*[.]mjs$' },
+      { pathNot: '^test/compatibility/redis-libraries/.*[.]mjs$' },
       { couldNotResolve: true },
     ),
   ],

@@ -7,7 +7,12 @@
 import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
 import { ConsistencyLevelEnum, type MilvusClient } from '@zilliz/milvus2-sdk-node'
-import { type ClientWork, type Login, withClients, withMilvus } from '../test/fixtures/clients.ts'
+import {
+  type ClientWork,
+  type Login,
+  withClients,
+  withMilvus,
+} from '../test/compatibility/fixtures/clients.ts'
 import { succeeded } from '../test/integration/milvus-client.ts'
 import { denied } from '../test/integration/rbac-node.ts'
 import { numberOption } from '../tools/number-option.ts'

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { takeFreePorts } from '../src/cli/demo/free-ports.ts'
-import { endProcess } from '../test/end-process.ts'
+import { endProcess } from '../test/support/end-process.ts'
 
 type Address = { readonly host: string; readonly port: number }
 export type RunningEtcd = {

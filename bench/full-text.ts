@@ -2,7 +2,7 @@
  * Full-text search on WordNet: BM25 against SQLite FTS5 in one process, and the server's CPU time for a hybrid search
  * against that of its dense part.
  *
- *   npm ci --prefix test/retrieval && node bench/full-text.ts [--rounds 5] [--hybrid-rows 25000] [--dimension 384] [--only bm25|hybrid]
+ *   npm ci --prefix test/compatibility/retrieval && node bench/full-text.ts [--rounds 5] [--hybrid-rows 25000] [--dimension 384] [--only bm25|hybrid]
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -19,10 +19,10 @@ import { VectorArena } from '../src/vector/distance/vector-arena.ts'
 import { DataType } from '../src/vector/schema.ts'
 import { analyzerOf } from '../src/vector/text/analyzer.ts'
 import { ShardView } from '../src/vector/view/shard-view.ts'
+import { readWordnet } from '../test/compatibility/retrieval/wordnet.ts'
+import type { NodeProcess } from '../test/faults/nemesis/node-process.ts'
 import { milvusAddress, succeeded } from '../test/integration/milvus-client.ts'
-import type { NodeProcess } from '../test/nemesis/node-process.ts'
-import { readWordnet } from '../test/retrieval/wordnet.ts'
-import { makeColumn, makeField } from '../test/vector/arbitrary-rows.ts'
+import { makeColumn, makeField } from '../test/support/vector/arbitrary-rows.ts'
 import { printRows, type Row, withNode } from './own-node.ts'
 import { cpuMicroseconds } from './process-usage.ts'
 import { summarize } from './rounds.ts'

@@ -7,7 +7,7 @@
  * --max 10000000 takes several minutes and 3 GB of disk.
  */
 import { parseArgs } from 'node:util'
-import type { NodeProcess } from '../test/nemesis/node-process.ts'
+import type { NodeProcess } from '../test/faults/nemesis/node-process.ts'
 import { numberOption } from '../tools/number-option.ts'
 import type { LoadClient } from './load/load-client.ts'
 import { fill, printRows, type Row, taskFor, withLoad, withNode } from './own-node.ts'

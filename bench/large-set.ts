@@ -5,7 +5,7 @@
  */
 import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
-import { connectResp, type TestConnection } from '../test/nemesis/resp-connection.ts'
+import { connectResp, type TestConnection } from '../test/faults/nemesis/resp-connection.ts'
 import { numberOption } from '../tools/number-option.ts'
 import { printRows, withNode } from './own-node.ts'
 import { peakMib, residentMib } from './process-usage.ts'

@@ -8,9 +8,9 @@ import { loadavg } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { DataType, MilvusClient } from '@zilliz/milvus2-sdk-node'
+import type { NodeProcess } from '../test/faults/nemesis/node-process.ts'
+import { DATA_GROUP, type RealCluster, startCluster } from '../test/faults/nemesis/real-cluster.ts'
 import { milvusAddress, succeeded } from '../test/integration/milvus-client.ts'
-import type { NodeProcess } from '../test/nemesis/node-process.ts'
-import { DATA_GROUP, type RealCluster, startCluster } from '../test/nemesis/real-cluster.ts'
 import { send } from './long-work.ts'
 
 const DIMENSION = 768

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict'
 import { connect } from 'node:net'
 import { ReplyCounter } from '../src/cli/bench/reply-counter.ts'
 import { KEY_DIGITS } from '../src/cli/bench/requests.ts'
-import type { Endpoint } from '../test/nemesis/node-process.ts'
+import type { Endpoint } from '../test/faults/nemesis/node-process.ts'
 
 export type LongWork = {
   readonly name: string

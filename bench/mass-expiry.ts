@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { KEY_DIGITS } from '../src/cli/bench/requests.ts'
-import type { NodeProcess } from '../test/nemesis/node-process.ts'
-import { connectResp } from '../test/nemesis/resp-connection.ts'
+import type { NodeProcess } from '../test/faults/nemesis/node-process.ts'
+import { connectResp } from '../test/faults/nemesis/resp-connection.ts'
 import type { LoadClient } from './load/load-client.ts'
 import { fill } from './own-node.ts'
 

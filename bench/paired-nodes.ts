@@ -4,7 +4,7 @@
  */
 import type { LoadTest } from '../src/cli/bench/resp-requests.ts'
 import { renderColumns } from '../src/cli/columns.ts'
-import type { NodeProcess } from '../test/nemesis/node-process.ts'
+import type { NodeProcess } from '../test/faults/nemesis/node-process.ts'
 import type { LoadClient } from './load/load-client.ts'
 import type { LoadFigures } from './load/load-task.ts'
 import { fill, taskFor } from './own-node.ts'

@@ -1,6 +1,6 @@
 /**
  * Strings, lists, sets, sorted sets, streams and BullMQ on one Holdfast node, Kvrocks and redis-server, each syncing its
- * WAL before it replies. Run `bash test/redis-libraries/setup.sh all` first.
+ * WAL before it replies. Run `bash test/compatibility/redis-libraries/setup.sh all` first.
  *
  *   node bench/redis-types.ts [--rounds 3] [--seconds 5] [--pipelines 1] [--quick] [--results DIRECTORY]
  *
@@ -9,11 +9,11 @@
 import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
 import { KEY_DIGITS } from '../src/cli/bench/requests.ts'
-import type { Endpoint } from '../test/differential/redis-server.ts'
-import { connectRespClient } from '../test/differential/resp-client.ts'
-import { isError } from '../test/differential/resp-reply.ts'
-import { startCluster } from '../test/nemesis/real-cluster.ts'
-import { startPeer } from '../test/redis-libraries/peer-servers.ts'
+import type { Endpoint } from '../test/compatibility/differential/redis-server.ts'
+import { connectRespClient } from '../test/compatibility/differential/resp-client.ts'
+import { isError } from '../test/compatibility/differential/resp-reply.ts'
+import { startPeer } from '../test/compatibility/redis-libraries/peer-servers.ts'
+import { startCluster } from '../test/faults/nemesis/real-cluster.ts'
 import { numberOption } from '../tools/number-option.ts'
 import { measureDisk } from './disk-rate.ts'
 import { runJobs, useExactTrimming } from './load/bullmq-load.ts'

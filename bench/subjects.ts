@@ -3,9 +3,13 @@ import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Fence, LoadTest } from '../src/cli/bench/resp-requests.ts'
-import { type RunningRedis, redisServerMissing, startRedisServer } from '../test/differential/redis-server.ts'
-import { startCluster } from '../test/nemesis/real-cluster.ts'
-import { startPeer } from '../test/redis-libraries/peer-servers.ts'
+import {
+  type RunningRedis,
+  redisServerMissing,
+  startRedisServer,
+} from '../test/compatibility/differential/redis-server.ts'
+import { startPeer } from '../test/compatibility/redis-libraries/peer-servers.ts'
+import { startCluster } from '../test/faults/nemesis/real-cluster.ts'
 import { etcdMissing, startEtcd } from './etcd-server.ts'
 
 type Address = { readonly host: string; readonly port: number }

@@ -36,7 +36,7 @@ export type {
   RestoreInfo,
   SnapshotDetails,
   SnapshotInfo,
-} from './server/collections/snapshots/snapshot-info.ts'
+} from './server/vector/collections/snapshots/snapshot-info.ts'
 export { HoldfastError }
 
 // On import rather than in open(), so that a main thread can protect the databases that its worker threads open.

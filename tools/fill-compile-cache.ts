@@ -18,7 +18,7 @@ const LOOK_EVERY_MS = 50
 
 /** A node loads the Milvus service and the search thread on first use. */
 async function searchOnce(data: string): Promise<void> {
-  const { withClients } = await import('../test/fixtures/clients.ts')
+  const { withClients } = await import('../test/compatibility/fixtures/clients.ts')
   await withClients(data, async (_redis, milvus) => {
     await milvus.createCollection({ collection_name: 'warm_up', dimension: 2 })
     await milvus.search({ collection_name: 'warm_up', data: [1, 2] })

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import { it } from 'node:test'
 import { errnoRows } from '../src/base/errno.ts'
-import { ERROR_CATALOGUE } from '../src/base/error-catalogue.ts'
+import { ERROR_CATALOGUE } from '../src/base/errors/error-catalogue.ts'
 import { ERROR_REFERENCE, renderErrorReference } from './generate-error-reference.ts'
 import { PROJECT_ROOT } from './source-files.ts'
 

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
-import { METHODS } from '../src/server/milvus/method-table.ts'
-import { METHOD_PRIVILEGES } from '../src/server/milvus/rbac/method-privileges.ts'
-import { EXTENSION_METHODS } from '../src/server/milvus/row-ids.ts'
+import { METHODS } from '../src/server/vector/milvus/method-table.ts'
+import { METHOD_PRIVILEGES } from '../src/server/vector/milvus/rbac/method-privileges.ts'
+import { EXTENSION_METHODS } from '../src/server/vector/milvus/row-ids.ts'
 import { PAGE, renderPrivilegesPage } from './generate-privilege-reference.ts'
 
 test('every method has a declared privilege', () => {

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The servers that test/object-stores needs, on Debian 12, without systemd or containers. To install them it needs root, or
+# The servers that test/compatibility/object-stores needs, on Debian 12, without systemd or containers. To install them it needs root, or
 # sudo without a password.
 #
 #   tools/object-stores.sh start    installs what is missing, then starts Ceph's S3 gateway with one monitor and one

@@ -19,7 +19,7 @@ import {
   STEP_SECONDS,
   STEPS,
   valueAt,
-} from '../test/alert-scenarios.ts'
+} from '../test/support/alert-scenarios.ts'
 import { allMetrics, MONITORING_REFERENCE, renderMonitoringReference } from './generate-monitoring.ts'
 import { annotationsOf, PROMETHEUS_RULES, renderPrometheusRules } from './prometheus-rules.ts'
 import { PROJECT_ROOT } from './source-files.ts'

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Creates Python environments for tests: `setup-python.sh NAME...` installs the pinned requirements in
-# test/python/NAME.txt into .programs/python-NAME. Skips an environment whose requirements have not changed.
+# test/compatibility/python/NAME.txt into .programs/python-NAME. Skips an environment whose requirements have not changed.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 for name in "$@"; do
-  requirements="test/python/$name.txt"
+  requirements="test/compatibility/python/$name.txt"
   if [ ! -f "$requirements" ]; then
     echo "setup: $requirements does not exist" >&2
     exit 2

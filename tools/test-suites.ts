@@ -21,8 +21,7 @@ export type TestSuites = {
 }
 
 /** Directories whose code runs on a simulated environment or needs none. */
-const SIMULATED =
-  /^(sim|test\/scripts|src\/(base|cluster|env|kv|milvus|raft|redis|replica|server|storage|vector))\//
+const SIMULATED = /^(sim|src\/(base|cluster|env|kv|milvus|raft|redis|replica|server|storage|vector))\//
 /** Signs that a test in those directories depends on real time all the same. */
 const REAL_TIME =
   /performance\.now|Date\.now|hrtime|timeout: \d|node:(timers|net|child_process)|env-node\/|(seed-runner|trial|object-store-suite)\.ts/
@@ -43,9 +42,9 @@ const SWEEPS = [
   'sim/snapshots/snapshot-stories.test.ts',
   'src/env-node/engine/rocksdb-damage.test.ts',
   'src/kv/parts.test.ts',
-  'src/kv/types/collection/collections.test.ts',
-  'src/kv/types/collection/stored-bytes.test.ts',
-  'src/kv/types/collection/tree.test.ts',
+  'src/kv/types/aggregate/aggregates.test.ts',
+  'src/kv/types/aggregate/stored-bytes.test.ts',
+  'src/kv/types/aggregate/tree.test.ts',
   'src/server/access/password-stories.test.ts',
   'src/server/balance/balance-stories.test.ts',
   'src/server/monitoring/node-metrics.test.ts',
@@ -57,14 +56,14 @@ const SWEEPS = [
   'src/server/scripts/script-stories.test.ts',
   'src/storage/log/log-damage.test.ts',
   'src/storage/log/log-misread.test.ts',
-  'test/fuzz/fuzz.test.ts',
-  'test/scripts/cluster/bootstrap.test.ts',
-  'test/scripts/cluster/error-handling.test.ts',
-  'test/scripts/cluster/failover-sweep.test.ts',
-  'test/scripts/cluster/new-addresses.test.ts',
-  'test/scripts/cluster/old-copies.test.ts',
-  'test/scripts/cluster/readiness.test.ts',
-  'test/scripts/cluster/strong-reads.test.ts',
+  'test/faults/fuzz/fuzz.test.ts',
+  'sim/regressions/cluster/bootstrap.test.ts',
+  'sim/regressions/cluster/error-handling.test.ts',
+  'sim/regressions/cluster/failover-sweep.test.ts',
+  'sim/regressions/cluster/new-addresses.test.ts',
+  'sim/regressions/cluster/old-copies.test.ts',
+  'sim/regressions/cluster/readiness.test.ts',
+  'sim/regressions/cluster/strong-reads.test.ts',
 ]
 
 const SCENARIOS = [
@@ -121,11 +120,11 @@ const SCENARIOS = [
 ]
 
 export function findTestSuites(): TestSuites {
-  const unit = findShort(['{src,sim,tools,bench}/**/*.test.ts', 'test/scripts/**/*.test.ts'])
+  const unit = findShort(['{src,sim,tools,bench}/**/*.test.ts'])
   return {
     virtualTime: unit.filter(usesVirtualTime),
     realTime: unit.filter((file) => !usesVirtualTime(file)),
-    process: findShort(['test/integration/**/*.test.ts']),
+    process: findShort(['test/integration/*.test.ts']),
     sweeps: SWEEPS,
     scenarios: SCENARIOS,
   }

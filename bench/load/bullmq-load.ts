@@ -1,7 +1,7 @@
-/** Runs empty jobs through BullMQ, which test/redis-libraries/setup.sh installs outside the root package. */
+/** Runs empty jobs through BullMQ, which test/compatibility/redis-libraries/setup.sh installs outside the root package. */
 import { type EventEmitter, once } from 'node:events'
 import { createRequire } from 'node:module'
-import type { Endpoint } from '../../test/differential/redis-server.ts'
+import type { Endpoint } from '../../test/compatibility/differential/redis-server.ts'
 
 type Client = EventEmitter & { waitUntilReady(): Promise<unknown>; close(): Promise<void> }
 type Queue = Client & { add(name: string, data: object, options: object): Promise<unknown> }
@@ -10,7 +10,7 @@ type BullMq = {
   readonly Worker: new (name: string, handle: () => Promise<void>, options: object) => Client
 }
 
-const load = createRequire(new URL('../../test/redis-libraries/', import.meta.url))
+const load = createRequire(new URL('../../test/compatibility/redis-libraries/', import.meta.url))
 
 /** Kvrocks refuses `MAXLEN ~`, so its runs use scripts that trim exactly. Returns a function that undoes the edit. */
 export function useExactTrimming(): () => void {

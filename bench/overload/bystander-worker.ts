@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parentPort, workerData } from 'node:worker_threads'
 import { Redis } from 'ioredis'
-import type { Endpoint } from '../../test/nemesis/node-process.ts'
+import type { Endpoint } from '../../test/faults/nemesis/node-process.ts'
 
 export type BystanderResult = { readonly latenciesMs: number[]; readonly errors: string[] }
 

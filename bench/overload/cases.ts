@@ -1,6 +1,6 @@
 /** The bulk workloads. Each resolves with what went wrong; an empty list is a pass. */
 import { createRequire } from 'node:module'
-import type { Endpoint } from '../../test/nemesis/node-process.ts'
+import type { Endpoint } from '../../test/faults/nemesis/node-process.ts'
 import { runPipeline } from './pipeline.ts'
 
 export type OverloadCase = {
@@ -96,9 +96,11 @@ type BullMq = {
   Worker: new (name: string, process: (job: { data: number }) => Promise<unknown>, options: object) => Worker
 }
 
-/** Installed by test/redis-libraries/setup.sh, so the type check cannot see it. */
+/** Installed by test/compatibility/redis-libraries/setup.sh, so the type check cannot see it. */
 function loadBullMq(): BullMq {
-  return createRequire(new URL('../../test/redis-libraries/', import.meta.url))('bullmq') as BullMq
+  return createRequire(new URL('../../test/compatibility/redis-libraries/', import.meta.url))(
+    'bullmq',
+  ) as BullMq
 }
 
 async function withJobs(

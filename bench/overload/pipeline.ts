@@ -2,8 +2,8 @@
 import type { Buffer } from 'node:buffer'
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
-import { encodeRequest } from '../../test/differential/resp-request.ts'
-import type { Endpoint } from '../../test/nemesis/node-process.ts'
+import { encodeRequest } from '../../test/compatibility/differential/resp-request.ts'
+import type { Endpoint } from '../../test/faults/nemesis/node-process.ts'
 
 const CHUNK_BYTES = 64 * 1024
 const BULK = '$'

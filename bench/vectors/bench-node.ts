@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { readEndpoints } from '../../src/runtime/endpoints-file.ts'
-import { NodeProcess } from '../../test/nemesis/node-process.ts'
+import { NodeProcess } from '../../test/faults/nemesis/node-process.ts'
 
 const ANY_PORTS = ['redis', 'http', 'peer', 'milvus'].map((name) => `--${name}-port=0`)
 

@@ -3,7 +3,11 @@ import assert from 'node:assert/strict'
 import { closeSync, existsSync, mkdirSync, openSync, readSync, renameSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
-import { DIMENSION as PICTURE_DIMENSION, picture, readPictures } from '../../test/real-data/fashion-mnist.ts'
+import {
+  DIMENSION as PICTURE_DIMENSION,
+  picture,
+  readPictures,
+} from '../../test/integration/real-data/fashion-mnist.ts'
 import { CLUSTERED_DIMENSION, clusteredVectors } from './clustered.ts'
 import { embedGlosses, TEXT_DIMENSION } from './text-embeddings.ts'
 

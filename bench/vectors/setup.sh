@@ -6,7 +6,7 @@ cd "$(dirname "$0")/../.."
 
 bash tools/setup-conda.sh pgvector
 bash tools/setup-python.sh milvus-lite
-npm ci --prefix test/retrieval --loglevel=error
+npm ci --prefix test/compatibility/retrieval --loglevel=error
 
 mkdir -p .programs/vector-peers
 cd .programs/vector-peers

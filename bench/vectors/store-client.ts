@@ -4,7 +4,7 @@ import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { endProcess } from '../../test/end-process.ts'
+import { endProcess } from '../../test/support/end-process.ts'
 import type { StoreAnswers, StoreReply, StoreTask } from './store-task.ts'
 
 const MAIN = fileURLToPath(new URL('store-process.ts', import.meta.url))

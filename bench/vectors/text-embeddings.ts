@@ -1,6 +1,6 @@
 /** Embeds WordNet glosses (Princeton University) with the model of examples/rag. The first use downloads the model. */
 import { createRequire } from 'node:module'
-import { readWordnet } from '../../test/retrieval/wordnet.ts'
+import { readWordnet } from '../../test/compatibility/retrieval/wordnet.ts'
 
 export const TEXT_DIMENSION = 384
 const MODEL = 'Xenova/all-MiniLM-L6-v2'

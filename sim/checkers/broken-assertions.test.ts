@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { storageError } from '../../src/base/errors.ts'
+import { storageError } from '../../src/base/errors/errors.ts'
 import { createSimCluster, formCluster } from '../cluster/sim-cluster.ts'
 import { isBug } from './broken-assertions.ts'
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { slotOf } from '../../src/kv/slot.ts'
 import { scopeFoundedWith } from '../../src/kv/slots/scope.ts'
-import { createKvClient } from '../../test/kv-client.ts'
+import { createKvClient } from '../../test/support/kv-client.ts'
 import { checkNoStrayRecords } from './stray-records.ts'
 
 const SLOT = slotOf('key')

@@ -6,10 +6,10 @@
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { StorageError } from '../../src/base/errors.ts'
+import { StorageError } from '../../src/base/errors/errors.ts'
 import type { Clock } from '../../src/env/clock.ts'
 import { PermissionDenied, type Status } from '../../src/milvus/status.ts'
-import { REQUEST_ID_HEADER } from '../../src/server/milvus/request-tags.ts'
+import { REQUEST_ID_HEADER } from '../../src/server/vector/milvus/request-tags.ts'
 import type { SimRandom } from '../world/random.ts'
 import type { SimNode } from './sim-node.ts'
 

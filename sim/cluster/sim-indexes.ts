@@ -8,8 +8,11 @@ import assert from 'node:assert/strict'
 import { type Clock, sleep } from '../../src/env/clock.ts'
 import type { Logger } from '../../src/env/logger.ts'
 import type { IndexBase, IndexShape, NearestIndex, VectorBatch } from '../../src/env/nearest-index.ts'
-import { type CollectionViews, createLocalViews } from '../../src/server/collections/collection-views.ts'
-import { type IndexFolder, SegmentIndexes } from '../../src/server/collections/view/segment-indexes.ts'
+import {
+  type CollectionViews,
+  createLocalViews,
+} from '../../src/server/vector/collections/collection-views.ts'
+import { type IndexFolder, SegmentIndexes } from '../../src/server/vector/collections/view/segment-indexes.ts'
 import type { SimRandom } from '../world/random.ts'
 
 const LOOK_MS = 250

@@ -16,9 +16,12 @@ import type { ObjectStore } from '../../src/env/object-store.ts'
 import { createRaft } from '../../src/raft/create-raft.ts'
 import type { Raft } from '../../src/raft/raft.ts'
 import { groupEngineName, groupOfDroppedEngine } from '../../src/replica/open-group.ts'
-import { type CollectionViews, createLocalViews } from '../../src/server/collections/collection-views.ts'
 import { startNode } from '../../src/server/node.ts'
 import type { NodeOptions, RunningNode, World } from '../../src/server/node-options.ts'
+import {
+  type CollectionViews,
+  createLocalViews,
+} from '../../src/server/vector/collections/collection-views.ts'
 import {
   createMemoryEngineStore,
   type EngineCall,

@@ -7,7 +7,7 @@
  * did not.
  */
 import assert from 'node:assert/strict'
-import { toStorageError } from '../../src/base/errors.ts'
+import { toStorageError } from '../../src/base/errors/errors.ts'
 import type { Address } from '../../src/env/network.ts'
 import { isBug } from '../checkers/broken-assertions.ts'
 import { NEWEST_RELEASE } from '../cluster/releases.ts'

@@ -4,7 +4,7 @@
  *
  * Unlike in release-faults.ts, the product decides when the version rises, so no member may ever meet a version it lacks.
  */
-import { toStorageError } from '../../src/base/errors.ts'
+import { toStorageError } from '../../src/base/errors/errors.ts'
 import { CLUSTER_VERSION_MAX } from '../../src/base/format-versions.ts'
 import { NEWEST_RELEASE } from '../cluster/releases.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'

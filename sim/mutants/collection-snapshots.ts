@@ -1,7 +1,7 @@
 /** Bugs in collection snapshots, their garbage collection and restore jobs. */
 import { type Edit, edit, type Mutant } from './mutant.ts'
 
-const SNAPSHOTS = 'src/server/collections/snapshots'
+const SNAPSHOTS = 'src/server/vector/collections/snapshots'
 const STEPS = 'src/vector/shard/snapshot-steps.ts'
 const SHARD = 'src/vector/shard/execute-shard.ts'
 
@@ -41,7 +41,7 @@ export const COLLECTION_SNAPSHOT_MUTANTS: readonly Mutant[] = [
   bug(
     'lagging-replica-loads-a-partial-shard',
     'a replica serves a restored shard only when it has all of it',
-    edit('src/server/collections/shard-feed.ts', 'head.next < this.#restoredNext', 'false'),
+    edit('src/server/vector/collections/shard-feed.ts', 'head.next < this.#restoredNext', 'false'),
   ),
   bug(
     'failed-target-is-kept',
@@ -52,7 +52,7 @@ export const COLLECTION_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     'compaction-ignores-the-pin',
     'records below a cut are immutable until they are exported',
     edit(SHARD, 'Number(first) < pinnedBelow(pins)', 'false'),
-    edit('src/server/collections/shard-feed.ts', 'return this.#pinnedBelow ?? 0', 'return 0'),
+    edit('src/server/vector/collections/shard-feed.ts', 'return this.#pinnedBelow ?? 0', 'return 0'),
   ),
   bug(
     'drop-ignores-the-pin',

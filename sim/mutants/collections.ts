@@ -8,7 +8,7 @@ const BUGS: readonly Mutant[] = [
       'docs/internals/formats/collections.md: a read with strong consistency sees what was acknowledged before it',
     edits: [
       edit(
-        'src/server/collections/shard-reader.ts',
+        'src/server/vector/collections/shard-reader.ts',
         'isFresh ? await (early ?? this.nextSequence(shard)) : 1',
         'isFresh ? Math.min(1, await (early ?? this.nextSequence(shard))) : 1',
       ),
@@ -38,14 +38,14 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'deletion-overlooks-new-rows',
     source: 'a deletion by an expression finds its rows with a read that may be stale',
-    edits: [edit('src/server/milvus/read-rows.ts', 'await reader.nextSequence(shard)', '1')],
+    edits: [edit('src/server/vector/milvus/read-rows.ts', 'await reader.nextSequence(shard)', '1')],
   },
   {
     name: 'restart-forgets-a-piece',
     source: 'pages of a state that is read in parts: the first record of the next one is left out',
     edits: [
       edit(
-        'src/server/collections/shard-feed.ts',
+        'src/server/vector/collections/shard-feed.ts',
         'const from = this.#prefix + pieceKey(this.#next)\n',
         'const from = this.#prefix + pieceKey(this.#next === 1 ? 1 : this.#next + 1)\n',
       ),
@@ -57,7 +57,7 @@ const BUGS: readonly Mutant[] = [
       'a snapshot takes the place of the state, and what was derived from that is kept: pieces are applied twice',
     edits: [
       edit(
-        'src/server/collections/shard-feed.ts',
+        'src/server/vector/collections/shard-feed.ts',
         '    this.#world.views.open(this.shard, this.#definition)\n    this.#isOpen',
         '    if (this.#run === 1) this.#world.views.open(this.shard, this.#definition)\n    this.#isOpen',
       ),
@@ -68,7 +68,7 @@ const BUGS: readonly Mutant[] = [
     source: 'a shard moves, and whoever has it in memory goes on listening to its old group',
     edits: [
       edit(
-        'src/server/collections/shard-feeds.ts',
+        'src/server/vector/collections/shard-feeds.ts',
         '      if (wanted.get(shard)?.group === feed.group) continue\n',
         '      if (wanted.has(shard)) continue\n',
       ),
@@ -91,7 +91,7 @@ const BUGS: readonly Mutant[] = [
       'docs/internals/formats/collections.md: one write is one entry of the log, all its pieces or none',
     edits: [
       edit(
-        'src/server/collections/shard-writer.ts',
+        'src/server/vector/collections/shard-writer.ts',
         '    if (supportsGuards()) {\n',
         "    for (const piece of encoded.splice(1)) await router.ask(shard, [ShardStep.write, '0', piece], true)\n    if (supportsGuards()) {\n",
       ),
@@ -102,7 +102,7 @@ const BUGS: readonly Mutant[] = [
     source: 'removal in steps that ends after the first one',
     edits: [
       edit(
-        'src/server/collections/dropped-collections.ts',
+        'src/server/vector/collections/dropped-collections.ts',
         '      if (removed < STEP_PIECES) return true\n',
         '      if (removed <= STEP_PIECES) return true\n',
       ),
@@ -113,7 +113,7 @@ const BUGS: readonly Mutant[] = [
     source: 'segments are copied without their dead rows, and an index goes on naming the old ones',
     edits: [
       edit(
-        'src/server/collections/view/segment-indexes.ts',
+        'src/server/vector/collections/view/segment-indexes.ts',
         '    if (ready.segment === tracked.view.segments[segment]) return ready\n',
         '    if (tracked.view.segments[segment] !== undefined) return ready\n',
       ),
@@ -135,7 +135,7 @@ const BUGS: readonly Mutant[] = [
     source: 'a counter that is read and then written: whoever reads in between gets the same numbers',
     edits: [
       edit(
-        'src/server/collections/collection-catalog.ts',
+        'src/server/vector/collections/collection-catalog.ts',
         "    const { nextRowId } = await this.change({ kind: 'allocateRowIds', count: skipped + size })\n",
         "    const nextRowId = (await this.read()).nextRowId + skipped + size\n    await this.change({ kind: 'allocateRowIds', count: skipped + size })\n",
       ),
@@ -146,7 +146,7 @@ const BUGS: readonly Mutant[] = [
     source: 'a review of Holdfast: the name belongs to another collection, and this node has not heard of it',
     edits: [
       edit(
-        'src/server/milvus/write-methods.ts',
+        'src/server/vector/milvus/write-methods.ts',
         "await describedCollection(call, request)\n  if (seen === '0'",
         "call.catalog.known.collections.find(({ name }) => name === request.collection_name) ?? (await describedCollection(call, request))\n  if (seen === '0'",
       ),
@@ -156,7 +156,11 @@ const BUGS: readonly Mutant[] = [
     name: 'strong-read-goes-by-an-old-catalog',
     source: 'a review of Holdfast: the newest rows, of the collection that had the name before',
     edits: [
-      edit('src/server/milvus/read-rows.ts', ' && !mustBeFresh(known, decodeConsistency(request))', ''),
+      edit(
+        'src/server/vector/milvus/read-rows.ts',
+        ' && !mustBeFresh(known, decodeConsistency(request))',
+        '',
+      ),
     ],
   },
   {
@@ -164,7 +168,7 @@ const BUGS: readonly Mutant[] = [
     source: 'a delete by filter removes a row that a concurrent upsert changed',
     edits: [
       edit(
-        'src/server/collections/collection-writer.ts',
+        'src/server/vector/collections/collection-writer.ts',
         '      counts.set(number, change.rows.count)\n',
         "      counts.set(number, change.rows.count)\n      if (change.kind === 'delete') return shardWrite(collection, number, change, tag)\n",
       ),
@@ -175,7 +179,7 @@ const BUGS: readonly Mutant[] = [
     source: 'a partial upsert overwrites a concurrent update of another field',
     edits: [
       edit(
-        'src/server/collections/collection-writer.ts',
+        'src/server/vector/collections/collection-writer.ts',
         '      counts.set(number, change.rows.count)\n',
         "      counts.set(number, change.rows.count)\n      if (change.kind === 'upsert') return shardWrite(collection, number, change, tag)\n",
       ),
@@ -202,7 +206,9 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'retried-insert-reports-new-keys',
     source: 'the retry of an autoID insert returns keys that no row has',
-    edits: [edit('src/server/collections/collection-writer.ts', 'firstKey: decided.result', 'firstKey')],
+    edits: [
+      edit('src/server/vector/collections/collection-writer.ts', 'firstKey: decided.result', 'firstKey'),
+    ],
   },
 ]
 

@@ -13,7 +13,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'cannot restart a finished move',
   },
   'access-new-catalog-checked-against-old-grants': {
-    file: 'src/server/milvus/rbac/authorize.test.ts',
+    file: 'src/server/vector/milvus/rbac/authorize.test.ts',
     title: 'is not checked against older grants',
   },
   'applied-while-a-snapshot-is-installed': {
@@ -21,7 +21,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'the applier is paused',
   },
   'deletion-overlooks-new-rows': {
-    file: 'test/scripts/cluster/lagging-delete.test.ts',
+    file: 'sim/regressions/cluster/lagging-delete.test.ts',
     title: 'a delete by filter through a lagging replica',
   },
   'expired-by-the-reader-clock': {
@@ -41,7 +41,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'is served by one group at any time',
   },
   'index-outlives-its-segment': {
-    file: 'src/server/collections/view/segment-indexes.test.ts',
+    file: 'src/server/vector/collections/view/segment-indexes.test.ts',
     title: 'an index goes with its segment',
   },
   'last-changes-not-sent-and-not-missed': {
@@ -61,7 +61,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'a replica hears of a loss that the log found while it was being opened',
   },
   'lost-log-accepted': {
-    file: 'test/scripts/cluster/lost-files.test.ts',
+    file: 'sim/regressions/cluster/lost-files.test.ts',
     title: 'with the engines: refused all the same',
   },
   'node-forgotten-while-it-votes': {
@@ -73,7 +73,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'every command executes at most once',
   },
   'ready-before-catching-up': {
-    file: 'test/scripts/cluster/readiness.test.ts',
+    file: 'sim/regressions/cluster/readiness.test.ts',
     title: 'a node that waits for a snapshot',
   },
   'refusal-taken-for-proof': {
@@ -125,7 +125,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'it is called unknown at the deadline',
   },
   'wiped-first-node-bootstraps': {
-    file: 'test/scripts/cluster/bootstrap.test.ts',
+    file: 'sim/regressions/cluster/bootstrap.test.ts',
     title: 'each node in turn is wiped and rejoins',
   },
 }

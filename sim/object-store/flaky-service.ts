@@ -4,7 +4,7 @@
  * that ever took effect, so that a test can hold what callers were told against what happened.
  */
 import type { Buffer } from 'node:buffer'
-import { storageError } from '../../src/base/errors.ts'
+import { storageError } from '../../src/base/errors/errors.ts'
 import type { Clock } from '../../src/env/clock.ts'
 import type { ByteRange, ObjectInfo } from '../../src/env/object-store.ts'
 import type {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { describe, test } from 'node:test'
-import { StorageError } from '../../src/base/errors.ts'
+import { StorageError } from '../../src/base/errors/errors.ts'
 import type { ObjectStore, PutCondition } from '../../src/env/object-store.ts'
 import { EndpointGuard, GUARD_DEFAULTS } from '../../src/env-node/object-store/endpoint-guard.ts'
 import { createGuardedStore } from '../../src/env-node/object-store/guarded-store.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { describe, test } from 'node:test'
-import { describeObjectStore, named } from '../../test/conformance/object-store-suite.ts'
+import { describeObjectStore, named } from '../../test/support/conformance/object-store-suite.ts'
 import { createSimClock } from '../world/clock.ts'
 import { createScheduler } from '../world/scheduler.ts'
 import { createSimObjectStore, type SimStoreFault } from './object-store.ts'

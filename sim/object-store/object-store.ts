@@ -9,8 +9,8 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { createHash } from 'node:crypto'
-import type { ErrorName } from '../../src/base/error-catalogue.ts'
-import { type ErrorDetails, storageError } from '../../src/base/errors.ts'
+import type { ErrorName } from '../../src/base/errors/error-catalogue.ts'
+import { type ErrorDetails, storageError } from '../../src/base/errors/errors.ts'
 import type { Clock } from '../../src/env/clock.ts'
 import {
   assertObjectName,

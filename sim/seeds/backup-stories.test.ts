@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { toStorageError } from '../../src/base/errors.ts'
+import { toStorageError } from '../../src/base/errors/errors.ts'
 import { CLUSTER_VERSION_MAX } from '../../src/base/format-versions.ts'
 import { replayBackup } from '../../src/cli/backup/replay-backup.ts'
 import { restoreNode } from '../../src/server/backup/restore-node.ts'

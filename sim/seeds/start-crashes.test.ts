@@ -5,7 +5,7 @@
  */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { toStorageError } from '../../src/base/errors.ts'
+import { toStorageError } from '../../src/base/errors/errors.ts'
 import { readIdentity } from '../../src/storage/identity.ts'
 import { createSimCluster, type SimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'

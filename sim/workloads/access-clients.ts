@@ -5,7 +5,7 @@
  */
 import assert from 'node:assert/strict'
 import type { Access, Login, Origin, Principal } from '../../src/auth/access.ts'
-import { StorageError, storageError } from '../../src/base/errors.ts'
+import { StorageError, storageError } from '../../src/base/errors/errors.ts'
 import { type Clock, sleep } from '../../src/env/clock.ts'
 import { accessLeaseMs } from '../../src/server/wiring/wire-access.ts'
 import { AccessOracle, CHANGE_KINDS, editsOf } from '../checkers/access-oracle.ts'

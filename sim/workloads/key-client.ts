@@ -1,7 +1,7 @@
 /**
  * A client that uses the keys of a few groups at random, over whichever node it gets a connection
  * to, and writes down what it asked and was answered. The clusters may be simulated or real
- * (test/nemesis): the clock and the network are the world's.
+ * (test/faults/nemesis): the clock and the network are the world's.
  */
 import assert from 'node:assert/strict'
 import type { Clock } from '../../src/env/clock.ts'

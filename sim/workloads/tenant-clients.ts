@@ -8,7 +8,7 @@
 import assert from 'node:assert/strict'
 import type { AccessEdit } from '../../src/auth/edits.ts'
 import { type AccessState, BOUND_GRANTS_VERSION, findNamed } from '../../src/auth/model.ts'
-import { StorageError } from '../../src/base/errors.ts'
+import { StorageError } from '../../src/base/errors/errors.ts'
 import { type Clock, sleep } from '../../src/env/clock.ts'
 import { isBug } from '../checkers/broken-assertions.ts'
 import { DENIED, type MilvusAnswer, MilvusClient } from '../cluster/milvus-client.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { describeClock } from '../../test/conformance/clock-suite.ts'
+import { describeClock } from '../../test/support/conformance/clock-suite.ts'
 import { createSimClock, WALL_START_MS } from './clock.ts'
 import { driveUntilSettled } from './drive.ts'
 import { createScheduler, eventTag } from './scheduler.ts'

@@ -7,7 +7,7 @@
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { crc32 as zlibCrc32 } from 'node:zlib'
-import { storageError } from './errors.ts'
+import { storageError } from './errors/errors.ts'
 
 export const CHECKSUM_NAMES = ['CRC32', 'MD5', 'SHA256'] as const
 export type ChecksumName = (typeof CHECKSUM_NAMES)[number]

@@ -6,8 +6,8 @@
  * Errors are classified by errno only, never by message. An unlisted errno is an `internalError` and is not
  * retried, because its side effects are unknown.
  */
-import { type ErrorName, errorRow } from './error-catalogue.ts'
-import { type ErrorRow } from './error-row.ts'
+import { type ErrorName, errorRow } from './errors/error-catalogue.ts'
+import { type ErrorRow } from './errors/error-row.ts'
 
 export const ERRNO_TABLE = {
   // Exhausted resources that can become available again.

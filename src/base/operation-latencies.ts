@@ -7,8 +7,8 @@
  * of two.
  */
 import assert from 'node:assert/strict'
-import type { ErrorType } from './error-row.ts'
-import { toStorageError } from './errors.ts'
+import type { ErrorType } from './errors/error-row.ts'
+import { toStorageError } from './errors/errors.ts'
 
 export const TIMED_OPERATIONS = [
   'command-read',

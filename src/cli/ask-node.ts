@@ -1,6 +1,6 @@
 /** One Redis command to a node, for the commands that need one: connects, authenticates, asks, closes. */
-import { isErrorName } from '../base/error-catalogue.ts'
-import { storageError } from '../base/errors.ts'
+import { isErrorName } from '../base/errors/error-catalogue.ts'
+import { storageError } from '../base/errors/errors.ts'
 import type { Address } from '../env/network.ts'
 import { describeFailure, findTlsAdvice, openSocket, type TlsSettings } from '../env-node/tls-client.ts'
 import { showAddress } from '../runtime/options/value-kinds.ts'

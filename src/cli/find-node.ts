@@ -1,5 +1,5 @@
 /** Gives an admin command the address and credentials it needs, discovering a node's other ports from any known one. */
-import { type StorageError, storageError } from '../base/errors.ts'
+import { type StorageError, storageError } from '../base/errors/errors.ts'
 import type { Address } from '../env/network.ts'
 import type { TlsSettings } from '../env-node/tls-client.ts'
 import { showAddress } from '../runtime/options/value-kinds.ts'

@@ -2,7 +2,7 @@
  * How a command says why it failed: one line with code and name, one with what to do. Nothing
  * else of the program prints errors for people.
  */
-import { type StorageError, toStorageError } from '../base/errors.ts'
+import { type StorageError, toStorageError } from '../base/errors/errors.ts'
 import type { CommandContext } from './command-context.ts'
 
 export function reportError(

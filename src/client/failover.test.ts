@@ -1,7 +1,7 @@
 /** The failover logic on a virtual clock, with scripted hosts. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { HandClock } from '../../test/replica-parts.ts'
+import { HandClock } from '../../test/support/replica-parts.ts'
 import type { Request, Verdict } from './call.ts'
 import { Failover } from './failover.ts'
 import { DEFAULT_POLICY, type FailoverPolicy, parseHosts, resolvePolicy } from './policy.ts'

@@ -5,7 +5,7 @@ import { mkdtemp, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
-import { StorageError } from '../base/errors.ts'
+import { StorageError } from '../base/errors/errors.ts'
 import { LOCK_FILE, LOCK_HOLDER_FILE, lockDataDirectory } from './directory-lock.ts'
 
 const MODULE = new URL('./directory-lock.ts', import.meta.url).href

@@ -13,7 +13,7 @@ import assert from 'node:assert/strict'
 import { open, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { DatabaseSync } from 'node:sqlite'
-import { type StorageError, storageError } from '../base/errors.ts'
+import { type StorageError, storageError } from '../base/errors/errors.ts'
 import { openLockFile } from './sqlite-lock-file.ts'
 
 /** Names with a dot: a directory that holds nothing else counts as empty. */

@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process'
 import { test } from 'node:test'
 
 const GATE = JSON.stringify(new URL('exit-gate.ts', import.meta.url).href)
-const USEARCH = JSON.stringify(new URL('nearest-index/usearch-binding.ts', import.meta.url).href)
+const USEARCH = JSON.stringify(new URL('vector-index/usearch-binding.ts', import.meta.url).href)
 
 /** Spends nearly all its time inside usearch. */
 const SEARCHER = `

@@ -6,7 +6,7 @@
 import { createSecureContext } from 'node:tls'
 import { Client, credentials, Metadata, type ServiceDefinition } from '@grpc/grpc-js'
 import { loadSync } from '@grpc/proto-loader'
-import { storageError } from '../base/errors.ts'
+import { storageError } from '../base/errors/errors.ts'
 import type { Address } from '../env/network.ts'
 import { findTlsAdvice, type TlsSettings, tlsOptions } from './tls-client.ts'
 

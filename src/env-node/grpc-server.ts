@@ -15,7 +15,7 @@ import {
   type UntypedHandleCall,
 } from '@grpc/grpc-js'
 import { loadSync } from '@grpc/proto-loader'
-import { StorageError } from '../base/errors.ts'
+import { StorageError } from '../base/errors/errors.ts'
 import type { Logger } from '../env/logger.ts'
 import type { Address } from '../env/network.ts'
 import { type Doorkeeper, type Refusal, stateOfCall, unaryCalls } from './grpc-unary-call.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { describeClock } from '../../test/conformance/clock-suite.ts'
+import { describeClock } from '../../test/support/conformance/clock-suite.ts'
 import { createNodeClock, MAX_TIMER_DELAY_MS } from './node-clock.ts'
 import { createTurnQueue } from './turn-queue.ts'
 

@@ -5,7 +5,7 @@ import { mkdtemp, readFile, rm, symlink } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, test } from 'node:test'
-import { describeDisk } from '../../test/conformance/disk-suite.ts'
+import { describeDisk } from '../../test/support/conformance/disk-suite.ts'
 import { DiskFault, type DiskFile } from '../env/disk.ts'
 import { createNodeDisk, type NodeDisk, writeFully } from './node-disk.ts'
 

@@ -6,7 +6,7 @@ import { connect as openSocket } from 'node:net'
 import { describe, test } from 'node:test'
 import { connect as openTlsSocket } from 'node:tls'
 import { fileURLToPath } from 'node:url'
-import { describeNetwork } from '../../test/conformance/network-suite.ts'
+import { describeNetwork } from '../../test/support/conformance/network-suite.ts'
 import { sleep } from '../env/clock.ts'
 import type { NetworkFault } from '../env/network.ts'
 import { ClientLimits } from './limits/client-limits.ts'
@@ -23,7 +23,7 @@ describeNetwork('node network', () => {
 
 const certificatesOf = (folder: string): PeerCertificates =>
   new PeerCertificates(
-    fileURLToPath(new URL(`../../test/certificates/${folder}`, import.meta.url)),
+    fileURLToPath(new URL(`../../test/support/certificates/${folder}`, import.meta.url)),
     assert.ifError,
   )
 

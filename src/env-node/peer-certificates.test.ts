@@ -7,7 +7,7 @@ import { temporaryDirectory } from '../../test/integration/holdfast-process.ts'
 import { PeerCertificates } from './peer-certificates.ts'
 
 const folderOf = (name: string): string =>
-  fileURLToPath(new URL(`../../test/certificates/${name}`, import.meta.url))
+  fileURLToPath(new URL(`../../test/support/certificates/${name}`, import.meta.url))
 
 test('renewed files are taken over when they are whole; until then the last good ones go on', async (t) => {
   const directory = await temporaryDirectory(t)

@@ -9,7 +9,7 @@ import { X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import { createSecureContext } from 'node:tls'
-import { storageError } from '../base/errors.ts'
+import { storageError } from '../base/errors/errors.ts'
 
 export type Certificates = { readonly ca: string; readonly cert: string; readonly key: string }
 

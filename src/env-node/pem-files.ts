@@ -8,7 +8,7 @@ import { createPrivateKey, type KeyObject, type X509Certificate } from 'node:cry
 import { createReadStream } from 'node:fs'
 import { buffer } from 'node:stream/consumers'
 import { createSecureContext } from 'node:tls'
-import { type StorageError, storageError } from '../base/errors.ts'
+import { type StorageError, storageError } from '../base/errors/errors.ts'
 import { certificatesIn } from './peer-certificates.ts'
 
 export type PemFile = { readonly path: string; readonly text: string }

@@ -4,7 +4,7 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { type TestContext, test } from 'node:test'
 import { type ConnectionOptions, connect as connectTls } from 'node:tls'
-import { CA, pairOf, WRONG_CA } from '../../test/certificates/client-tls.ts'
+import { CA, pairOf, WRONG_CA } from '../../test/support/certificates/client-tls.ts'
 import { type GateOptions, TlsGate } from './tls-gate.ts'
 
 const host = '127.0.0.1'

@@ -1,7 +1,7 @@
 /** Error replies in Redis' words: clients and their libraries compare these texts. */
 import type { ByteString } from '../base/bytes.ts'
-import { redisErrorLine } from '../base/error-edges.ts'
-import { storageError } from '../base/errors.ts'
+import { redisErrorLine } from '../base/errors/error-edges.ts'
+import { storageError } from '../base/errors/errors.ts'
 import { COMMAND_READ_BYTES_MAX, COMMAND_WRITE_BYTES_MAX, RECORD_KEY_BYTES_MAX } from '../base/machine.ts'
 import { type ErrorReply, error } from './reply.ts'
 

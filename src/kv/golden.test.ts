@@ -5,10 +5,10 @@
 import assert from 'node:assert/strict'
 import { readdirSync, readFileSync } from 'node:fs'
 import { test } from 'node:test'
-import { createKvClient, parseWords, showReply } from '../../test/kv-client.ts'
+import { createKvClient, parseWords, showReply } from '../../test/support/kv-client.ts'
 import { kvCommands } from './command-table.ts'
 
-const FOLDER = new URL('../../test/scripts/kv/', import.meta.url)
+const FOLDER = new URL('../../sim/regressions/kv/', import.meta.url)
 const scripts = readdirSync(FOLDER).filter((name) => name.endsWith('.txt'))
 
 type Step = { readonly line: number; readonly command: string; readonly reply: string }

@@ -1,7 +1,7 @@
 /** What is read at once has a limit, and is the same whether it is in memory or comes bit by bit. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { createKvClient, type KvClient } from '../../test/kv-client.ts'
+import { createKvClient, type KvClient } from '../../test/support/kv-client.ts'
 import { TOO_MUCH_READ } from './errors.ts'
 import type { Reply } from './reply.ts'
 

@@ -1,7 +1,7 @@
 /** Reads that are walks: the same answers as short ones, and clear refusals where they can't be. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createKvClient, type KvClient } from '../../test/kv-client.ts'
+import { createKvClient, type KvClient } from '../../test/support/kv-client.ts'
 import { readDump } from './dump/dump-reader.ts'
 import { KV_MACHINE_VERSION } from './machine.ts'
 import { isError, type Reply } from './reply.ts'

@@ -1,6 +1,6 @@
 /**
  * The work the leader orders through the log, so that every replica does it alike and no local
- * clock decides: deleting what has expired, removing the members of deleted collections.
+ * clock decides: deleting what has expired, removing the members of deleted aggregates.
  * Each call does at most about `limit` records of work, and answers how much it found, or `limit` when
  * there was more than it could read, so the leader knows whether to call again.
  */
@@ -24,7 +24,7 @@ import {
 import { expireSessions, idleSessionsRange } from './session.ts'
 import { clearSlots } from './slots/import-records.ts'
 import type { KvTransaction } from './transaction.ts'
-import { collectPages, type GarbagePage } from './types/collection/collect-pages.ts'
+import { collectPages, type GarbagePage } from './types/aggregate/collect-pages.ts'
 
 /** More work than this in one log entry would stall the group. */
 export const MAINTENANCE_LIMIT_MAX = 100_000
@@ -165,7 +165,7 @@ function collectGarbage(transaction: KvTransaction, limit: number): number | und
   return isAll && !piece.found.some(({ isCut }) => isCut) ? removed : limit
 }
 
-/** Covers many collections at once: each capped list or stream may have only one garbage page. */
+/** Covers many aggregates at once: each capped list or stream may have only one garbage page. */
 function collectGarbagePages(transaction: KvTransaction, limit: number): number | undefined {
   const most = Math.ceil(limit / PAGE_WEIGHT)
   const found = transaction.whole(garbageRange(reach(transaction, most)))

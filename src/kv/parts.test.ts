@@ -1,8 +1,8 @@
 /** Commands that run in parts, against cluster version 3, which runs each of them at once. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createKvClient, type KvClient, TEST_START_MS } from '../../test/kv-client.ts'
-import { checkKeyRecords } from '../../test/kv-invariants.ts'
+import { createKvClient, type KvClient, TEST_START_MS } from '../../test/support/kv-client.ts'
+import { checkKeyRecords } from '../../test/support/kv-invariants.ts'
 import { createKvMachine } from './machine.ts'
 import { isError, type Reply } from './reply.ts'
 

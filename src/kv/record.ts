@@ -11,7 +11,7 @@ import { readU32, readU64, u32Bytes, u64Bytes } from './record-keys.ts'
 
 export const ValueType = { string: 1, hash: 2, list: 3, set: 4, sortedSet: 5, stream: 6 } as const
 export type ValueType = (typeof ValueType)[keyof typeof ValueType]
-export type CollectionType = Exclude<ValueType, typeof ValueType.string>
+export type AggregateType = Exclude<ValueType, typeof ValueType.string>
 const { string: STRING, stream: LAST_TYPE } = ValueType
 
 /** No value: the key doesn't exist, but a client watches it (docs/internals/design/0006-watch.md). */
@@ -107,19 +107,19 @@ function trailerOffset(stored: ByteString): number {
   return at
 }
 
-/** The version of a collection that consists of its key record alone. */
+/** The version of an aggregate that consists of its key record alone. */
 export const NO_MEMBERS = 0
 
-export type CollectionRecord = {
+export type AggregateRecord = {
   readonly version: number
   readonly count: number
   /** Inline fields, or tree roots. */
   readonly body: ByteString
 }
 
-export function makeCollectionRecord(
-  type: CollectionType,
-  collection: CollectionRecord,
+export function makeAggregateRecord(
+  type: AggregateType,
+  collection: AggregateRecord,
   expireMs: number,
 ): ByteString {
   const { version, count, body } = collection
@@ -131,7 +131,7 @@ export function makeCollectionRecord(
   return head + u64Bytes(version) + u32Bytes(count) + body
 }
 
-export function parseCollection(record: ByteString): CollectionRecord {
+export function parseAggregate(record: ByteString): AggregateRecord {
   const at = valueOffset(record)
   return { version: readU64(record, at), count: readU32(record, at + 8), body: record.slice(at + 12) }
 }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimRandom } from '../../sim/world/random.ts'
-import { createMachineHost } from '../../test/machine-host.ts'
+import { createMachineHost } from '../../test/support/machine-host.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { createKvMachine } from './machine.ts'
 import { RecordReplay } from './replay-records.ts'

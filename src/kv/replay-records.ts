@@ -3,7 +3,7 @@
  * running cluster. Pure.
  *
  * Records must come in key order, so key records precede member records. The replay holds the key records of all large
- * collections, and the pages of one list or stream at a time.
+ * aggregates, and the pages of one list or stream at a time.
  */
 import type { ByteString } from '../base/bytes.ts'
 import { formatDouble } from '../base/format-double.ts'
@@ -14,7 +14,7 @@ import {
   memberVersion,
   NO_EXPIRY,
   NO_MEMBERS,
-  parseCollection,
+  parseAggregate,
   recordExpireMs,
   recordOfStored,
   recordType,
@@ -31,7 +31,7 @@ import {
   prefixOfMember,
   scoreIndexBounds,
 } from './record-keys.ts'
-import { type Command, replayCollection } from './replay-trees.ts'
+import { type Command, replayAggregate } from './replay-trees.ts'
 import type { Scope } from './slots/scope.ts'
 import { scoreOf } from './types/sorted-set/scores.ts'
 
@@ -108,7 +108,7 @@ export class RecordReplay {
       add = ['ZADD', name, formatDouble(scoreOf(memberValue(value))), field.slice(1)]
     }
     const before = this.#remaining.get(prefix)
-    const remaining = (before ?? parseCollection(owner.value).count) - 1
+    const remaining = (before ?? parseAggregate(owner.value).count) - 1
     this.#remaining.set(prefix, remaining)
     // The expiry comes last: if it has passed, it deletes the key, and a later member would recreate it.
     const expire = remaining === 0 ? this.#expire(owner) : NONE
@@ -126,7 +126,7 @@ export class RecordReplay {
   #replayWhole(owner: KeyValue, pages: Map<ByteString, ByteString>): readonly Command[] {
     const stored = { name: keyOfKeyRecord(owner.key), database: databaseOfKeyRecord(owner.key) }
     const name = this.#nameOf(owner)
-    const commands = replayCollection(pages.set(owner.key, owner.value), stored, name)
+    const commands = replayAggregate(pages.set(owner.key, owner.value), stored, name)
     return this.#select(owner, [['DEL', name], ...commands, ...this.#expire(owner)])
   }
 

@@ -1,11 +1,11 @@
-/** The commands that recreate a collection from its key record and, for a list or a stream, its pages. Pure. */
+/** The commands that recreate an aggregate from its key record and, for a list or a stream, its pages. Pure. */
 import type { ByteString } from '../base/bytes.ts'
 import { formatDouble } from '../base/format-double.ts'
 import { COMMAND_READ_BYTES_MAX, type MachineView } from '../base/machine.ts'
 import { recordType, ValueType } from './record.ts'
 import { KvTransaction } from './transaction.ts'
-import { COLLECTIONS_VERSION } from './types/collection/collection-key.ts'
-import type { Tree } from './types/collection/tree.ts'
+import { AGGREGATES_VERSION } from './types/aggregate/aggregate-key.ts'
+import type { Tree } from './types/aggregate/tree.ts'
 import { hashOf } from './types/hash/hashes.ts'
 import { List } from './types/list/list.ts'
 import { nameOf, setOf } from './types/set/sets.ts'
@@ -23,10 +23,10 @@ const BATCH_ELEMENTS = 1_000
 const BATCH_BYTES = 1024 * 1024
 const LIMITS = { maxValueBytes: VALUE_BYTES_MAX, readBytesMax: COMMAND_READ_BYTES_MAX, pieceBytesMax: 0 }
 /** Time 0, so that no key has expired. */
-const CONTEXT = { timeMs: 0, seed: 0, machineVersion: COLLECTIONS_VERSION, scope: '' }
+const CONTEXT = { timeMs: 0, seed: 0, machineVersion: AGGREGATES_VERSION, scope: '' }
 
 /** `records`: the key record and all pages. `key`: the new name. */
-export function replayCollection(
+export function replayAggregate(
   records: ReadonlyMap<ByteString, ByteString>,
   stored: StoredKey,
   key: ByteString,

@@ -5,7 +5,7 @@ import type {
   RestoreInfo,
   SnapshotDetails,
   SnapshotInfo,
-} from '../server/collections/snapshots/snapshot-info.ts'
+} from '../server/vector/collections/snapshots/snapshot-info.ts'
 
 export type OpenOptions = {
   /** Created if it does not exist. One database or server at a time can use it. */

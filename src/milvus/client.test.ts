@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
 import { type CreateCollectionReq, MilvusClient, DataType as Type } from '@zilliz/milvus2-sdk-node'
-import { storageError } from '../base/errors.ts'
+import { storageError } from '../base/errors/errors.ts'
 import type { Logger } from '../env/logger.ts'
 import { type GrpcListener, type GrpcMetadata, listenGrpc } from '../env-node/grpc-server.ts'
 import type { Rows } from '../vector/column.ts'

@@ -43,7 +43,7 @@ const MESSAGE_FOR_BYTES = new Set([
   'milvus.SearchRequest.placeholder_group',
 ])
 
-/** Messages and fields that are newer than the Node.js SDK. test/milvus-clients compares their numbers with those of pymilvus. */
+/** Messages and fields that are newer than the Node.js SDK. test/compatibility/milvus-clients compares their numbers with those of pymilvus. */
 const NEWER =
   /\.(WriteCondition|TypeSchema|rls_principal|write_condition|type_schema|element_nullable)$|^schema\.((Scalar|Vector)Field\.valid_data|FieldPartialUpdateOp\.path)$|^milvus\.(GetCompactionPlansRequest\.(db_name|collection_\w+)|GetPersistentSegmentInfoRequest\.states)$/
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { makeField } from '../../test/vector/arbitrary-rows.ts'
+import { makeField } from '../../test/support/vector/arbitrary-rows.ts'
 import { DataType } from '../vector/schema.ts'
 import { packNumbers } from './packed.ts'
 import { planSearch } from './search-plan-cache.ts'

@@ -1,7 +1,16 @@
 /** A replica with a large apply backlog lets the other voters campaign first. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { Bench, ELECTION_TICKS, entry, find, id, members, position, term } from '../../test/raft-bench.ts'
+import {
+  Bench,
+  ELECTION_TICKS,
+  entry,
+  find,
+  id,
+  members,
+  position,
+  term,
+} from '../../test/support/raft-bench.ts'
 
 const LONG = [entry(1, 1, 'x'.repeat(50)), entry(2, 1, 'x'.repeat(50))]
 const STRICT = { maxCampaignLagBytes: 60 }

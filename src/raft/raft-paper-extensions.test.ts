@@ -15,7 +15,7 @@ import {
   members,
   position,
   term,
-} from '../../test/raft-bench.ts'
+} from '../../test/support/raft-bench.ts'
 import type { Message } from './message.ts'
 
 test('§6 a joint configuration needs both majorities, and is left automatically', () => {

@@ -15,7 +15,7 @@ import {
   members,
   position,
   term,
-} from '../../test/raft-bench.ts'
+} from '../../test/support/raft-bench.ts'
 import type { Entry, LogPosition } from '../base/log-entry.ts'
 import { EntryKind } from '../base/log-entry.ts'
 import type { Ready } from './raft.ts'

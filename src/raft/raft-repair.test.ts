@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { at, Bench, entry, find, id, logOf, members, position, term } from '../../test/raft-bench.ts'
+import { at, Bench, entry, find, id, logOf, members, position, term } from '../../test/support/raft-bench.ts'
 
 // Entries 3 and 4 of term 1 were replaced by committed entries of term 2, and that write was then lost.
 const REPLACED = { entries: logOf(1, 1, 1, 1), term: 2, commit: 4, mayVoteFrom: at(4) }

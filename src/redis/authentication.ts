@@ -1,7 +1,7 @@
 /** Who a connection acts as, and the login behind AUTH and HELLO. */
 import { type Login, type Origin, type Principal, UNKNOWN_USER } from '../auth/access.ts'
 import type { ByteString } from '../base/bytes.ts'
-import { redisErrorLine } from '../base/error-edges.ts'
+import { redisErrorLine } from '../base/errors/error-edges.ts'
 import { error, type Reply } from '../kv/reply.ts'
 import { clientLine } from './commands/client-line.ts'
 import type { LateReply } from './redis-command-spec.ts'

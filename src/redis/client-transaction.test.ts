@@ -5,8 +5,8 @@ import {
   connectLoosely,
   createLooseServer,
   type LooseConnection,
-} from '../../test/differential/loose-connection.ts'
-import { encodeRequest } from '../../test/differential/resp-request.ts'
+} from '../../test/compatibility/differential/loose-connection.ts'
+import { encodeRequest } from '../../test/compatibility/differential/resp-request.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { kvCommands } from '../kv/command-table.ts'
 import { error, NIL_ARRAY, OK, type Reply } from '../kv/reply.ts'

@@ -1,8 +1,8 @@
 /** Counts and the slow log stay bounded, and keep no secrets. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { redisErrorLine } from '../base/error-edges.ts'
-import { storageError } from '../base/errors.ts'
+import { redisErrorLine } from '../base/errors/error-edges.ts'
+import { storageError } from '../base/errors/errors.ts'
 import { OperationLatencies } from '../base/operation-latencies.ts'
 import { error, OK, type Reply } from '../kv/reply.ts'
 import { CommandStatistics, type SlowLogSettings } from './command-statistics.ts'

@@ -7,7 +7,7 @@
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
-import { errorTypeOfRedisLine } from '../base/error-edges.ts'
+import { errorTypeOfRedisLine } from '../base/errors/error-edges.ts'
 import type { DurationHistogram, OperationLatencies, TimedOperation } from '../base/operation-latencies.ts'
 import type { CommandInfo } from '../kv/command-info.ts'
 import { isError, type Reply } from '../kv/reply.ts'

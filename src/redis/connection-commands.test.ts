@@ -5,8 +5,8 @@ import {
   createLooseServer,
   type LooseConnection,
   type LooseServer,
-} from '../../test/differential/loose-connection.ts'
-import { encodeRequest } from '../../test/differential/resp-request.ts'
+} from '../../test/compatibility/differential/loose-connection.ts'
+import { encodeRequest } from '../../test/compatibility/differential/resp-request.ts'
 import { NIL_ARRAY } from '../kv/reply.ts'
 import { createCommandTable } from './command-table.ts'
 import { CONNECTION_COMMANDS } from './connection-commands.ts'

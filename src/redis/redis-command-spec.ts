@@ -1,7 +1,7 @@
 /** A command that is answered by the connection itself, without the key machine. */
 import type { ByteString } from '../base/bytes.ts'
-import { redisErrorLine } from '../base/error-edges.ts'
-import { toStorageError } from '../base/errors.ts'
+import { redisErrorLine } from '../base/errors/error-edges.ts'
+import { toStorageError } from '../base/errors/errors.ts'
 import type { CommandDocs, CommandFlag, CommandInfo } from '../kv/command-info.ts'
 import { error, type Reply } from '../kv/reply.ts'
 import type { RedisSession } from './redis-session.ts'

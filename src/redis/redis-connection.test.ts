@@ -6,8 +6,8 @@ import {
   createLooseServer,
   type Executor,
   type LooseConnection,
-} from '../../test/differential/loose-connection.ts'
-import { encodeRequest } from '../../test/differential/resp-request.ts'
+} from '../../test/compatibility/differential/loose-connection.ts'
+import { encodeRequest } from '../../test/compatibility/differential/resp-request.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { OK, type Reply } from '../kv/reply.ts'
 import { REDIS_COMMANDS } from './redis-commands.ts'

@@ -4,7 +4,7 @@ import { describe, test } from 'node:test'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import fc from 'fast-check'
-import { encodeRequest } from '../../test/differential/resp-request.ts'
+import { encodeRequest } from '../../test/compatibility/differential/resp-request.ts'
 import { makeKnownNames } from './known-names.ts'
 import {
   createRespParser,

@@ -5,7 +5,7 @@
 
 import type { Access } from '../auth/access.ts'
 import type { ByteString } from '../base/bytes.ts'
-import type { StorageError } from '../base/errors.ts'
+import type { StorageError } from '../base/errors/errors.ts'
 import type { DatabaseCounts } from '../kv/key-counts.ts'
 import type { ErrorReply, Reply } from '../kv/reply.ts'
 import type { AclLog } from './acl/acl-log.ts'

@@ -3,7 +3,7 @@
  * fit, too much is waiting. Who is refused is told in a later turn, never inside his own call.
  */
 
-import { toStorageError } from '../base/errors.ts'
+import { toStorageError } from '../base/errors/errors.ts'
 import type { Clock } from '../env/clock.ts'
 import type { Raft } from '../raft/raft.ts'
 import {

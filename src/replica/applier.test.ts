@@ -1,10 +1,16 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { createGatedEngine, settled } from '../../test/gated-engine.ts'
-import { createMachineHost } from '../../test/machine-host.ts'
-import { commandEntry, FRESH_APPLIED, freshStore, HandClock, rawEntry } from '../../test/replica-parts.ts'
-import { createTinyMachine, type TinyCommand } from '../../test/tiny-machine.ts'
+import { createGatedEngine, settled } from '../../test/support/gated-engine.ts'
+import { createMachineHost } from '../../test/support/machine-host.ts'
+import {
+  commandEntry,
+  FRESH_APPLIED,
+  freshStore,
+  HandClock,
+  rawEntry,
+} from '../../test/support/replica-parts.ts'
+import { createTinyMachine, type TinyCommand } from '../../test/support/tiny-machine.ts'
 import { StateHash } from '../base/hash64.ts'
 import { type Entry, EntryKind, makeLogIndex, makeTerm } from '../base/log-entry.ts'
 import { type Engine, EngineFault } from '../env/engine.ts'

@@ -1,7 +1,13 @@
 /** A replica that comes back while clients go on: it gets there, and the others do not wait for it. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { type ClusterNode, groupOf, propose, query, ReplicaCluster } from '../../test/replica-cluster.ts'
+import {
+  type ClusterNode,
+  groupOf,
+  propose,
+  query,
+  ReplicaCluster,
+} from '../../test/support/replica-cluster.ts'
 
 const VALUE = 'v'.repeat(1_000)
 const KEYS = 4_000

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { CLUSTER_GROUP, type ClusterNode, query, ReplicaCluster } from '../../test/replica-cluster.ts'
+import { CLUSTER_GROUP, type ClusterNode, query, ReplicaCluster } from '../../test/support/replica-cluster.ts'
 import { makeGroupId, makeReplicaId } from '../base/ids.ts'
 import { groupEngineName } from './open-group.ts'
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { createTinyMachine, type TinyCommand } from '../../test/tiny-machine.ts'
+import { createTinyMachine, type TinyCommand } from '../../test/support/tiny-machine.ts'
 import { MalformedBytes } from '../base/byte-reader.ts'
 import { makeReplicaId } from '../base/ids.ts'
 import { commandSeed, decodePayload, type EntryPayload, encodePayload } from './entry-payload.ts'

@@ -2,7 +2,7 @@
  * What a replica is fit for, and what is left of that in each kind of trouble
  * (docs/internals/design/0009-storage-trouble.md). Only a new replica is fit again.
  */
-import type { StorageError } from '../base/errors.ts'
+import type { StorageError } from '../base/errors/errors.ts'
 import type { GroupHealth } from './group-contract.ts'
 import { isWorse, type Trouble } from './trouble.ts'
 

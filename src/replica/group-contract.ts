@@ -3,7 +3,7 @@
  * the callbacks to its host.
  */
 
-import type { StorageError } from '../base/errors.ts'
+import type { StorageError } from '../base/errors/errors.ts'
 import type { GroupId } from '../base/ids.ts'
 import type { LogIndex } from '../base/log-entry.ts'
 import type { Machine } from '../base/machine.ts'

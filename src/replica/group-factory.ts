@@ -1,6 +1,6 @@
 /** Makes replicas: opens the engine, lets `load` put engine and log together, repairs the log, starts consensus. */
 
-import type { StorageError } from '../base/errors.ts'
+import type { StorageError } from '../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../base/ids.ts'
 import type { OperationLatencies } from '../base/operation-latencies.ts'
 import type { Clock } from '../env/clock.ts'

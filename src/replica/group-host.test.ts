@@ -8,8 +8,8 @@ import {
   propose,
   query,
   ReplicaCluster,
-} from '../../test/replica-cluster.ts'
-import { COUNT_KEY } from '../../test/tiny-machine.ts'
+} from '../../test/support/replica-cluster.ts'
+import { COUNT_KEY } from '../../test/support/tiny-machine.ts'
 import { ByteWriter } from '../base/byte-writer.ts'
 import { makeGroupId, makeReplicaId } from '../base/ids.ts'
 import type { LogIndex, Term } from '../base/log-entry.ts'

@@ -6,7 +6,7 @@
  * removed group, because group numbers are never reused. A replica that moved away leaves a tombstone.
  */
 import { ByteReader, MalformedBytes } from '../base/byte-reader.ts'
-import { type StorageError, storageError } from '../base/errors.ts'
+import { type StorageError, storageError } from '../base/errors/errors.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../base/ids.ts'
 import { makeLogIndex } from '../base/log-entry.ts'
 import { readGroupId } from '../base/read-group-id.ts'

@@ -9,7 +9,7 @@
  */
 
 import assert from 'node:assert/strict'
-import { type StorageError, toStorageError } from '../base/errors.ts'
+import { type StorageError, toStorageError } from '../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../base/ids.ts'
 import type { LogIndex } from '../base/log-entry.ts'
 import { type Engine, EngineFault, type VerifyPace } from '../env/engine.ts'

@@ -13,7 +13,7 @@
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
-import { storageError } from '../base/errors.ts'
+import { storageError } from '../base/errors/errors.ts'
 import { type GroupId, makeGroupId, type ReplicaId } from '../base/ids.ts'
 import {
   EntryKind,

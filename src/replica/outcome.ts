@@ -1,5 +1,5 @@
 /** How a proposal or a read ends, for whoever asked. */
-import type { StorageError } from '../base/errors.ts'
+import type { StorageError } from '../base/errors/errors.ts'
 import type { ReplicaId } from '../base/ids.ts'
 
 export type Failure =

@@ -5,7 +5,7 @@
  * A preparation starts when the whole log is applied, and the proposer appends no other commands until it ends.
  * The prepared entry is therefore applied to exactly the state, time and seeds that the preparation saw.
  */
-import type { StorageError } from '../base/errors.ts'
+import type { StorageError } from '../base/errors/errors.ts'
 import type { Context } from '../base/machine.ts'
 import type { Raft } from '../raft/raft.ts'
 import { commandSeed } from './entry-payload.ts'

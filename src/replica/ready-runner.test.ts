@@ -1,8 +1,8 @@
 /** The ordering rules of a snapshot install. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { settled } from '../../test/gated-engine.ts'
-import { recordingLogger } from '../../test/replica-parts.ts'
+import { settled } from '../../test/support/gated-engine.ts'
+import { recordingLogger } from '../../test/support/replica-parts.ts'
 import { makeGroupId } from '../base/ids.ts'
 import { ReadyRunner } from './ready-runner.ts'
 

@@ -1,6 +1,6 @@
 /** The disk space of this node and its peers, as a replica sees it (docs/disk-space.md). */
 
-import type { StorageError } from '../base/errors.ts'
+import type { StorageError } from '../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../base/ids.ts'
 import type { Message } from '../raft/message.ts'
 

@@ -1,9 +1,9 @@
 /** A large command in the applier, with a clock that ends a slice after every step. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { settled } from '../../test/gated-engine.ts'
-import { commandEntry, freshStore, HandClock } from '../../test/replica-parts.ts'
-import { createTinyMachine, type TinyCommand } from '../../test/tiny-machine.ts'
+import { settled } from '../../test/support/gated-engine.ts'
+import { commandEntry, freshStore, HandClock } from '../../test/support/replica-parts.ts'
+import { createTinyMachine, type TinyCommand } from '../../test/support/tiny-machine.ts'
 import { StateHash } from '../base/hash64.ts'
 import type { Done, Machine, Steps, Write } from '../base/machine.ts'
 import { createMemoryEngineStore } from '../storage/memory-engine.ts'

@@ -2,7 +2,7 @@
  * What keeps a replica from using its engine, told from mistakes of the program
  * (docs/internals/design/0009-storage-trouble.md).
  */
-import { type StorageError, storageError, toStorageError } from '../base/errors.ts'
+import { type StorageError, storageError, toStorageError } from '../base/errors/errors.ts'
 import { EngineFault } from '../env/engine.ts'
 
 /**

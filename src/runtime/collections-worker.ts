@@ -1,5 +1,5 @@
 /**
- * The worker thread that holds and searches collection views (server/collections/view/view-host.ts). It
+ * The worker thread that holds and searches collection views (server/vector/collections/view/view-host.ts). It
  * handles messages in order, so a read sees every batch sent before it.
  *
  * When reads are queued, it spreads their index lookups and scans over other threads and waits for those, so a view never
@@ -13,11 +13,11 @@ import { mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { availableParallelism, cpus, loadavg } from 'node:os'
 import { join } from 'node:path'
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads'
-import { createIndexBuilder } from '../env-node/nearest-index/index-builder.ts'
-import { createUsearchIndexes } from '../env-node/nearest-index/usearch-index.ts'
 import { createNodeLogger } from '../env-node/node-logger.ts'
-import { SegmentIndexes } from '../server/collections/view/segment-indexes.ts'
-import { type Prepared, type Read, ViewHost } from '../server/collections/view/view-host.ts'
+import { createIndexBuilder } from '../env-node/vector-index/index-builder.ts'
+import { createUsearchIndexes } from '../env-node/vector-index/usearch-index.ts'
+import { SegmentIndexes } from '../server/vector/collections/view/segment-indexes.ts'
+import { type Prepared, type Read, ViewHost } from '../server/vector/collections/view/view-host.ts'
 import { cancellationCheck } from './cancellation-flags.ts'
 import type {
   CollectionsThreadData,

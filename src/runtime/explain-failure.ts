@@ -2,7 +2,7 @@
  * Turns what ended a start into an error that names the option to change. The layers below know
  * what failed; only the command knows which option asked for it.
  */
-import { type StorageError, storageError, toStorageError } from '../base/errors.ts'
+import { type StorageError, storageError, toStorageError } from '../base/errors/errors.ts'
 import type { OptionName } from './options/option-table.ts'
 import { type ResolvedOptions, sourceOf } from './options/resolved-options.ts'
 

@@ -8,7 +8,7 @@ import { createScheduler } from '../../sim/world/scheduler.ts'
 import { startTcpBalancer } from '../../test/integration/tcp-balancer.ts'
 import { connectGrpc } from '../env-node/grpc-client.ts'
 import type { Status } from '../milvus/status.ts'
-import { createMilvusService, type MilvusService } from '../server/milvus/milvus-service.ts'
+import { createMilvusService, type MilvusService } from '../server/vector/milvus/milvus-service.ts'
 import { listenMilvus } from './listen-milvus.ts'
 
 const host = '127.0.0.1'

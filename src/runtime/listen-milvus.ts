@@ -1,6 +1,6 @@
 /** Opens the port for Milvus' clients, which serves gRPC (docs/reference/milvus.md) and REST (docs/reference/rest.md). */
 import { fileURLToPath } from 'node:url'
-import { storageError } from '../base/errors.ts'
+import { storageError } from '../base/errors/errors.ts'
 import type { Logger } from '../env/logger.ts'
 import type { Address } from '../env/network.ts'
 import type { GrpcService } from '../env-node/grpc-server.ts'
@@ -8,7 +8,7 @@ import { ClientLimits, type PortLimiter } from '../env-node/limits/client-limits
 import { type Endpoint, listenShared } from '../env-node/shared-port.ts'
 import type { TlsGate } from '../env-node/tls-gate.ts'
 import { PermissionDenied } from '../milvus/status.ts'
-import type { MilvusService } from '../server/milvus/milvus-service.ts'
+import type { MilvusService } from '../server/vector/milvus/milvus-service.ts'
 
 const SERVICES = {
   'milvus.proto.milvus.MilvusService': 'milvus.proto',

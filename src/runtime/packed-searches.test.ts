@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { makeColumn, makeField } from '../../test/vector/arbitrary-rows.ts'
-import type { ViewReply, ViewRequest } from '../server/collections/view-messages.ts'
+import { makeColumn, makeField } from '../../test/support/vector/arbitrary-rows.ts'
+import type { ViewReply, ViewRequest } from '../server/vector/collections/view-messages.ts'
 import { DataType } from '../vector/schema.ts'
 import { packReply, packRequest, unpackReply, unpackRequest } from './packed-searches.ts'
 

@@ -2,7 +2,7 @@
  * Flat forms of plain searches and small results, for the messages to and from the view worker. Structured cloning pays for each
  * object, property name and buffer, so these take about half as long. All other requests and replies travel as they are.
  */
-import type { ViewReply, ViewRequest } from '../server/collections/view-messages.ts'
+import type { ViewReply, ViewRequest } from '../server/vector/collections/view-messages.ts'
 import type { Metric } from '../vector/distance/metric.ts'
 import { decodeRows, rowsBytes, writeRows } from '../vector/rows-codec.ts'
 

@@ -1,5 +1,5 @@
 /** Why a member whose log is gone does not start. */
-import { type StorageError, storageError } from '../base/errors.ts'
+import { type StorageError, storageError } from '../base/errors/errors.ts'
 import type { Disk } from '../env/disk.ts'
 import type { Identity } from '../storage/identity.ts'
 import { segmentNumber } from '../storage/log/log-format.ts'

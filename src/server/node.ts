@@ -6,7 +6,7 @@
  */
 
 import assert from 'node:assert/strict'
-import { storageError } from '../base/errors.ts'
+import { storageError } from '../base/errors/errors.ts'
 import { CONTROL_GROUP, makeGroupId, makeReplicaId } from '../base/ids.ts'
 import { sleep } from '../env/clock.ts'
 import { NO_MEMBERSHIP } from '../replica/open-group.ts'

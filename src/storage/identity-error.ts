@@ -2,7 +2,7 @@
  * Errors for a data directory that this node cannot use. All of them abort startup, and none is transient.
  */
 
-import { type StorageError, storageError } from '../base/errors.ts'
+import { type StorageError, storageError } from '../base/errors/errors.ts'
 import type { NodeId } from '../base/ids.ts'
 
 const FILES_SHOWN_MAX = 5

@@ -11,7 +11,7 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { crc32 } from 'node:zlib'
-import { StorageError } from '../base/errors.ts'
+import { StorageError } from '../base/errors/errors.ts'
 import { FORMAT_VERSIONS } from '../base/format-versions.ts'
 import { isNodeId, makeNodeId, type NodeId, type ReplicaId } from '../base/ids.ts'
 import { type Disk, DiskFault } from '../env/disk.ts'

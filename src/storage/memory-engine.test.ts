@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { del, engineSuite, put } from '../../test/conformance/engine-suite.ts'
+import { del, engineSuite, put } from '../../test/support/conformance/engine-suite.ts'
 import { EngineFault } from '../env/engine.ts'
 import type { Random } from '../env/random.ts'
 import { createMemoryEngineStore } from './memory-engine.ts'

@@ -4,7 +4,7 @@
  * by a failed removal or a crash.
  */
 import { Buffer } from 'node:buffer'
-import { type StorageError, storageError, toStorageError } from '../base/errors.ts'
+import { type StorageError, storageError, toStorageError } from '../base/errors/errors.ts'
 import type { Disk } from '../env/disk.ts'
 import type { Random } from '../env/random.ts'
 

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { Redis } from 'ioredis'
 import { type LogEntry, open } from '../../src/index.ts'
-import { withRedis } from '../fixtures/clients.ts'
+import { withRedis } from '../compatibility/fixtures/clients.ts'
 import { runHoldfast, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
 
 const PASSWORD = 'root-secret'

@@ -5,9 +5,9 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
-import { prepareNodeDisk } from '../nemesis/disk/node-disk-faults.ts'
-import { powerCutsMissing } from '../nemesis/power-cut/build-shim.ts'
-import { connectResp } from '../nemesis/resp-connection.ts'
+import { prepareNodeDisk } from '../faults/nemesis/disk/node-disk-faults.ts'
+import { powerCutsMissing } from '../faults/nemesis/power-cut/build-shim.ts'
+import { connectResp } from '../faults/nemesis/resp-connection.ts'
 import { readEndpointsJson, runHoldfast, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
 
 const skip = (await powerCutsMissing()) ?? false

@@ -5,9 +5,9 @@ import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
-import { withClients } from '../fixtures/clients.ts'
-import { APP, checkUsers, writeBaseUsers, writeTailUsers } from '../fixtures/users.ts'
-import { connectResp } from '../nemesis/resp-connection.ts'
+import { withClients } from '../compatibility/fixtures/clients.ts'
+import { APP, checkUsers, writeBaseUsers, writeTailUsers } from '../compatibility/fixtures/users.ts'
+import { connectResp } from '../faults/nemesis/resp-connection.ts'
 import {
   type HoldfastProcess,
   readEndpointsJson,

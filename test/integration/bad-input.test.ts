@@ -8,7 +8,7 @@ import { readFile } from 'node:fs/promises'
 import { createConnection, type Socket } from 'node:net'
 import { type TestContext, test } from 'node:test'
 import { crc32 } from 'node:zlib'
-import { redisServerMissing, startRedisServer } from '../differential/redis-server.ts'
+import { redisServerMissing, startRedisServer } from '../compatibility/differential/redis-server.ts'
 import {
   type HoldfastProcess,
   readEndpointsJson,

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
 import type { NodeStatus } from '../../src/server/monitoring/node-status.ts'
-import { connectResp, type TestConnection } from '../nemesis/resp-connection.ts'
+import { connectResp, type TestConnection } from '../faults/nemesis/resp-connection.ts'
 import { count, type Running, startOne } from './counting-clients.ts'
 import { readEndpointsJson, runHoldfast } from './holdfast-process.ts'
 

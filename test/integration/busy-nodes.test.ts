@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { askStatus } from '../../src/cli/status/fetch-status.ts'
-import { connectResp } from '../nemesis/resp-connection.ts'
+import { connectResp } from '../faults/nemesis/resp-connection.ts'
 import { count } from './counting-clients.ts'
 import {
   type EndpointsJson,

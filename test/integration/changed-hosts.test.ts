@@ -5,9 +5,9 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { takeFreePorts } from '../../src/cli/demo/free-ports.ts'
-import { NodeProcess } from '../nemesis/node-process.ts'
-import { RealCluster } from '../nemesis/real-cluster.ts'
-import { connectResp } from '../nemesis/resp-connection.ts'
+import { NodeProcess } from '../faults/nemesis/node-process.ts'
+import { RealCluster } from '../faults/nemesis/real-cluster.ts'
+import { connectResp } from '../faults/nemesis/resp-connection.ts'
 import { runHoldfast, temporaryDirectory } from './holdfast-process.ts'
 
 const POLL_MS = 50

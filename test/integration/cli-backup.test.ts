@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
 import { pathToFileURL } from 'node:url'
-import { connectResp, type TestConnection } from '../nemesis/resp-connection.ts'
+import { connectResp, type TestConnection } from '../faults/nemesis/resp-connection.ts'
 import { readEndpointsJson, runHoldfast, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
 
 const KEYS = 2_000

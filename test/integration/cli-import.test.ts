@@ -6,7 +6,7 @@ import { type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { DataType, FunctionType, type MilvusClient } from '@zilliz/milvus2-sdk-node'
 import type { Checkpoint } from '../../src/cli/import/checkpoint.ts'
-import { writeParquetRows } from '../import/parquet-rows.ts'
+import { writeParquetRows } from '../support/import/parquet-rows.ts'
 import { runHoldfast, startHoldfast, temporaryDirectory } from './holdfast-process.ts'
 import { connectMilvus, type MilvusNode, startMilvusNode, succeeded } from './milvus-client.ts'
 

@@ -6,9 +6,12 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import type { MilvusClient } from '@zilliz/milvus2-sdk-node'
-import type { RestoreInfo, SnapshotInfo } from '../../src/server/collections/snapshots/snapshot-info.ts'
-import { checkCollections } from '../fixtures/collections.ts'
-import { waitFor } from '../fixtures/wait-for.ts'
+import type {
+  RestoreInfo,
+  SnapshotInfo,
+} from '../../src/server/vector/collections/snapshots/snapshot-info.ts'
+import { checkCollections } from '../compatibility/fixtures/collections.ts'
+import { waitFor } from '../compatibility/fixtures/wait-for.ts'
 import { occupyPort, runHoldfast, startHoldfast, temporaryDirectory } from './holdfast-process.ts'
 import { connectMilvus, milvusAddress, startMilvusNode, succeeded } from './milvus-client.ts'
 
@@ -35,7 +38,12 @@ function cliOf(t: TestContext, directory: string | null): Cli {
 
 async function extract(t: TestContext, archive: string): Promise<string> {
   const directory = await temporaryDirectory(t)
-  execFileSync('tar', ['-xzf', join(import.meta.dirname, '../fixtures', archive), '-C', directory])
+  execFileSync('tar', [
+    '-xzf',
+    join(import.meta.dirname, '../compatibility/fixtures', archive),
+    '-C',
+    directory,
+  ])
   return directory
 }
 

@@ -10,7 +10,13 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { createServer } from 'node:tls'
 import { pathToFileURL } from 'node:url'
 import { runProgram } from '../../src/cli/program.ts'
-import { CA_FILE, certificatePath, createSecret, pairOf, WRONG_CA_FILE } from '../certificates/client-tls.ts'
+import {
+  CA_FILE,
+  certificatePath,
+  createSecret,
+  pairOf,
+  WRONG_CA_FILE,
+} from '../support/certificates/client-tls.ts'
 import { ANY_PORTS, runHoldfast, temporaryDirectory } from './holdfast-process.ts'
 import { PASSWORD, startTlsNode, type TlsNode } from './tls-node.ts'
 

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict'
 import { after, before, describe, test } from 'node:test'
 import { Redis } from 'ioredis'
 import { createClient } from 'redis'
-import type { NodeProcess } from '../nemesis/node-process.ts'
-import { type RealCluster, startCluster } from '../nemesis/real-cluster.ts'
+import type { NodeProcess } from '../faults/nemesis/node-process.ts'
+import { type RealCluster, startCluster } from '../faults/nemesis/real-cluster.ts'
 
 const QUEUED = 200
 

@@ -23,7 +23,7 @@ import {
   updateSecret,
   WRONG_CA,
   WRONG_CA_FILE,
-} from '../certificates/client-tls.ts'
+} from '../support/certificates/client-tls.ts'
 import { temporaryDirectory } from './holdfast-process.ts'
 import { succeeded } from './milvus-client.ts'
 import { https, PASSWORD as password, startExpiredNode, startTlsNode, type TlsNode } from './tls-node.ts'

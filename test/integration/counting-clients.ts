@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import type { TestContext } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
-import type { TestConnection } from '../nemesis/resp-connection.ts'
+import type { TestConnection } from '../faults/nemesis/resp-connection.ts'
 import {
   type HoldfastProcess,
   readEndpointsJson,

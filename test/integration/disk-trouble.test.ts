@@ -3,8 +3,8 @@ import assert from 'node:assert/strict'
 import { realpathSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import { prepareNodeDisk } from '../nemesis/disk/node-disk-faults.ts'
-import { powerCutsMissing } from '../nemesis/power-cut/build-shim.ts'
+import { prepareNodeDisk } from '../faults/nemesis/disk/node-disk-faults.ts'
+import { powerCutsMissing } from '../faults/nemesis/power-cut/build-shim.ts'
 import { ANY_PORTS, startHoldfast, temporaryDirectory } from './holdfast-process.ts'
 
 const skip = (await powerCutsMissing()) ?? false

@@ -1,8 +1,8 @@
 /** Clients of eRaft on a cluster of real processes: each command takes effect once, and shards go where they say. */
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
-import { EraftClerk } from '../eraft-clerk.ts'
-import { connectResp } from '../nemesis/resp-connection.ts'
+import { connectResp } from '../faults/nemesis/resp-connection.ts'
+import { EraftClerk } from '../support/eraft-clerk.ts'
 import { type Running, startOne } from './counting-clients.ts'
 import { readEndpointsJson } from './holdfast-process.ts'
 

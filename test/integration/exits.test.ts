@@ -1,4 +1,4 @@
-/** Exits of applications and servers while native code runs. test/library-exit/exits.ts runs the first test at full size. */
+/** Exits of applications and servers while native code runs. test/faults/library-exit/exits.ts runs the first test at full size. */
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { rmSync } from 'node:fs'
@@ -6,11 +6,11 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
 import { open } from '../../src/index.ts'
-import { DIMENSION, LOADED_ROWS, rowsFrom } from '../library-exit/plan.ts'
+import { DIMENSION, LOADED_ROWS, rowsFrom } from '../faults/library-exit/plan.ts'
 import { type SpawnOptions, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
 
 test('an application that ends abruptly keeps its exit code and every acknowledged row', () => {
-  const script = fileURLToPath(new URL('../library-exit/exits.ts', import.meta.url))
+  const script = fileURLToPath(new URL('../faults/library-exit/exits.ts', import.meta.url))
   // Without busy cores, which would disturb the tests that run beside this one.
   const { status, stdout, stderr } = spawnSync(process.execPath, [script, '--count', '5', '--idle'], {
     encoding: 'utf8',

@@ -1,14 +1,14 @@
 /**
  * Three real processes, clients that write without pause, and a leader that is killed, stopped or
  * frozen. Safety is asserted to the last write; times only so far that a hang fails. What they are is
- * measured by test/nemesis/kill-test.ts.
+ * measured by test/faults/nemesis/kill-test.ts.
  */
 import assert from 'node:assert/strict'
 import { after, before, describe, test } from 'node:test'
-import { type KillResult, runKills } from '../nemesis/kill-run.ts'
-import { powerCutsMissing } from '../nemesis/power-cut/build-shim.ts'
-import { type CutCluster, startCutCluster } from '../nemesis/power-cut/cut-cluster.ts'
-import { type RealCluster, startCluster } from '../nemesis/real-cluster.ts'
+import { type KillResult, runKills } from '../faults/nemesis/kill-run.ts'
+import { powerCutsMissing } from '../faults/nemesis/power-cut/build-shim.ts'
+import { type CutCluster, startCutCluster } from '../faults/nemesis/power-cut/cut-cluster.ts'
+import { type RealCluster, startCluster } from '../faults/nemesis/real-cluster.ts'
 
 const GAP_MS_MAX = 15_000
 

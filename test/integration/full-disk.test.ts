@@ -1,4 +1,4 @@
-/** A real node on a small tmpfs. test/full-disk/matrix.ts runs the same cycles at full size. */
+/** A real node on a small tmpfs. test/faults/full-disk/matrix.ts runs the same cycles at full size. */
 
 import assert from 'node:assert/strict'
 import { closeSync, existsSync, openSync, readFileSync, rmSync } from 'node:fs'
@@ -7,11 +7,11 @@ import { type TestContext, test } from 'node:test'
 import { droppedLogLines } from '../../src/env-node/log-sink.ts'
 import { createNodeLogger } from '../../src/env-node/node-logger.ts'
 import { RESERVE_FILE } from '../../src/storage/space/reserve-file.ts'
-import { FullDiskRun } from '../full-disk/cycles.ts'
-import { createKeyWorkload } from '../full-disk/key-workload.ts'
-import { SmallNode, until } from '../full-disk/small-node.ts'
-import { createVectorWorkload } from '../full-disk/vector-workload.ts'
-import type { Deletion } from '../full-disk/workload.ts'
+import { FullDiskRun } from '../faults/full-disk/cycles.ts'
+import { createKeyWorkload } from '../faults/full-disk/key-workload.ts'
+import { SmallNode, until } from '../faults/full-disk/small-node.ts'
+import { createVectorWorkload } from '../faults/full-disk/vector-workload.ts'
+import type { Deletion } from '../faults/full-disk/workload.ts'
 
 const skip = process.platform === 'linux' && process.getuid?.() === 0 ? false : 'needs root to mount a tmpfs'
 

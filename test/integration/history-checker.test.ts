@@ -9,8 +9,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { KEYS_PER_GROUP } from '../../sim/workloads/key-client.ts'
 import { checkKeyCalls, type KeyCall } from '../../sim/workloads/key-history.ts'
 import { createSimRandom } from '../../sim/world/random.ts'
-import { HistoryClients } from '../nemesis/history-clients.ts'
-import { startCluster } from '../nemesis/real-cluster.ts'
+import { HistoryClients } from '../faults/nemesis/history-clients.ts'
+import { startCluster } from '../faults/nemesis/real-cluster.ts'
 
 const SEED = 20_261_121
 const PART_MS = 700

@@ -13,7 +13,7 @@ import { askStatus } from '../../src/cli/status/fetch-status.ts'
 import { DumpWriter, RdbType } from '../../src/kv/dump/dump-writer.ts'
 import { writeListpack } from '../../src/kv/dump/listpack.ts'
 import { makeId } from '../../src/kv/types/stream/stream-ids.ts'
-import { connectResp, type TestConnection } from '../nemesis/resp-connection.ts'
+import { connectResp, type TestConnection } from '../faults/nemesis/resp-connection.ts'
 import { count, startOne } from './counting-clients.ts'
 import { readEndpointsJson } from './holdfast-process.ts'
 

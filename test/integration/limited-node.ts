@@ -11,7 +11,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { connect as connectTls, createSecureContext } from 'node:tls'
 import { MilvusClient } from '@zilliz/milvus2-sdk-node'
 import { Redis } from 'ioredis'
-import { CA, CA_FILE, createSecret, pairOf } from '../certificates/client-tls.ts'
+import { CA, CA_FILE, createSecret, pairOf } from '../support/certificates/client-tls.ts'
 import {
   type HoldfastProcess,
   readEndpointsJson,

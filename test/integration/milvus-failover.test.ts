@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { DataType, type FieldType } from '@zilliz/milvus2-sdk-node'
-import { startCluster } from '../nemesis/real-cluster.ts'
+import { startCluster } from '../faults/nemesis/real-cluster.ts'
 import { connectMilvus, milvusAddress, succeeded } from './milvus-client.ts'
 
 const WRITERS = 4

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { before, type TestContext, test } from 'node:test'
 import { Client, credentials, Metadata } from '@grpc/grpc-js'
 import { DataType, type FieldType, type MilvusClient } from '@zilliz/milvus2-sdk-node'
-import { connectResp } from '../nemesis/resp-connection.ts'
+import { connectResp } from '../faults/nemesis/resp-connection.ts'
 import { readEndpointsJson } from './holdfast-process.ts'
 import { connectMilvus, type MilvusNode, refusal, startMilvusNode, succeeded } from './milvus-client.ts'
 

@@ -8,7 +8,7 @@ import { createMemoryAccess } from '../../sim/access/memory-access.ts'
 import { createSimLog } from '../../sim/world/logger.ts'
 import { createScheduler } from '../../sim/world/scheduler.ts'
 import { listenMilvus } from '../../src/runtime/listen-milvus.ts'
-import { createMilvusService, type MilvusService } from '../../src/server/milvus/milvus-service.ts'
+import { createMilvusService, type MilvusService } from '../../src/server/vector/milvus/milvus-service.ts'
 
 const host = '127.0.0.1'
 const AUTHORIZED = { authorization: 'Bearer root:secret' }

@@ -1,7 +1,7 @@
 /** Slots that move between the groups of three real nodes while clients write, and a leader is killed amid them. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { connectResp } from '../nemesis/resp-connection.ts'
+import { connectResp } from '../faults/nemesis/resp-connection.ts'
 import { count, startThree } from './counting-clients.ts'
 import { readEndpointsJson, runHoldfast, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
 

@@ -1,5 +1,5 @@
 /**
- * The power cuts of test/nemesis are real: what was synced stays, what was not goes, in files and
+ * The power cuts of test/faults/nemesis are real: what was synced stays, what was not goes, in files and
  * in directories, from any thread; and a node that does not sync is found out.
  */
 import assert from 'node:assert/strict'
@@ -8,11 +8,16 @@ import { existsSync, mkdirSync, readFileSync, realpathSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { createRocksEngineStore } from '../../src/env-node/engine/rocksdb-store.ts'
-import { runKills } from '../nemesis/kill-run.ts'
-import { buildShim, powerCutsMissing } from '../nemesis/power-cut/build-shim.ts'
-import { startCutCluster } from '../nemesis/power-cut/cut-cluster.ts'
-import { type CutReport, cutPower, type PowerCut, shimEnvironment } from '../nemesis/power-cut/power-cut.ts'
-import { pseudoRandom } from '../nemesis/pseudo-random.ts'
+import { runKills } from '../faults/nemesis/kill-run.ts'
+import { buildShim, powerCutsMissing } from '../faults/nemesis/power-cut/build-shim.ts'
+import { startCutCluster } from '../faults/nemesis/power-cut/cut-cluster.ts'
+import {
+  type CutReport,
+  cutPower,
+  type PowerCut,
+  shimEnvironment,
+} from '../faults/nemesis/power-cut/power-cut.ts'
+import { pseudoRandom } from '../faults/nemesis/pseudo-random.ts'
 import { temporaryDirectory } from './holdfast-process.ts'
 
 const skip = (await powerCutsMissing()) ?? false

@@ -1,4 +1,4 @@
-/** Data directories, backups, snapshots and exports of earlier releases open with every value intact (test/fixtures). */
+/** Data directories, backups, snapshots and exports of earlier releases open with every value intact (test/compatibility/fixtures). */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { cpSync, existsSync, globSync, readdirSync, readFileSync } from 'node:fs'
@@ -6,21 +6,21 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { pathToFileURL } from 'node:url'
 import { CLUSTER_VERSION_MAX } from '../../src/base/format-versions.ts'
-import { withClients } from '../fixtures/clients.ts'
-import { environmentOf, FIXTURES } from '../fixtures/contents.ts'
+import { withClients } from '../compatibility/fixtures/clients.ts'
+import { environmentOf, FIXTURES } from '../compatibility/fixtures/contents.ts'
 import {
   checkState,
   NOTES_AT_END,
   NOTES_AT_SNAPSHOT,
   readNotes,
   STATE_TAIL_MARKER,
-} from '../fixtures/state-3.ts'
+} from '../compatibility/fixtures/state-3.ts'
 import { runHoldfast, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
 import { succeeded } from './milvus-client.ts'
 
 async function extract(t: TestContext, fixture: string, name: string): Promise<string> {
   const directory = await temporaryDirectory(t)
-  const archive = join(import.meta.dirname, '../fixtures', fixture, `${name}.tar.gz`)
+  const archive = join(import.meta.dirname, '../compatibility/fixtures', fixture, `${name}.tar.gz`)
   execFileSync('tar', ['-xzf', archive, '-C', directory])
   return join(directory, name)
 }

@@ -9,9 +9,18 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type DiskTrouble, type NodeDiskFaults, prepareNodeDisk } from '../nemesis/disk/node-disk-faults.ts'
-import { powerCutsMissing } from '../nemesis/power-cut/build-shim.ts'
-import { connectResp, ReplyError, type ReplyValue, type TestConnection } from '../nemesis/resp-connection.ts'
+import {
+  type DiskTrouble,
+  type NodeDiskFaults,
+  prepareNodeDisk,
+} from '../faults/nemesis/disk/node-disk-faults.ts'
+import { powerCutsMissing } from '../faults/nemesis/power-cut/build-shim.ts'
+import {
+  connectResp,
+  ReplyError,
+  type ReplyValue,
+  type TestConnection,
+} from '../faults/nemesis/resp-connection.ts'
 import {
   ANY_PORTS,
   type HoldfastProcess,

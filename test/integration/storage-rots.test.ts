@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { runProgram } from '../../src/cli/program.ts'
-import { connectResp, ReplyError, type TestConnection } from '../nemesis/resp-connection.ts'
+import { connectResp, ReplyError, type TestConnection } from '../faults/nemesis/resp-connection.ts'
 import { ANY_PORTS, readEndpointsJson, startHoldfast, temporaryDirectory } from './holdfast-process.ts'
 
 const VALUE = 'v'.repeat(1_000)

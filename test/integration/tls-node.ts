@@ -6,7 +6,7 @@ import { type RequestOptions, request } from 'node:https'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import type { TestContext } from 'node:test'
-import { CA, createSecret, type Pair, pairOf } from '../certificates/client-tls.ts'
+import { CA, createSecret, type Pair, pairOf } from '../support/certificates/client-tls.ts'
 import {
   type HoldfastProcess,
   readEndpointsJson,

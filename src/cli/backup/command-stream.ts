@@ -1,6 +1,6 @@
 /** Many commands to one node, a batch at a time: each must be answered, and none with an error. */
 import type { Socket } from 'node:net'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { openSocket } from '../../env-node/tls-client.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
 import type { NodeTarget } from '../ask-node.ts'

@@ -1,7 +1,7 @@
 /** Asks a running node for a backup and tells how it goes on, until it has ended. */
 import { setTimeout as delay } from 'node:timers/promises'
-import { errorNameOfCode } from '../../base/error-catalogue.ts'
-import { storageError } from '../../base/errors.ts'
+import { errorNameOfCode } from '../../base/errors/error-catalogue.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { showDuration } from '../../runtime/options/quantities.ts'
 import type { BackupStatus, FinishedBackup, RunningBackup } from '../../server/backup/backup-status.ts'
 import { askNode, type NodeTarget } from '../ask-node.ts'

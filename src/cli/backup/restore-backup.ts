@@ -1,5 +1,5 @@
 /** `holdfast backup restore`: restores into an empty data directory, or its keys or one collection into a running cluster. */
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
 import { readBackupCollections } from '../../server/backup/backup-collections.ts'
 import { restoreNode } from '../../server/backup/restore-node.ts'

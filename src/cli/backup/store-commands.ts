@@ -1,7 +1,7 @@
 /** `holdfast backup list`, `describe`, `verify` and `delete`: on the object store, without a node. */
 import { randomBytes } from 'node:crypto'
 import type { ByteString } from '../../base/bytes.ts'
-import { storageError, toStorageError } from '../../base/errors.ts'
+import { storageError, toStorageError } from '../../base/errors/errors.ts'
 import { makeGroupId } from '../../base/ids.ts'
 import { createNodeClock } from '../../env-node/node-clock.ts'
 import { createNodeRandom } from '../../env-node/node-random.ts'

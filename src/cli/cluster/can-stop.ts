@@ -1,6 +1,6 @@
 /** `holdfast cluster can-stop`: collects the status of all nodes, and reports what forbids stopping one of them. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { StorageError, storageError, toStorageError } from '../../base/errors.ts'
+import { StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import { findStopBlockers, type StatusRound, type StopBlocker } from '../../server/diagnosis/stop-blockers.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import type { NodeFlags } from '../commands/node-flags.ts'

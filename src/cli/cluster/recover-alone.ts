@@ -1,6 +1,6 @@
 /** `holdfast cluster unsafe-recover`: forces a new cluster from one node after permanent quorum loss. */
 
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { forceNewCluster, type Survivor } from '../../server/quorum-loss/force-new-cluster.ts'
 import { renderColumns } from '../columns.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'

@@ -1,6 +1,6 @@
 /** `holdfast doctor`: diagnoses a cluster and suggests remedies. */
 import type { Command } from 'commander'
-import { StorageError, toStorageError } from '../../base/errors.ts'
+import { StorageError, toStorageError } from '../../base/errors/errors.ts'
 import { PERFORMANCE_LIMITS } from '../../server/diagnosis/examine-performance.ts'
 import type { Finding } from '../../server/diagnosis/finding.ts'
 import type { CommandContext } from '../command-context.ts'

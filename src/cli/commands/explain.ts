@@ -17,7 +17,7 @@ export function addExplainCommand(
 }
 
 export async function explain(codeOrName: string, context: CommandContext): Promise<number> {
-  const { errorNames, errorRow, explainCode } = await import('../../base/error-catalogue.ts')
+  const { errorNames, errorRow, explainCode } = await import('../../base/errors/error-catalogue.ts')
   const { suggest } = await import('../../runtime/options/suggest.ts')
   const names = errorNames()
   const named = names.find((name) => name.toLowerCase() === codeOrName.toLowerCase())

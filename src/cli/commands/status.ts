@@ -1,7 +1,7 @@
 /** `holdfast status`: nodes, groups, leaders, lag, storage. */
 
 import type { Command } from 'commander'
-import { StorageError, toStorageError } from '../../base/errors.ts'
+import { StorageError, toStorageError } from '../../base/errors/errors.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import { type NodeFlags, withNodeFlags } from './node-flags.ts'
 

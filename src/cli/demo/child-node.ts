@@ -7,7 +7,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
 import type { Readable } from 'node:stream'
 import { fileURLToPath } from 'node:url'
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import { type Endpoints, readEndpoints } from '../../runtime/endpoints-file.ts'
 
 const SERVE_TIMEOUT_MS = 60_000

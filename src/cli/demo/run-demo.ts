@@ -7,7 +7,7 @@
  * without it is the point.
  */
 import assert from 'node:assert/strict'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import type { Endpoints } from '../../runtime/endpoints-file.ts'
 import { makeDirectory } from '../../runtime/make-directory.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'

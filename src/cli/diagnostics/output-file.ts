@@ -2,7 +2,7 @@
 import { constants, existsSync } from 'node:fs'
 import { access, open, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 
 /** `holdfast-cpu-20270101T120000Z.cpuprofile`. */
 export function datedName(kind: string, extension: string): string {

@@ -1,6 +1,6 @@
 /** Asks every node of a cluster how it is, and tries the ports that clients and peers use. */
 import { connect } from 'node:net'
-import { toStorageError } from '../../base/errors.ts'
+import { toStorageError } from '../../base/errors/errors.ts'
 import type { Address } from '../../env/network.ts'
 import type { TlsSettings } from '../../env-node/tls-client.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'

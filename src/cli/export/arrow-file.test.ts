@@ -2,7 +2,12 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { tableFromIPC, type Vector } from 'apache-arrow'
 import fc from 'fast-check'
-import { ALL_FIELDS, arbitraryRows, type Value, valuesOf } from '../../../test/vector/arbitrary-rows.ts'
+import {
+  ALL_FIELDS,
+  arbitraryRows,
+  type Value,
+  valuesOf,
+} from '../../../test/support/vector/arbitrary-rows.ts'
 import type { Rows } from '../../vector/column.ts'
 import { DataType } from '../../vector/schema.ts'
 import { encodeArrowFile } from './arrow-file.ts'

@@ -6,7 +6,7 @@
 import { createHash } from 'node:crypto'
 import { readdir, writeFile } from 'node:fs/promises'
 import path from 'node:path'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 import { syncFolder } from '../../env-node/sync-folder.ts'
 import { typeName } from '../../milvus/data-types.ts'

@@ -7,7 +7,7 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { fileURLToPath } from 'node:url'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import type { Address } from '../../env/network.ts'
 import { connectGrpc, type GrpcClient } from '../../env-node/grpc-client.ts'
 import type { TlsSettings } from '../../env-node/tls-client.ts'

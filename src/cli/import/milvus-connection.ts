@@ -6,7 +6,7 @@
 import { Buffer } from 'node:buffer'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { StorageError } from '../../base/errors.ts'
+import { StorageError } from '../../base/errors/errors.ts'
 import type { Address } from '../../env/network.ts'
 import { connectGrpc, type GrpcClient } from '../../env-node/grpc-client.ts'
 import type { TlsSettings } from '../../env-node/tls-client.ts'

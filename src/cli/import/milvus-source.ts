@@ -3,7 +3,7 @@
  * columns of each page are forwarded as they arrive.
  */
 import { Buffer } from 'node:buffer'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { writableFields } from '../../milvus/json/column-builder.ts'
 import type { FieldDataMessage, KeyValue } from '../../milvus/messages.ts'
 import { unpackLongs } from '../../milvus/packed.ts'

@@ -4,7 +4,7 @@
  * Failure model: an interrupted import continues when the same command runs again. Invalid input drops a staging collection; in an
  * existing collection, rows before the invalid one may remain.
  */
-import { StorageError, storageError } from '../../base/errors.ts'
+import { StorageError, storageError } from '../../base/errors/errors.ts'
 import { checkName } from '../../milvus/field-codec.ts'
 import { writableFields } from '../../milvus/json/column-builder.ts'
 import type { CollectionSchemaMessage, KeyValue } from '../../milvus/messages.ts'

@@ -1,5 +1,5 @@
 /** What the importer needs from a source of rows: files, or a collection of a Milvus server. */
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { CollectionSchemaMessage, FieldDataMessage, KeyValue } from '../../milvus/messages.ts'
 
 export const BATCH_BYTES = 2 * 1024 * 1024

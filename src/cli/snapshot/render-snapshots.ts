@@ -4,7 +4,7 @@ import type {
   RestoreInfo,
   SnapshotDetails,
   SnapshotInfo,
-} from '../../server/collections/snapshots/snapshot-info.ts'
+} from '../../server/vector/collections/snapshots/snapshot-info.ts'
 import { DEFAULT_DATABASE } from '../../vector/catalog/collections.ts'
 import type { QualifiedName } from '../../vector/snapshot/snapshot-state.ts'
 import { renderColumns } from '../columns.ts'

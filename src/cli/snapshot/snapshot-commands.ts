@@ -1,12 +1,12 @@
 /** What the subcommands of `holdfast snapshot` do. */
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import { parseDuration } from '../../runtime/options/quantities.ts'
 import type {
   GarbageReport,
   RestoreInfo,
   SnapshotDetails,
   SnapshotInfo,
-} from '../../server/collections/snapshots/snapshot-info.ts'
+} from '../../server/vector/collections/snapshots/snapshot-info.ts'
 import { DEFAULT_DATABASE } from '../../vector/catalog/collections.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import { reportError } from '../report-error.ts'

@@ -6,7 +6,7 @@
  * failed fallback changes nothing.
  */
 import { resolve } from 'node:path'
-import { type StorageError, storageError, toStorageError } from '../../base/errors.ts'
+import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { Logger } from '../../env/logger.ts'
 import { createNodeClock } from '../../env-node/node-clock.ts'
 import { createNodeCompression } from '../../env-node/node-compression.ts'

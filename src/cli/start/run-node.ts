@@ -6,7 +6,7 @@
  */
 
 import { resolve } from 'node:path'
-import { type StorageError, storageError, toStorageError } from '../../base/errors.ts'
+import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import { createNodeLogger, type NodeLogger } from '../../env-node/node-logger.ts'
 import { acquireDataDirectory } from '../../runtime/data-directory.ts'
 import { explainFailure } from '../../runtime/explain-failure.ts'

@@ -1,6 +1,6 @@
 /** Fetches `/status` from a node. */
 
-import { type StorageError, storageError, toStorageError } from '../../base/errors.ts'
+import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import { findTlsAdvice } from '../../env-node/tls-client.ts'
 import type { NodeStatus } from '../../server/monitoring/node-status.ts'
 import { TARGET_HINT } from '../ask-node.ts'

@@ -5,7 +5,7 @@
  * A data directory whose node is stopped is an error, never a reason to try ports: another cluster may listen there.
  */
 import { accessSync, constants } from 'node:fs'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Address } from '../../env/network.ts'
 import type { TlsSettings } from '../../env-node/tls-client.ts'

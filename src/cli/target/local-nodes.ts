@@ -1,7 +1,7 @@
 /** Finds nodes through the `endpoints.json` in their data directories. */
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { findHolder, isAlive } from '../../env-node/directory-lock.ts'
 import { type Endpoints, readEndpoints } from '../../runtime/endpoints-file.ts'
 

@@ -6,7 +6,7 @@
 import { accessSync, constants } from 'node:fs'
 import { join } from 'node:path'
 import { checkServerIdentity, createSecureContext, getCACertificates } from 'node:tls'
-import { StorageError } from '../../base/errors.ts'
+import { StorageError } from '../../base/errors/errors.ts'
 import { type KeyPair, parseCertificates, parseKeyPair, readPemFile } from '../../env-node/pem-files.ts'
 import type { TlsSettings } from '../../env-node/tls-client.ts'
 import type { EndpointsTls } from '../../runtime/endpoints-file.ts'

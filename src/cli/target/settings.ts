@@ -1,6 +1,6 @@
 /** Admin commands read node options from the same sources, with the same precedence, as `holdfast start`. */
 import { existsSync } from 'node:fs'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { loadPassword, readOptionInputs } from '../../runtime/options/load-options.ts'
 import { configurationError } from '../../runtime/options/option-problem.ts'
 import type { OptionName } from '../../runtime/options/option-table.ts'

@@ -1,6 +1,6 @@
 /** Sends HOLDFAST.UPGRADE to a node and prints the cluster's versions. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import type { UpgradeAction } from '../../redis/server-facts.ts'
 import { agreedVersion, type ClusterVersions, upgradeBlockers } from '../../server/upgrade/upgrade-status.ts'
 import { askNode, type NodeTarget } from '../ask-node.ts'

@@ -1,7 +1,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { engineSuite } from '../../../test/conformance/engine-suite.ts'
+import { engineSuite } from '../../../test/support/conformance/engine-suite.ts'
 import { createRocksEngineStore } from './rocksdb-store.ts'
 
 engineSuite('rocksdb', {

@@ -1,4 +1,4 @@
-/** The Lua runtime's limits and caches. test/differential/scripts.test.ts compares its behavior with Redis'. */
+/** The Lua runtime's limits and caches. test/compatibility/differential/scripts.test.ts compares its behavior with Redis'. */
 import assert from 'node:assert/strict'
 import { after, test } from 'node:test'
 import type { LuaJob, LuaOutcome, LuaValue } from '../../env/lua.ts'

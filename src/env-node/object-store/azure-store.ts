@@ -14,7 +14,7 @@ import {
   type StoragePipelineOptions,
   StorageSharedKeyCredential,
 } from '@azure/storage-blob'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { type ByteRange, OBJECT_BYTES_MAX, type ObjectInfo } from '../../env/object-store.ts'
 import { contentSum } from './content-sum.ts'
 import type { OnBytes } from './endpoint-guard.ts'

@@ -1,6 +1,6 @@
 /** A semaphore that limits concurrent calls, with a bounded queue of cancellable waiters. */
 import assert from 'node:assert/strict'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 
 type Waiter = { readonly admit: () => void }
 

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, test } from 'node:test'
 import { promisify } from 'node:util'
-import { describeObjectStore, named } from '../../../test/conformance/object-store-suite.ts'
+import { describeObjectStore, named } from '../../../test/support/conformance/object-store-suite.ts'
 import { createDirectoryStore, INCOMING_FOLDER } from './directory-store.ts'
 
 async function makeDirectory(): Promise<{ directory: string; dispose: () => Promise<void> }> {

@@ -16,7 +16,7 @@ import type { BigIntStats } from 'node:fs'
 import * as fs from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { type ErrorDetails, StorageError, storageError, toStorageError } from '../../base/errors.ts'
+import { type ErrorDetails, StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import {
   assertObjectName,
   type ByteRange,

@@ -5,9 +5,9 @@ import { createSimClock } from '../../../sim/world/clock.ts'
 import { driveUntilSettled } from '../../../sim/world/drive.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import { createScheduler, type Scheduler } from '../../../sim/world/scheduler.ts'
-import { named } from '../../../test/conformance/object-store-suite.ts'
-import type { ErrorName } from '../../base/error-catalogue.ts'
-import { StorageError, storageError } from '../../base/errors.ts'
+import { named } from '../../../test/support/conformance/object-store-suite.ts'
+import type { ErrorName } from '../../base/errors/error-catalogue.ts'
+import { StorageError, storageError } from '../../base/errors/errors.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import {
   type Attempt,

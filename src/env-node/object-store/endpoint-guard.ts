@@ -8,7 +8,12 @@
  * docs/internals/design/0011-object-stores.md explains the numbers.
  */
 import { backoff } from '../../base/backoff.ts'
-import { retriesExhausted, type StorageError, storageError, toStorageError } from '../../base/errors.ts'
+import {
+  retriesExhausted,
+  type StorageError,
+  storageError,
+  toStorageError,
+} from '../../base/errors/errors.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Random } from '../../env/random.ts'
 import { CallSlots } from './call-slots.ts'

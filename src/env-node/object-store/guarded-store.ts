@@ -5,8 +5,8 @@
  */
 import { Buffer } from 'node:buffer'
 import { randomUUID } from 'node:crypto'
-import type { ErrorName } from '../../base/error-catalogue.ts'
-import { StorageError, storageError } from '../../base/errors.ts'
+import type { ErrorName } from '../../base/errors/error-catalogue.ts'
+import { StorageError, storageError } from '../../base/errors/errors.ts'
 import type { Clock } from '../../env/clock.ts'
 import {
   assertObjectName,

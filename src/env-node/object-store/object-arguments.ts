@@ -1,6 +1,6 @@
 /** Argument checks shared by all object stores. */
 import assert from 'node:assert/strict'
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import { assertObjectName, type ByteRange, OBJECT_BYTES_MAX } from '../../env/object-store.ts'
 
 export function assertPut(name: string, bytes: Uint8Array): void {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { StorageError } from '../../base/errors.ts'
+import { StorageError } from '../../base/errors/errors.ts'
 import { parseObjectUrl } from './object-url.ts'
 
 test('parses the URL of each kind of store', () => {

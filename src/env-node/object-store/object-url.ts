@@ -10,7 +10,7 @@
  * from each service's standard sources instead. Errors never repeat a secret from the URL.
  */
 import { fileURLToPath } from 'node:url'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { assertObjectName } from '../../env/object-store.ts'
 
 /** Leaves space for the object names under it: every service limits a key to 1,024 bytes. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
-import { named } from '../../../test/conformance/object-store-suite.ts'
+import { named } from '../../../test/support/conformance/object-store-suite.ts'
 import type { Logger } from '../../env/logger.ts'
 import { createNodeClock } from '../node-clock.ts'
 import { createNodeRandom } from '../node-random.ts'

@@ -2,7 +2,7 @@
  * Opens object stores by URL. The cloud SDKs are large, so each is loaded only when a store of its kind is
  * opened. All stores of one endpoint share its guard, with its limits and circuit breaker.
  */
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { ObjectStore, ObjectStores } from '../../env/object-store.ts'

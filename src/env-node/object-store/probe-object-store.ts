@@ -6,7 +6,7 @@
  * The object is always deleted. A later probe removes the leftovers of one that crashed.
  */
 import { Buffer } from 'node:buffer'
-import { StorageError } from '../../base/errors.ts'
+import { StorageError } from '../../base/errors/errors.ts'
 import {
   type ObjectInfo,
   type ObjectStore,

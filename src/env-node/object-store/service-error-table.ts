@@ -5,7 +5,7 @@
  * The service's own error code takes precedence over the gRPC or HTTP status. An unlisted error is an
  * `internalError` and is not retried, because its side effects are unknown.
  */
-import type { ErrorName } from '../../base/error-catalogue.ts'
+import type { ErrorName } from '../../base/errors/error-catalogue.ts'
 
 /**
  * Error codes of S3 and compatible servers, Azure and Google, and the SDKs' codes for failures before a

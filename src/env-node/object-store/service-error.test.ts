@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { inspect } from 'node:util'
-import { isErrorName } from '../../base/error-catalogue.ts'
-import { storageError } from '../../base/errors.ts'
+import { isErrorName } from '../../base/errors/error-catalogue.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { fromService } from './service-error.ts'
 import { GRPC_ERRORS, GRPC_NAMES, HTTP_ERRORS, SERVICE_ERRORS } from './service-error-table.ts'
 

@@ -5,8 +5,8 @@
  * The SDK error is not kept as the cause, because it references the request and its signed headers. Its
  * useful fields are copied into the message and context.
  */
-import type { ErrorName } from '../../base/error-catalogue.ts'
-import { CAUSE_DEPTH_MAX, StorageError, storageError, toStorageError } from '../../base/errors.ts'
+import type { ErrorName } from '../../base/errors/error-catalogue.ts'
+import { CAUSE_DEPTH_MAX, StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import { GRPC_ERRORS, HTTP_CLASS_ERRORS, HTTP_ERRORS, SERVICE_ERRORS } from './service-error-table.ts'
 
 type Shape = {

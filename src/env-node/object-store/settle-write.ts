@@ -12,7 +12,7 @@
  * between two attempts. It is reported as rejected, which matches the stored state.
  */
 import { randomUUID } from 'node:crypto'
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { ObjectInfo, PutCondition } from '../../env/object-store.ts'
 import type { StoredObject } from './object-driver.ts'
 

@@ -2,10 +2,10 @@
 import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../base/bytes.ts'
 import { STRING_TOO_LONG } from '../errors.ts'
-import { parseCollection, recordType, stringValue, ValueType } from '../record.ts'
+import { parseAggregate, recordType, stringValue, ValueType } from '../record.ts'
 import type { Reply } from '../reply.ts'
 import type { KeyEntry, KvTransaction } from '../transaction.ts'
-import type { Member } from '../types/collection/member-index.ts'
+import type { Member } from '../types/aggregate/member-index.ts'
 import { hashOf } from '../types/hash/hashes.ts'
 import { List } from '../types/list/list.ts'
 import { setOf } from '../types/set/sets.ts'
@@ -39,7 +39,7 @@ export function dumpValue(transaction: KvTransaction, entry: KeyEntry): Reply | 
   const finish = (): Reply | undefined =>
     isTooLong(transaction, writer.bytes) ? STRING_TOO_LONG : writer.finish()
   if (type === ValueType.stream) return answerInParts(transaction, writer.bytes > LONG_VALUE_BYTES, finish)
-  const { count } = parseCollection(entry.live)
+  const { count } = parseAggregate(entry.live)
   writer.addCount(count)
   const add = (text: ByteString, raw: ByteString = ''): null => {
     if (isTooLong(transaction, writer.bytes)) return null

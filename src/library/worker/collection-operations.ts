@@ -6,7 +6,7 @@
 import type { KeyValue } from '../../milvus/messages.ts'
 import { decodeSchema } from '../../milvus/schema-codec.ts'
 import { MilvusError } from '../../milvus/status.ts'
-import { ChangeRefused } from '../../server/collections/collection-catalog.ts'
+import { ChangeRefused } from '../../server/vector/collections/collection-catalog.ts'
 import { DataType, fieldNamed, primaryKeyOf } from '../../vector/schema.ts'
 import type { CollectionOptions } from '../api.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate as nextIteration } from 'node:timers/promises'
-import { storageError } from '../../base/errors.ts'
-import type { MilvusService } from '../../server/milvus/milvus-service.ts'
+import { storageError } from '../../base/errors/errors.ts'
+import type { MilvusService } from '../../server/vector/milvus/milvus-service.ts'
 import { createMilvusCaller } from './milvus-caller.ts'
 
 let execute: MilvusService['execute']

@@ -6,7 +6,7 @@ import { unpackFloats } from '../../milvus/packed.ts'
 import type { PlaceholderGroup } from '../../milvus/query-vectors.ts'
 import type { HybridSearchRequestMessage, SearchRequestMessage } from '../../milvus/search-request.ts'
 import type { SearchResultDataMessage } from '../../milvus/search-results.ts'
-import type { OfCollection } from '../../server/milvus/call.ts'
+import type { OfCollection } from '../../server/vector/milvus/call.ts'
 import {
   DataType,
   type Field,

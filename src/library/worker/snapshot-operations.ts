@@ -1,8 +1,8 @@
 /** Snapshots and restore jobs for the library, in the default database. */
 
 import { toStoreUrl } from '../../runtime/options/value-kinds.ts'
-import type { SnapshotRef } from '../../server/collections/snapshots/find-snapshots.ts'
-import type { RestoreOrigin, SnapshotApi } from '../../server/collections/snapshots/snapshot-api.ts'
+import type { SnapshotRef } from '../../server/vector/collections/snapshots/find-snapshots.ts'
+import type { RestoreOrigin, SnapshotApi } from '../../server/vector/collections/snapshots/snapshot-api.ts'
 import { DEFAULT_DATABASE } from '../../vector/catalog/collections.ts'
 import type { QualifiedName } from '../../vector/snapshot/snapshot-state.ts'
 import type { RestoreFrom, Snapshots } from '../api.ts'

@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { connectLoosely, createLooseServer } from '../../../test/differential/loose-connection.ts'
-import { encodeRequest } from '../../../test/differential/resp-request.ts'
+import {
+  connectLoosely,
+  createLooseServer,
+} from '../../../test/compatibility/differential/loose-connection.ts'
+import { encodeRequest } from '../../../test/compatibility/differential/resp-request.ts'
 import { OK } from '../../kv/reply.ts'
 import { REDIS_COMMANDS } from '../redis-commands.ts'
 

@@ -4,8 +4,8 @@
  */
 import { type AuditEvent, cachedPerPermissions, type Principal } from '../../auth/access.ts'
 import type { ByteString } from '../../base/bytes.ts'
-import { redisErrorLine } from '../../base/error-edges.ts'
-import { storageError } from '../../base/errors.ts'
+import { redisErrorLine } from '../../base/errors/error-edges.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import type { CommandInfo } from '../../kv/command-info.ts'
 import { type ErrorReply, error } from '../../kv/reply.ts'
 import { needsLua } from '../../kv/script/script-names.ts'

@@ -1,8 +1,11 @@
 /** Every command of the table, sent by each kind of client. A command without a declared privilege fails here. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { connectLoosely, createLooseServer } from '../../../test/differential/loose-connection.ts'
-import { encodeRequest } from '../../../test/differential/resp-request.ts'
+import {
+  connectLoosely,
+  createLooseServer,
+} from '../../../test/compatibility/differential/loose-connection.ts'
+import { encodeRequest } from '../../../test/compatibility/differential/resp-request.ts'
 import type { CommandInfo } from '../../kv/command-info.ts'
 import { OK } from '../../kv/reply.ts'
 import { REDIS_COMMANDS } from '../redis-commands.ts'

@@ -1,5 +1,5 @@
 /** RESUME: storage that failed is tried again at once, instead of after the next pause. */
-import { redisErrorLine } from '../../base/error-edges.ts'
+import { redisErrorLine } from '../../base/errors/error-edges.ts'
 import { error, OK } from '../../kv/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 

@@ -1,5 +1,5 @@
 /** SCRUB: everything that this node stores is read again at once, instead of when it is due. */
-import { redisErrorLine } from '../../base/error-edges.ts'
+import { redisErrorLine } from '../../base/errors/error-edges.ts'
 import { error, OK } from '../../kv/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 

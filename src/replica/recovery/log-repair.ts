@@ -3,7 +3,7 @@
  * and it has no vote until then (raft.ts, `isRepairing`). While its process lives it has forgotten nothing:
  * what is missing is written again from memory.
  */
-import type { StorageError } from '../../base/errors.ts'
+import type { StorageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'

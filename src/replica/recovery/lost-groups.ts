@@ -2,7 +2,7 @@
  * What a start makes of groups that log and engines do not agree about: engines that nobody promised anything
  * for are removed; where a promise may be forgotten the node refuses to start (docs/internals/formats/recovery.md).
  */
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
 import { EngineFault, type EngineStore } from '../../env/engine.ts'
 import type { LogDamage } from '../../storage/log/shared-log.ts'

@@ -8,7 +8,7 @@
  * in between is a start without an engine; that of a sole voter has a name by which it is found again (`tidyEngines`).
  */
 import type { ByteString } from '../../base/bytes.ts'
-import { type StorageError, storageError, toStorageError } from '../../base/errors.ts'
+import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { type Engine, EngineFault, type EngineStore } from '../../env/engine.ts'
 import type { RecoveredGroup, SharedLog } from '../../storage/log/shared-log.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { HandClock, recordingLogger } from '../../../test/replica-parts.ts'
+import { HandClock, recordingLogger } from '../../../test/support/replica-parts.ts'
 import { makeGroupId } from '../../base/ids.ts'
 import { RecoveryScheduler } from './recovery-scheduler.ts'
 

@@ -6,7 +6,7 @@
  * After `attemptsMax` of them an operator is needed; 0: never.
  */
 import { backoff } from '../../base/backoff.ts'
-import { type StorageError, toStorageError } from '../../base/errors.ts'
+import { type StorageError, toStorageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'

@@ -1,7 +1,7 @@
 /** Replicas whose engines fail, in simulated time: what goes on meanwhile, and that they come back by themselves. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { append, full, isHealthy, rotten, SMALL } from '../../../test/ill-engines.ts'
+import { append, full, isHealthy, rotten, SMALL } from '../../../test/support/ill-engines.ts'
 import {
   CLUSTER_GROUP,
   type ClusterNode,
@@ -9,8 +9,8 @@ import {
   propose,
   query,
   ReplicaCluster,
-} from '../../../test/replica-cluster.ts'
-import { storageError } from '../../base/errors.ts'
+} from '../../../test/support/replica-cluster.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { type EngineFault } from '../../env/engine.ts'
 import type { EngineCall } from '../../storage/memory-engine.ts'
 

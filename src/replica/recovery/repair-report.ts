@@ -3,7 +3,7 @@
  * seconds, and in the node's status. A replica that has no vote looks idle from outside; an operator must not
  * have to guess which of the machines is missing.
  */
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'

@@ -9,7 +9,7 @@ import {
   propose,
   query,
   ReplicaCluster,
-} from '../../../test/replica-cluster.ts'
+} from '../../../test/support/replica-cluster.ts'
 import { makeGroupId } from '../../base/ids.ts'
 import { EngineFault } from '../../env/engine.ts'
 import { scrubLog } from './scrub-log.ts'

@@ -7,7 +7,7 @@
  * consensus any more hears of none: then the members are asked in turn.
  */
 import type { ByteString } from '../../base/bytes.ts'
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { LogPosition } from '../../base/log-entry.ts'
 import { type Clock, sleep } from '../../env/clock.ts'

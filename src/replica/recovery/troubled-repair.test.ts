@@ -6,14 +6,14 @@ import { append as appendRecords, openLogOn } from '../../../sim/log/log-damage.
 import { lastUsedSegment, segmentsOf, usedBytes } from '../../../sim/log/segment-files.ts'
 import { createSimClock } from '../../../sim/world/clock.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
-import { append, full, SMALL } from '../../../test/ill-engines.ts'
+import { append, full, SMALL } from '../../../test/support/ill-engines.ts'
 import {
   CLUSTER_GROUP,
   type ClusterNode,
   groupOf,
   propose,
   ReplicaCluster,
-} from '../../../test/replica-cluster.ts'
+} from '../../../test/support/replica-cluster.ts'
 import { INDEX_ZERO, makeTerm } from '../../base/log-entry.ts'
 import { SECTOR_BYTES } from '../../storage/log/log-format.ts'
 import { type LogRecord, UNKNOWN_PLACE } from '../../storage/log/shared-log.ts'

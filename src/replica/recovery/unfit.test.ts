@@ -1,9 +1,15 @@
 /** What a replica that can't use its engine must never do until it has another, in simulated time. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { append, full, isHealthy, rotten, SMALL } from '../../../test/ill-engines.ts'
-import { type ClusterNode, groupOf, propose, query, ReplicaCluster } from '../../../test/replica-cluster.ts'
-import { partitionOf, type TinyCommand } from '../../../test/tiny-machine.ts'
+import { append, full, isHealthy, rotten, SMALL } from '../../../test/support/ill-engines.ts'
+import {
+  type ClusterNode,
+  groupOf,
+  propose,
+  query,
+  ReplicaCluster,
+} from '../../../test/support/replica-cluster.ts'
+import { partitionOf, type TinyCommand } from '../../../test/support/tiny-machine.ts'
 import type { MembershipTarget } from '../../raft/membership-change.ts'
 
 async function setMembers(cluster: ReplicaCluster, target: MembershipTarget): Promise<void> {

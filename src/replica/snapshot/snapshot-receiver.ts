@@ -8,7 +8,7 @@
  */
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteString } from '../../base/bytes.ts'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { LogPosition, Term } from '../../base/log-entry.ts'
 import type { Logger } from '../../env/logger.ts'

@@ -2,7 +2,7 @@
  * The wall clock of a node, kept near that of the majority of its cluster (docs/internals/design/0020-the-time-of-a-cluster.md): what a
  * leader stamps can't be taken back, so one wrong clock must not decide it. Timers and monotonic time are the machine's.
  */
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
-import { createWire, PORT, type Wire, type WireNode } from '../../../test/replica-wire.ts'
+import { createWire, PORT, type Wire, type WireNode } from '../../../test/support/replica-wire.ts'
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import { makeGroupId, makeReplicaId } from '../../base/ids.ts'

@@ -1,5 +1,5 @@
 /** The process's side of HOLDFAST.DIAGNOSTICS. One profile runs at a time, and shutdown ends it. */
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { DiagnosticsRequest } from '../../redis/diagnostics-request.ts'
 import type { ResolvedOptions } from '../options/resolved-options.ts'

@@ -3,7 +3,7 @@
  * it would block the event loop for seconds and would contain passwords and user data.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { inspectThisThread, inspectWorker } from '../../env-node/inspector-client.ts'
 import type { ProfileRequest } from '../../redis/diagnostics-request.ts'
 

@@ -1,6 +1,6 @@
 /** Loads the files that options refer to: the configuration file, the password file and the backup key file. */
 
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { BackupKey } from '../../storage/objects/backup-key.ts'
 import { CONFIG_FILE_BYTES_MAX, type ConfigFile, parseConfigFile } from './config-file.ts'
 import { expandHome } from './expand-home.ts'

@@ -3,7 +3,7 @@
  * together, so that an operator fixes a file once and not once per line.
  */
 
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import { environmentVariable, type OptionName } from './option-table.ts'
 
 export type OptionSource =

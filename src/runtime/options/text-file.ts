@@ -1,7 +1,7 @@
 /** Reads configuration, password and key files in the encodings and line endings that editors and shells produce. */
 import { createReadStream } from 'node:fs'
 import { buffer } from 'node:stream/consumers'
-import { storageError, toStorageError } from '../../base/errors.ts'
+import { storageError, toStorageError } from '../../base/errors/errors.ts'
 
 /** Stands for bytes that are invalid in the file's encoding. They are harmless in a comment, so callers check values. */
 export const REPLACEMENT_CHARACTER = '\uFFFD'

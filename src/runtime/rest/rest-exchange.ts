@@ -5,12 +5,12 @@
  * a write says that the outcome is unknown.
  */
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { StorageError } from '../../base/errors.ts'
+import { StorageError } from '../../base/errors/errors.ts'
 import type { Logger } from '../../env/logger.ts'
 import { RestCode, RestError } from '../../milvus/rest/rest-error.ts'
 import { PermissionDenied, type Status } from '../../milvus/status.ts'
-import type { Metadata } from '../../server/milvus/call.ts'
-import type { MilvusService } from '../../server/milvus/milvus-service.ts'
+import type { Metadata } from '../../server/vector/milvus/call.ts'
+import type { MilvusService } from '../../server/vector/milvus/milvus-service.ts'
 import { readBody } from './read-body.ts'
 import type { RestThread } from './rest-thread.ts'
 

@@ -3,14 +3,14 @@ import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
+import { temporaryDirectory } from '../../../test/integration/holdfast-process.ts'
 import {
   CA,
   certificatePath,
   createSecret,
   pairOf,
   updateSecret,
-} from '../../../test/certificates/client-tls.ts'
-import { temporaryDirectory } from '../../../test/integration/holdfast-process.ts'
+} from '../../../test/support/certificates/client-tls.ts'
 import type { Logger } from '../../env/logger.ts'
 import { ClientCertificates } from './client-certificates.ts'
 

@@ -1,5 +1,5 @@
 /** Runs changes of users one at a time, in the order of their arrival. */
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 
 export const PENDING_CHANGES_MAX = 256
 

@@ -6,7 +6,7 @@
  * latest news is kept, and it is sent again, ever more slowly, until it is taken or too old to matter.
  */
 import { backoff } from '../../base/backoff.ts'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { isoTime } from '../../base/iso-time.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { HttpClient } from '../../env/http.ts'

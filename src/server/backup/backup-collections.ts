@@ -1,6 +1,6 @@
 /** Reads collections out of a backup, fetching only the chunks that hold them. */
 import type { ByteString } from '../../base/bytes.ts'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import type { KeyValue } from '../../base/machine.ts'
 import { decodeCatalog, groupOfSlot } from '../../cluster/catalog.ts'

@@ -1,6 +1,6 @@
 /** What HOLDFAST.BACKUP asks of a node. */
-import { redisErrorLine } from '../../base/error-edges.ts'
-import { storageError, toStorageError } from '../../base/errors.ts'
+import { redisErrorLine } from '../../base/errors/error-edges.ts'
+import { storageError, toStorageError } from '../../base/errors/errors.ts'
 import { error } from '../../kv/reply.ts'
 import type { BackupControl } from '../../redis/server-facts.ts'
 import type { BackupService } from './backup-service.ts'

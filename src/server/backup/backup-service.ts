@@ -4,7 +4,7 @@
  *
  * It holds the main loop for a few milliseconds at once.
  */
-import { type StorageError, storageError, toStorageError } from '../../base/errors.ts'
+import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
 import { redactText } from '../../base/redaction.ts'
 import { HOLDFAST_VERSION } from '../../base/version.ts'

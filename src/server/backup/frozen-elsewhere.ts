@@ -6,7 +6,7 @@
  */
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
-import { type StorageError, storageError, toStorageError } from '../../base/errors.ts'
+import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { KeyValue } from '../../base/machine.ts'
 import { type Clock, sleep, type Timer } from '../../env/clock.ts'

@@ -1,5 +1,5 @@
 /** The states of all groups, frozen for a backup of the whole cluster: of one moment as far as slots go from group to group. */
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP, type GroupId } from '../../base/ids.ts'
 import { type Catalog, decodeCatalog } from '../../cluster/catalog.ts'
 import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'

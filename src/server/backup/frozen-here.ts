@@ -2,7 +2,7 @@
  * The state of a group as the replica on this node has it, frozen for a backup. What was acknowledged anywhere in the
  * cluster before the call is in it: the replica first answers a linearizable read, so that it has applied all that.
  */
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP, type GroupId } from '../../base/ids.ts'
 import type { KeyValue } from '../../base/machine.ts'
 import { type Clock, sleep } from '../../env/clock.ts'

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimRandom } from '../../../sim/world/random.ts'
-import { BACKUP_NAME, backupManifest } from '../../../test/fuzz/manifest-corpus.ts'
+import { BACKUP_NAME, backupManifest } from '../../../test/faults/fuzz/manifest-corpus.ts'
 import { decodeManifest, encodeManifest, type GroupBackup } from '../../storage/backup/manifest.ts'
 import { refuseNewerBackup } from './saved-state.ts'
 

@@ -2,7 +2,7 @@
 
 import { Buffer } from 'node:buffer'
 import { MalformedBytes } from '../../base/byte-reader.ts'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { makeGroupId } from '../../base/ids.ts'
 import { type AppliedRecord, decodeApplied } from '../../replica/state/engine-records.ts'
 import type { GroupBackup, Manifest } from '../../storage/backup/manifest.ts'

@@ -1,5 +1,5 @@
 /** Detects corruption that a single node cannot repair, so that it can fall back to a backup (cli/start/backup-fallback.ts). */
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { Timer } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'

@@ -14,8 +14,8 @@
 import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import { utf8ToBytes } from '../../base/bytes.ts'
-import { errorFromJson, errorToJson } from '../../base/error-json.ts'
-import type { StorageError } from '../../base/errors.ts'
+import { errorFromJson, errorToJson } from '../../base/errors/error-json.ts'
+import type { StorageError } from '../../base/errors/errors.ts'
 import type { KeyValue } from '../../base/machine.ts'
 import { readJson } from '../../base/read-json.ts'
 

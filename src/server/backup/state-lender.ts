@@ -5,7 +5,7 @@
 
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
-import { storageError, toStorageError } from '../../base/errors.ts'
+import { storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { KeyValue } from '../../base/machine.ts'
 import type { Clock, Timer } from '../../env/clock.ts'

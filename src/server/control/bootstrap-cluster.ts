@@ -1,6 +1,6 @@
 /** The first entry of a cluster: its founder writes down who it is and which groups there are. */
 
-import { type StorageError, storageError, toStorageError } from '../../base/errors.ts'
+import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import type { ClusterCommand } from '../../cluster/cluster-machine.ts'
 import type { Clock } from '../../env/clock.ts'

@@ -3,7 +3,7 @@
  * connections to all members, and, where it leads a group, that group's membership.
  */
 
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import { readJson } from '../../base/read-json.ts'
 import { type Catalog, hasJoined, type NodeFacts } from '../../cluster/catalog.ts'

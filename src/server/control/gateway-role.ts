@@ -1,5 +1,5 @@
 /** The rules for a gateway-only node: it joins only a cluster that records its role, and never bootstraps one. */
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { VersionRange } from '../../base/format-versions.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Catalog, NodeFacts } from '../../cluster/catalog.ts'

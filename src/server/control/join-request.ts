@@ -6,7 +6,7 @@
 import { backoff } from '../../base/backoff.ts'
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import { readJson } from '../../base/read-json.ts'
 import type { Catalog, NodeFacts } from '../../cluster/catalog.ts'

@@ -1,7 +1,7 @@
 /** What HOLDFAST.PLACEMENT asks of a node: the control group decides, wherever it is led. */
 
-import { redisErrorLine } from '../../base/error-edges.ts'
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { redisErrorLine } from '../../base/errors/error-edges.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP, GROUP_ID_MAX, type GroupId, makeGroupId, type ReplicaId } from '../../base/ids.ts'
 import { unreachable } from '../../base/unreachable.ts'
 import type { Catalog } from '../../cluster/catalog.ts'

@@ -1,5 +1,5 @@
 /** A node without a peer listener cannot reach a quorum with other members, so it refuses to start as one of several. */
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
 import type { Identity } from '../../storage/identity.ts'
 

@@ -1,9 +1,9 @@
-/** The dashboard's state on a simulated cluster. test/dashboard covers the page. */
+/** The dashboard's state on a simulated cluster. test/integration/dashboard covers the page. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 import { beginStory, type Story } from '../../../sim/cluster/story.ts'
-import { STATUS } from '../../../test/node-status.ts'
+import { STATUS } from '../../../test/support/node-status.ts'
 import { makeNodeId } from '../../base/ids.ts'
 import { pointBetween } from '../../dashboard/history.ts'
 import type { DashboardState } from '../../dashboard/state.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { GROUP, STATUS } from '../../../test/node-status.ts'
+import { GROUP, STATUS } from '../../../test/support/node-status.ts'
 import { makeNodeId, makeReplicaId } from '../../base/ids.ts'
 import type { NodeStatus, NodeSummary } from '../monitoring/node-status.ts'
 import { type Examined, examine } from './examine.ts'

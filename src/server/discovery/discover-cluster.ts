@@ -5,7 +5,7 @@
  * Failure model: the decision is durable in the identity before the node acts on it. A node that has seen a former
  * peer therefore never bootstraps after a restart, even if that peer is down by then.
  */
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import type { NodeFacts } from '../../cluster/catalog.ts'
 import { sleep } from '../../env/clock.ts'
 import type { Address } from '../../env/network.ts'

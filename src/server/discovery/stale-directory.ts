@@ -5,7 +5,7 @@
  * Failure model: the verdict is durable before the node fails. Otherwise repeated starts would raise the
  * incarnation until the peers accepted it.
  */
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Timer } from '../../env/clock.ts'
 import type { Address } from '../../env/network.ts'

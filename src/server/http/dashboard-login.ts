@@ -4,7 +4,7 @@
  */
 import type { Access } from '../../auth/access.ts'
 import type { ByteString } from '../../base/bytes.ts'
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import { type HttpRequest, type HttpResponse, problemResponse } from '../../env/http.ts'
 import type { Privilege } from '../../milvus/rbac/privileges.ts'
 import { rightsOf } from '../../milvus/rbac/rights.ts'

@@ -1,7 +1,7 @@
 /** Carries out HOLDFAST.DIAGNOSTICS through the runtime, and converts its result or failure to a reply. */
 import { utf8ToBytes } from '../../base/bytes.ts'
-import { redisErrorLine } from '../../base/error-edges.ts'
-import { toStorageError } from '../../base/errors.ts'
+import { redisErrorLine } from '../../base/errors/error-edges.ts'
+import { toStorageError } from '../../base/errors/errors.ts'
 import { error } from '../../kv/reply.ts'
 import type { ServerFacts } from '../../redis/server-facts.ts'
 import type { NodeOptions } from '../node-options.ts'

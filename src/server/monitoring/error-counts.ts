@@ -5,9 +5,9 @@
  * of them. A failure that is logged is one error too, however many hear of it and log it (the log, each of its
  * groups): it counts the first time that it, or anything beneath it, is seen.
  */
-import type { ErrorName } from '../../base/error-catalogue.ts'
-import { ERROR_TYPES, type ErrorType } from '../../base/error-row.ts'
-import { CAUSE_DEPTH_MAX, type StorageError, toStorageError } from '../../base/errors.ts'
+import type { ErrorName } from '../../base/errors/error-catalogue.ts'
+import { ERROR_TYPES, type ErrorType } from '../../base/errors/error-row.ts'
+import { CAUSE_DEPTH_MAX, type StorageError, toStorageError } from '../../base/errors/errors.ts'
 import { RecentCount } from './recent-count.ts'
 
 const MINUTE_MS = 60_000

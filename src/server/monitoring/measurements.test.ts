@@ -1,7 +1,7 @@
 /** Errors are counted once wherever they show up, and calls are timed without being changed. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { DiskFault } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
 import { countingLogger, createMeasurements } from './measurements.ts'

@@ -3,7 +3,7 @@
  * of `/metrics` and of `holdfast status`. A snapshot: taken at one moment, by one node, which may
  * be cut off from the others; what it knows of them is as old as their last message.
  */
-import type { ErrorName } from '../../base/error-catalogue.ts'
+import type { ErrorName } from '../../base/errors/error-catalogue.ts'
 import type { GroupId, NodeId, ReplicaId } from '../../base/ids.ts'
 import type { LogIndex, Term } from '../../base/log-entry.ts'
 import type { DurationSummary } from '../../base/recent-durations.ts'

@@ -4,7 +4,7 @@
  *
  * Failure model: a check that fails is logged and repeated at the next interval.
  */
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { Timer } from '../../env/clock.ts'
 import type { FreeSpace } from '../../env/disk.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'

@@ -1,5 +1,5 @@
 /** What is wrong with a node's storage, part by part, and whether waiting helps (docs/internals/design/0009-storage-trouble.md). */
-import { type StorageError, storageError, toStorageError } from '../../base/errors.ts'
+import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { DurationSummary } from '../../base/recent-durations.ts'
 import type { FreeSpace } from '../../env/disk.ts'

@@ -1,10 +1,10 @@
 /** Records the latency and outcome of Milvus searches and row writes, over gRPC, REST or the library. */
-import { StorageError } from '../../base/errors.ts'
+import { StorageError } from '../../base/errors/errors.ts'
 import { type OperationStatus, statusOf, type TimedOperation } from '../../base/operation-latencies.ts'
 import type { Clock } from '../../env/clock.ts'
 import { MilvusError, PermissionDenied } from '../../milvus/status.ts'
-import { ChangeRefused } from '../collections/collection-catalog.ts'
-import type { CallObserver } from '../milvus/milvus-service.ts'
+import { ChangeRefused } from '../vector/collections/collection-catalog.ts'
+import type { CallObserver } from '../vector/milvus/milvus-service.ts'
 import type { Measurements } from './measurements.ts'
 
 const OPERATIONS: ReadonlyMap<string, TimedOperation> = new Map([

@@ -7,7 +7,7 @@
  *
  * Works on the data directory of a node that is not running.
  */
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import { type Entry, EntryKind, type LogIndex, type LogPosition } from '../../base/log-entry.ts'
 import type { Catalog } from '../../cluster/catalog.ts'

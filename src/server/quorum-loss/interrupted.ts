@@ -1,4 +1,4 @@
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 
 /** The node has left its old cluster, and its log has not: whoever joined it would be lost between the two. */
 export function interrupted(clusterId: string): StorageError {

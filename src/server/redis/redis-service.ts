@@ -4,8 +4,8 @@
  */
 
 import type { ByteString } from '../../base/bytes.ts'
-import { redisErrorLine } from '../../base/error-edges.ts'
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { redisErrorLine } from '../../base/errors/error-edges.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
 import { type Catalog, soleGroup } from '../../cluster/catalog.ts'
 import { type Clock, sleep, type Timer } from '../../env/clock.ts'

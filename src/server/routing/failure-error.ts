@@ -1,5 +1,5 @@
 /** What a client is told whose command found no replica to carry it out. */
-import { type StorageError, storageError, toStorageError } from '../../base/errors.ts'
+import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import { unreachable } from '../../base/unreachable.ts'
 import type { OperationFailure } from './operation.ts'
 

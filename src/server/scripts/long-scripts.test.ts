@@ -1,7 +1,7 @@
 /** Scripts with many calls on cold state: their replies, their effects and the number of engine reads. */
 import assert from 'node:assert/strict'
 import { after, test } from 'node:test'
-import { FRESH_APPLIED } from '../../../test/replica-parts.ts'
+import { FRESH_APPLIED } from '../../../test/support/replica-parts.ts'
 import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
 import type { Done } from '../../base/machine.ts'
 import type { Clock } from '../../env/clock.ts'

@@ -3,7 +3,7 @@
  * contains a script becomes a transaction of its writes together with its reply.
  */
 import type { ByteString } from '../../base/bytes.ts'
-import { redisErrorLine } from '../../base/error-edges.ts'
+import { redisErrorLine } from '../../base/errors/error-edges.ts'
 import type { Context, Done, Machine } from '../../base/machine.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { ClientCommand, KvCommand, TransactionCommand } from '../../kv/command.ts'

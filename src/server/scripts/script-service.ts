@@ -1,6 +1,6 @@
 /** A node's scripting service: the preparer of each data group, and SCRIPT KILL. */
 import type { ByteString } from '../../base/bytes.ts'
-import { redisErrorLine } from '../../base/error-edges.ts'
+import { redisErrorLine } from '../../base/errors/error-edges.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { Machine } from '../../base/machine.ts'
 import { type Catalog, groupOfSlot, soleGroup } from '../../cluster/catalog.ts'

@@ -1,5 +1,5 @@
 /** The parts of a node's storage that are scrubbed, and how corruption in each is handled. */
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { GroupHost } from '../../replica/group-host.ts'

@@ -7,7 +7,7 @@
  *
  * Failure model: a part that cannot be read at present stays due, and is retried at the next poll.
  */
-import { type StorageError, storageError, toStorageError } from '../../base/errors.ts'
+import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'

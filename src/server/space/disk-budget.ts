@@ -4,7 +4,7 @@
  * Failure model: a measurement that fails rejects and leaves the previous one in force.
  */
 
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { Disk, FreeSpace } from '../../env/disk.ts'
 import type { EngineSpace, EngineUsage } from '../../env/engine-space.ts'

@@ -1,6 +1,6 @@
 /** Connects the storage monitor, WAL trimming, peer reports and space reclamation to a node's replicas (docs/disk-space.md). */
 
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import type { Timer } from '../../env/clock.ts'
@@ -9,8 +9,8 @@ import type { KvCommand } from '../../kv/command.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { SpaceGate } from '../../replica/space-gate.ts'
 import { planSpace } from '../../storage/space/space-budget.ts'
-import type { DiskPressure } from '../collections/compaction/shard-compaction.ts'
 import { StorageMonitor } from '../monitoring/storage-monitor.ts'
+import type { DiskPressure } from '../vector/collections/compaction/shard-compaction.ts'
 import type { NodeContext } from '../wiring/node-context.ts'
 import { PeerSpace } from './peer-space.ts'
 import { rewritesValues } from './rewriting-commands.ts'

@@ -1,6 +1,6 @@
 /** Carries out HOLDFAST.UPGRADE: sends the operator's request to every member, and reports what each answered. */
-import { redisErrorLine } from '../../base/error-edges.ts'
-import { storageError } from '../../base/errors.ts'
+import { redisErrorLine } from '../../base/errors/error-edges.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
 import type { UpgradeAction } from '../../redis/server-facts.ts'
 import type { ControlRouter } from '../control/control-machine.ts'

@@ -1,4 +1,4 @@
-/** Rolling upgrades on simulated clusters. Release 1 stands in for the first release; test/upgrade runs the real one. */
+/** Rolling upgrades on simulated clusters. Release 1 stands in for the first release; test/compatibility/upgrade runs the real one. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { ClientReply } from '../../../sim/cluster/redis-client.ts'

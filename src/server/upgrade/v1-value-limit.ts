@@ -8,7 +8,7 @@
  */
 import { crc32 } from 'node:zlib'
 import type { ByteString } from '../../base/bytes.ts'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { EntryKind } from '../../base/log-entry.ts'
 import type { Disk } from '../../env/disk.ts'

@@ -2,7 +2,7 @@
  * The gateway's check of commands against the cluster version. A command that passes is safe in every group: its leader
  * logs the version entry before the command (replica/proposer.ts).
  */
-import { type StorageError, storageError } from '../../base/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { Machine } from '../../base/machine.ts'
 
 export type VersionGate<Command> = {

@@ -1,8 +1,8 @@
 /** Connects a node's collection service to its groups and routers. */
 
-import { CollectionService } from '../collections/collection-service.ts'
-import { createLocalViews } from '../collections/collection-views.ts'
-import type { DiskPressure } from '../collections/compaction/shard-compaction.ts'
+import { CollectionService } from '../vector/collections/collection-service.ts'
+import { createLocalViews } from '../vector/collections/collection-views.ts'
+import type { DiskPressure } from '../vector/collections/compaction/shard-compaction.ts'
 import type { NodeContext } from './node-context.ts'
 
 export function wireCollections(node: NodeContext, disk: DiskPressure): CollectionService {

@@ -5,7 +5,7 @@
  * one exists.
  */
 import type { Buffer } from 'node:buffer'
-import { StorageError } from '../../base/errors.ts'
+import { StorageError } from '../../base/errors/errors.ts'
 import type { ListPage, ObjectStore } from '../../env/object-store.ts'
 import { backupError } from '../objects/backup-error.ts'
 import { objectsUnder } from '../objects/store-prefix.ts'

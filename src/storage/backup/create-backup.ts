@@ -8,7 +8,7 @@
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { StorageError, storageError, toStorageError } from '../../base/errors.ts'
+import { StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { ObjectStore } from '../../env/object-store.ts'

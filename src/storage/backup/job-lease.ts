@@ -6,7 +6,7 @@
  * over. Conditional writes on the object's version decide between concurrent attempts.
  */
 import { Buffer } from 'node:buffer'
-import { StorageError, storageError } from '../../base/errors.ts'
+import { StorageError, storageError } from '../../base/errors/errors.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { ObjectStore, PutCondition } from '../../env/object-store.ts'
 import type { Random } from '../../env/random.ts'

@@ -5,7 +5,7 @@
 
 import assert from 'node:assert/strict'
 import type { Buffer } from 'node:buffer'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 import { GROUP_ID_MAX } from '../../base/ids.ts'
 import {

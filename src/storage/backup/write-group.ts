@@ -3,7 +3,7 @@
  * describes. Either way every record is read and checked against the replica's state hash.
  */
 import type { ByteString } from '../../base/bytes.ts'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { recordLanes, StateHash } from '../../base/hash64.ts'
 import type { KeyValue } from '../../base/machine.ts'
 import type { RunWriter } from '../objects/run-writer.ts'

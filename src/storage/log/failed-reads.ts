@@ -2,7 +2,7 @@
  * Distinguishes transient read errors from data loss in a running process. Startup must decide on a single
  * read. A running process retries later, and treats data as corrupt only if it stays unreadable.
  */
-import { StorageError } from '../../base/errors.ts'
+import { StorageError } from '../../base/errors/errors.ts'
 import { DiskFault } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
 

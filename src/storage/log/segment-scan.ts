@@ -8,7 +8,7 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { crc32OfRange } from '../../base/checksum.ts'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import type { DiskFile } from '../../env/disk.ts'
 import { DiskFault } from '../../env/disk.ts'
 import type { FrameHeader, SegmentIdentity } from './log-format.ts'

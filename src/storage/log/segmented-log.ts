@@ -9,7 +9,7 @@
  * recovers the durable records, as startup would, and continues from the last synced frame in a new segment.
  */
 import assert from 'node:assert/strict'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { sha256Hex } from '../../base/checksum.ts'
-import { StorageError } from '../../base/errors.ts'
+import { StorageError } from '../../base/errors/errors.ts'
 import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
 import type { Compression } from '../../env/compression.ts'
 import type { ObjectStore } from '../../env/object-store.ts'

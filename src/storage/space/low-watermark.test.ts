@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { storageError } from '../../base/errors.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { LowWatermark } from './low-watermark.ts'
 
 test('a shortage begins below the limit and ends at 1.5 times the limit', () => {

@@ -1,5 +1,5 @@
 /** A low-resource threshold with hysteresis: a shortage begins below the limit and ends at one and a half times the limit. */
-import type { StorageError } from '../../base/errors.ts'
+import type { StorageError } from '../../base/errors/errors.ts'
 
 const RESUME_FACTOR = 1.5
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { MemoryShard } from '../../../test/vector/memory-shard.ts'
+import { MemoryShard } from '../../../test/support/vector/memory-shard.ts'
 import type { Rows } from '../column.ts'
 import { encodePiece, type Piece } from '../piece.ts'
 import { formatMerge, makesShardGrow, parseDropped, ShardStep } from './execute-shard.ts'

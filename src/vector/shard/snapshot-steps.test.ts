@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { MemoryShard } from '../../../test/vector/memory-shard.ts'
+import { MemoryShard } from '../../../test/support/vector/memory-shard.ts'
 import { encodePiece } from '../piece.ts'
 import { formatMerge, hasMerged, makesShardGrow, parseDropped } from './execute-shard.ts'
 import { formatImport, formatUnpin, parseCut, parseExported } from './snapshot-steps.ts'

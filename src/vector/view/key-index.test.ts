@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimRandom } from '../../../sim/world/random.ts'
-import { makeColumn } from '../../../test/vector/arbitrary-rows.ts'
+import { makeColumn } from '../../../test/support/vector/arbitrary-rows.ts'
 import { DataType } from '../schema.ts'
 import { createKeyIndex, type KeyIndex, NO_ROW, TextIndex } from './key-index.ts'
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { makeColumn, makeField } from '../../../test/vector/arbitrary-rows.ts'
+import { makeColumn, makeField } from '../../../test/support/vector/arbitrary-rows.ts'
 import { VectorArena } from '../distance/vector-arena.ts'
 import { compileFilter } from '../filter/parse-filter.ts'
 import type { Filter } from '../filter/plan.ts'

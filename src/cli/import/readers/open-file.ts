@@ -1,5 +1,5 @@
 /** Chooses the reader of a file by its content, then by its name, and loads only that reader. */
-import { StorageError } from '../../../base/errors.ts'
+import { StorageError } from '../../../base/errors/errors.ts'
 import { invalidInput } from '../source.ts'
 import type { FileReader, RowBlock, TextOptions } from './reader.ts'
 import { readMagic, readText } from './text-chunks.ts'

@@ -1,7 +1,7 @@
 /** `holdfast import redis`: scans a running server, copies and verifies each key, and reports what it could not copy. */
 import { isUtf8 } from 'node:buffer'
 import { type ByteString, utf8ToBytes } from '../../../base/bytes.ts'
-import { storageError } from '../../../base/errors.ts'
+import { storageError } from '../../../base/errors/errors.ts'
 import { DATABASE_COUNT } from '../../../kv/databases.ts'
 import { authCommandOf } from '../../ask-node.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../command-context.ts'

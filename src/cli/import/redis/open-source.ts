@@ -1,6 +1,6 @@
 /** Connects to the server that a `redis://` URL names, and finds out what it holds and supports. */
 import { type ByteString, utf8ToBytes } from '../../../base/bytes.ts'
-import { storageError } from '../../../base/errors.ts'
+import { storageError } from '../../../base/errors/errors.ts'
 import type { Address } from '../../../env/network.ts'
 import type { SourceFeatures } from './copy-key.ts'
 import { ReplyError, type RespConnection } from './resp-connection.ts'

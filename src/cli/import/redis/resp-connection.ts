@@ -1,7 +1,7 @@
 /** A pipelining RESP2 client for the importer. Strings are byte strings, so binary keys and values survive. */
 import type { Socket } from 'node:net'
 import type { ByteString } from '../../../base/bytes.ts'
-import { storageError } from '../../../base/errors.ts'
+import { storageError } from '../../../base/errors/errors.ts'
 import type { Address } from '../../../env/network.ts'
 import { describeFailure, openSocket, type TlsSettings } from '../../../env-node/tls-client.ts'
 import { MAX_REQUEST_BYTES } from '../../../redis/resp-parser.ts'

@@ -6,7 +6,7 @@ import {
   memberVersion,
   NO_EXPIRY,
   NO_MEMBERS,
-  parseCollection,
+  parseAggregate,
   recordExpireMs,
   recordType,
   ValueType,
@@ -14,9 +14,9 @@ import {
 import { memberRange } from '../../record-keys.ts'
 import type { ErrorReply, Reply } from '../../reply.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'
-import { guarded, loaded } from '../collection/control-flow.ts'
-import { packedLength } from '../collection/packing.ts'
-import type { Tree } from '../collection/tree.ts'
+import { guarded, loaded } from '../aggregate/control-flow.ts'
+import { packedLength } from '../aggregate/packing.ts'
+import type { Tree } from '../aggregate/tree.ts'
 import { List } from '../list/list.ts'
 import { SortedSet } from '../sorted-set/sorted-set.ts'
 import { Stream } from '../stream/stream.ts'
@@ -38,7 +38,7 @@ function estimateBytes(transaction: KvTransaction, args: readonly ByteString[]):
   let bytes = entry.recordKey.length + entry.live.length + TRAILER_BYTES
   if (recordExpireMs(entry.live) !== NO_EXPIRY) bytes += INDEX_HEADER_BYTES + entry.key.length
   if (memberVersion(entry.live) === NO_MEMBERS) return bytes
-  const { version, count } = parseCollection(entry.live)
+  const { version, count } = parseAggregate(entry.live)
   const type = recordType(entry.live)
   const elements = treeOf(transaction, entry)
   if (elements !== null) {

@@ -4,11 +4,11 @@
  */
 import type { ByteString } from '../../../base/bytes.ts'
 import { parseInteger } from '../../integers.ts'
-import { parseCollection, recordType, stringValue, ValueType } from '../../record.ts'
+import { parseAggregate, recordType, stringValue, ValueType } from '../../record.ts'
 import type { Reply } from '../../reply.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'
-import { openKey } from '../collection/collection-key.ts'
-import { guarded } from '../collection/control-flow.ts'
+import { openKey } from '../aggregate/aggregate-key.ts'
+import { guarded } from '../aggregate/control-flow.ts'
 import { hashOf } from '../hash/hashes.ts'
 import { List } from '../list/list.ts'
 import { INTEGER_SET_MAX, nameOf, setOf } from '../set/sets.ts'
@@ -28,7 +28,7 @@ export const encodingOf = guarded((transaction, key: ByteString): Reply => {
   if (type === ValueType.list)
     return new List(transaction, entry).elements.isInline ? 'listpack' : 'quicklist'
   if (type === ValueType.set) return setEncoding(transaction, entry)
-  const isFew = parseCollection(entry.live).count <= LISTPACK_FIELDS_MAX
+  const isFew = parseAggregate(entry.live).count <= LISTPACK_FIELDS_MAX
   const collection = type === ValueType.hash ? hashOf(transaction, entry) : new SortedSet(transaction, entry)
   if (isFew && collection.entries().flat().every(isShort)) return 'listpack'
   return type === ValueType.hash ? 'hashtable' : 'skiplist'

@@ -3,8 +3,8 @@ import type { ByteString } from '../../../base/bytes.ts'
 import { memberVersion, NO_MEMBERS } from '../../record.ts'
 import type { ErrorReply } from '../../reply.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'
-import { NO_SUCH_KEY } from '../collection/arguments.ts'
-import { copyMembers } from '../collection/copy-members.ts'
+import { NO_SUCH_KEY } from '../aggregate/arguments.ts'
+import { copyMembers } from '../aggregate/copy-members.ts'
 
 /** Answers whether it was renamed. */
 export function renameKey(

@@ -5,11 +5,11 @@ import { recordType, stringValue, ValueType } from '../../record.ts'
 import { error, type Reply } from '../../reply.ts'
 import { slotOf } from '../../slot.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'
-import { integer } from '../collection/arguments.ts'
-import { COLLECTIONS_VERSION, openKeys } from '../collection/collection-key.ts'
-import { fail, guarded, mapTogether, requireReads } from '../collection/control-flow.ts'
-import { parseDouble, parseLenient } from '../collection/doubles.ts'
-import { checkElementCount, checkValueSize, withinReplyLimit } from '../collection/limits.ts'
+import { AGGREGATES_VERSION, openKeys } from '../aggregate/aggregate-key.ts'
+import { integer } from '../aggregate/arguments.ts'
+import { fail, guarded, mapTogether, requireReads } from '../aggregate/control-flow.ts'
+import { parseDouble, parseLenient } from '../aggregate/doubles.ts'
+import { checkElementCount, checkValueSize, withinReplyLimit } from '../aggregate/limits.ts'
 import { hashOf } from '../hash/hashes.ts'
 import { List } from '../list/list.ts'
 import { nameOf, setOf, setReply } from '../set/sets.ts'
@@ -72,7 +72,7 @@ function parseOptions(args: readonly ByteString[], mayStore: boolean): Options {
 
 /** Routing knows only the sorted key. */
 function checkServed(transaction: KvTransaction, keys: readonly ByteString[]): void {
-  if (transaction.machineVersion < COLLECTIONS_VERSION) return
+  if (transaction.machineVersion < AGGREGATES_VERSION) return
   if (!keys.every((key) => transaction.isHere(slotOf(key)))) fail(OTHER_GROUP)
 }
 

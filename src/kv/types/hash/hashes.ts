@@ -18,16 +18,16 @@ import type { Reply } from '../../reply.ts'
 import { replyBytes } from '../../reply-size.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'
 import { isLongRead, walkKeys } from '../../whole-range.ts'
-import { CollectionKey, openKey } from '../collection/collection-key.ts'
-import { fail, guarded } from '../collection/control-flow.ts'
-import { Dictionary } from '../collection/dictionary.ts'
-import { checkValueSize } from '../collection/limits.ts'
-import { type Member, scanMembers } from '../collection/member-index.ts'
+import { AggregateKey, openKey } from '../aggregate/aggregate-key.ts'
+import { fail, guarded } from '../aggregate/control-flow.ts'
+import { Dictionary } from '../aggregate/dictionary.ts'
+import { checkValueSize } from '../aggregate/limits.ts'
+import { type Member, scanMembers } from '../aggregate/member-index.ts'
 
 type Words = readonly ByteString[]
 
 export function hashOf(transaction: KvTransaction, entry: KeyEntry, mode?: 'replace'): Dictionary {
-  return new Dictionary(new CollectionKey(transaction, entry, ValueType.hash, mode))
+  return new Dictionary(new AggregateKey(transaction, entry, ValueType.hash, mode))
 }
 
 export function openHash(transaction: KvTransaction, key: ByteString): Dictionary {

@@ -4,11 +4,11 @@ import { MEMBER_POSITION_END } from '../../record-keys.ts'
 import { EMPTY_ARRAY, error, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import { LONG_READ_RECORDS } from '../../whole-range.ts'
-import { COLLECTIONS_VERSION } from '../collection/collection-key.ts'
-import { guarded } from '../collection/control-flow.ts'
-import { withinReplyLimit } from '../collection/limits.ts'
-import { type Member, readWindow } from '../collection/member-index.ts'
-import { type Draw, makeDraw, parseRandomCount } from '../collection/random.ts'
+import { AGGREGATES_VERSION } from '../aggregate/aggregate-key.ts'
+import { guarded } from '../aggregate/control-flow.ts'
+import { withinReplyLimit } from '../aggregate/limits.ts'
+import { type Member, readWindow } from '../aggregate/member-index.ts'
+import { type Draw, makeDraw, parseRandomCount } from '../aggregate/random.ts'
 import { openHash } from './hashes.ts'
 
 /** Fields of one reply; a negative count repeats them. */
@@ -21,7 +21,7 @@ export const randomFields = guarded((transaction, args: readonly ByteString[]): 
   if (args.length === 2) return oneField(transaction, args[1] as ByteString)
   const { count, withValues } = parseRandomCount(args, 'withvalues')
   const hash = openHash(transaction, args[1] as ByteString)
-  if (transaction.machineVersion >= COLLECTIONS_VERSION && Math.abs(count) < LONG_READ_RECORDS) {
+  if (transaction.machineVersion >= AGGREGATES_VERSION && Math.abs(count) < LONG_READ_RECORDS) {
     const entries = hash.sample(count)
     return withinReplyLimit<Reply>(withValues ? { kind: 'pairs', entries } : entries.map(([field]) => field))
   }
@@ -37,7 +37,7 @@ export const randomFields = guarded((transaction, args: readonly ByteString[]): 
 function oneField(transaction: KvTransaction, key: ByteString): Reply | undefined {
   const hash = openHash(transaction, key)
   const { count, index } = hash
-  if (transaction.machineVersion >= COLLECTIONS_VERSION || index === null)
+  if (transaction.machineVersion >= AGGREGATES_VERSION || index === null)
     return hash.sample(1)[0]?.[0] ?? null
   // Entries of earlier versions must replay with the same choice.
   const draw = makeDraw(transaction.seed)

@@ -10,7 +10,7 @@ import {
   READ_FAST,
   WRITE,
   WRITE_FAST,
-} from '../collection/define-command.ts'
+} from '../aggregate/define-command.ts'
 import { openList } from './list.ts'
 import { lindex, linsert, lpos, lrange, lrem, lset, ltrim } from './positions.ts'
 import { blockingPop, move, multiPop, pop, push } from './push-pop.ts'

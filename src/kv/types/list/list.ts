@@ -2,18 +2,18 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import { ValueType } from '../../record.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'
-import { CollectionKey, openKey } from '../collection/collection-key.ts'
-import { checkValueSize } from '../collection/limits.ts'
-import { Pages } from '../collection/pages.ts'
-import { Tree } from '../collection/tree.ts'
+import { AggregateKey, openKey } from '../aggregate/aggregate-key.ts'
+import { checkValueSize } from '../aggregate/limits.ts'
+import { Pages } from '../aggregate/pages.ts'
+import { Tree } from '../aggregate/tree.ts'
 
 export class List {
-  readonly key: CollectionKey
+  readonly key: AggregateKey
   readonly elements: Tree
   readonly #pages: Pages
 
   constructor(transaction: KvTransaction, entry: KeyEntry, mode?: 'replace') {
-    this.key = new CollectionKey(transaction, entry, ValueType.list, mode)
+    this.key = new AggregateKey(transaction, entry, ValueType.list, mode)
     this.#pages = new Pages(this.key)
     this.elements = new Tree(this.#pages, this.#pages.body, 'positional')
   }

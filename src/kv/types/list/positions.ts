@@ -10,10 +10,10 @@ import {
   NO_SUCH_KEY,
   negatableInteger,
   rankRange,
-} from '../collection/arguments.ts'
-import { fail } from '../collection/control-flow.ts'
-import type { Args } from '../collection/define-command.ts'
-import { checkElementCount, checkValueSize } from '../collection/limits.ts'
+} from '../aggregate/arguments.ts'
+import { fail } from '../aggregate/control-flow.ts'
+import type { Args } from '../aggregate/define-command.ts'
+import { checkElementCount, checkValueSize } from '../aggregate/limits.ts'
 import { type List, openList } from './list.ts'
 
 const INDEX_OUT_OF_RANGE = error('ERR index out of range')

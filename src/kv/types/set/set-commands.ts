@@ -9,7 +9,7 @@ import {
   READ,
   READ_FAST,
   WRITE_FAST,
-} from '../collection/define-command.ts'
+} from '../aggregate/define-command.ts'
 import { combineSets, sintercard } from './set-algebra.ts'
 import {
   openSet,

@@ -5,19 +5,19 @@ import { parseInteger, type RedisInteger } from '../../integers.ts'
 import { ValueType } from '../../record.ts'
 import type { Reply, SetReply } from '../../reply.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'
-import { integerFrom, negatableInteger } from '../collection/arguments.ts'
-import { CollectionKey, openKey, openPair } from '../collection/collection-key.ts'
-import { fail } from '../collection/control-flow.ts'
-import type { Args } from '../collection/define-command.ts'
-import { Dictionary } from '../collection/dictionary.ts'
-import { withinReplyLimit } from '../collection/limits.ts'
-import { type Member, scanMembers } from '../collection/member-index.ts'
+import { AggregateKey, openKey, openPair } from '../aggregate/aggregate-key.ts'
+import { integerFrom, negatableInteger } from '../aggregate/arguments.ts'
+import { fail } from '../aggregate/control-flow.ts'
+import type { Args } from '../aggregate/define-command.ts'
+import { Dictionary } from '../aggregate/dictionary.ts'
+import { withinReplyLimit } from '../aggregate/limits.ts'
+import { type Member, scanMembers } from '../aggregate/member-index.ts'
 
 /** Redis keeps a set of up to this many integers in numeric order. */
 export const INTEGER_SET_MAX = 512
 
 export function setOf(transaction: KvTransaction, entry: KeyEntry, mode?: 'replace'): Dictionary {
-  return new Dictionary(new CollectionKey(transaction, entry, ValueType.set, mode))
+  return new Dictionary(new AggregateKey(transaction, entry, ValueType.set, mode))
 }
 
 export function openSet(transaction: KvTransaction, key: ByteString): Dictionary {

@@ -1,10 +1,10 @@
 /** Ranges of a sorted set by rank, score or member. Each is parsed first and resolved to ranks once the set is open. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { error } from '../../reply.ts'
-import { integer, rankRange } from '../collection/arguments.ts'
-import { fail } from '../collection/control-flow.ts'
-import { parseLenient } from '../collection/doubles.ts'
-import type { RankRange, Tree } from '../collection/tree.ts'
+import { integer, rankRange } from '../aggregate/arguments.ts'
+import { fail } from '../aggregate/control-flow.ts'
+import { parseLenient } from '../aggregate/doubles.ts'
+import type { RankRange, Tree } from '../aggregate/tree.ts'
 import { afterScore, scoreBytes, scorePart } from './scores.ts'
 
 export type RangeKind = 'rank' | 'score' | 'lex'

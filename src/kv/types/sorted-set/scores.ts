@@ -2,7 +2,7 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import { readU32, u32Bytes } from '../../record-keys.ts'
 import type { Reply } from '../../reply.ts'
-import { doubleReply } from '../collection/doubles.ts'
+import { doubleReply } from '../aggregate/doubles.ts'
 
 export const SCORE_BYTES = 8
 const SIGN = 0x8000_0000

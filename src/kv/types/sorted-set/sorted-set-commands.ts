@@ -10,7 +10,7 @@ import {
   READ_FAST,
   WRITE,
   WRITE_FAST,
-} from '../collection/define-command.ts'
+} from '../aggregate/define-command.ts'
 import { zadd, zmscore, zrandmember, zrank, zrem, zscan, zscore } from './members.ts'
 import { blockingZpop, zcount, zmpop, zpop, zrange, zrangestore, zremrange } from './ranges.ts'
 import { openSortedSet } from './sorted-set.ts'

@@ -6,18 +6,18 @@ import type { ByteString } from '../../../base/bytes.ts'
 import { makeMember, memberValue, ValueType } from '../../record.ts'
 import { memberKey, scoreIndexBounds } from '../../record-keys.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'
-import { CollectionKey, openKey } from '../collection/collection-key.ts'
-import { loaded, requireReads } from '../collection/control-flow.ts'
-import type { Member, MemberIndex } from '../collection/member-index.ts'
-import { Pages } from '../collection/pages.ts'
-import { type RankRange, Tree } from '../collection/tree.ts'
+import { AggregateKey, openKey } from '../aggregate/aggregate-key.ts'
+import { loaded, requireReads } from '../aggregate/control-flow.ts'
+import type { Member, MemberIndex } from '../aggregate/member-index.ts'
+import { Pages } from '../aggregate/pages.ts'
+import { type RankRange, Tree } from '../aggregate/tree.ts'
 import { memberPart, SCORE_BYTES, scoreBytes, scoreOf, scorePart } from './scores.ts'
 
 /** The encoded score of a member before the command and now. */
 type Change = { readonly before: ByteString | null; after: ByteString | null }
 
 export class SortedSet {
-  readonly key: CollectionKey
+  readonly key: AggregateKey
   /** Changes of `put` reach the tree only in `save`. */
   readonly elements: Tree
   /** Null while the set is inline. */
@@ -26,7 +26,7 @@ export class SortedSet {
   readonly #scores = new Map<ByteString, Change>()
 
   constructor(transaction: KvTransaction, entry: KeyEntry, mode?: 'replace') {
-    this.key = new CollectionKey(transaction, entry, ValueType.sortedSet, mode)
+    this.key = new AggregateKey(transaction, entry, ValueType.sortedSet, mode)
     this.#pages = new Pages(this.key)
     this.elements = new Tree(this.#pages, this.#pages.body, 'ordered')
     this.index = this.key.hasMembers ? { ...scoreIndexBounds(this.key.prefix()), slot: entry.slot } : null

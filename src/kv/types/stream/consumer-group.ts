@@ -1,10 +1,10 @@
 /** A consumer group: its position, its pending entries, and its consumers, each with an index of its own pending IDs. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { readU64, u64Bytes } from '../../record-keys.ts'
-import { requireReads } from '../collection/control-flow.ts'
-import { pack, unpack } from '../collection/packing.ts'
-import type { Pages } from '../collection/pages.ts'
-import { Tree } from '../collection/tree.ts'
+import { requireReads } from '../aggregate/control-flow.ts'
+import { pack, unpack } from '../aggregate/packing.ts'
+import type { Pages } from '../aggregate/pages.ts'
+import { Tree } from '../aggregate/tree.ts'
 import { Directory } from './directory.ts'
 import { ID_BYTES, idOf, MIN_ID, type StreamId } from './stream-ids.ts'
 

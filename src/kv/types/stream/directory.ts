@@ -1,7 +1,7 @@
 /** Named objects in a tree, ordered by name: the consumer groups of a stream, and the consumers of a group. */
 import type { ByteString } from '../../../base/bytes.ts'
-import type { Pages } from '../collection/pages.ts'
-import { Tree } from '../collection/tree.ts'
+import type { Pages } from '../aggregate/pages.ts'
+import { Tree } from '../aggregate/tree.ts'
 
 type Encodable = { encode(): ByteString }
 /** `stored`: the result of `encode`; null for a new object. */

@@ -9,7 +9,7 @@ import {
   READ_FAST,
   WRITE,
   WRITE_FAST,
-} from '../collection/define-command.ts'
+} from '../aggregate/define-command.ts'
 import { xadd, xdel, xrange, xsetid, xtrim } from './entries.ts'
 import { createConsumer, createGroup, deleteConsumer, destroyGroup, setGroupId } from './groups.ts'
 import { xack, xautoclaim, xclaim, xpending } from './pending.ts'

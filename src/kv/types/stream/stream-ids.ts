@@ -2,7 +2,7 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import { readU32, u32Bytes, u64Bytes } from '../../record-keys.ts'
 import { error } from '../../reply.ts'
-import { fail } from '../collection/control-flow.ts'
+import { fail } from '../aggregate/control-flow.ts'
 
 export type StreamId = ByteString
 

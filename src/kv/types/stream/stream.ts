@@ -4,10 +4,10 @@ import { ValueType } from '../../record.ts'
 import { readU64, u64Bytes } from '../../record-keys.ts'
 import type { Reply } from '../../reply.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'
-import { CollectionKey, openKey } from '../collection/collection-key.ts'
-import { pack, unpack } from '../collection/packing.ts'
-import { Pages } from '../collection/pages.ts'
-import { type RankRange, Tree } from '../collection/tree.ts'
+import { AggregateKey, openKey } from '../aggregate/aggregate-key.ts'
+import { pack, unpack } from '../aggregate/packing.ts'
+import { Pages } from '../aggregate/pages.ts'
+import { type RankRange, Tree } from '../aggregate/tree.ts'
 import { ConsumerGroup } from './consumer-group.ts'
 import { Directory } from './directory.ts'
 import { formatId, ID_BYTES, idOf, MIN_ID, type StreamId, stepId } from './stream-ids.ts'
@@ -15,7 +15,7 @@ import { formatId, ID_BYTES, idOf, MIN_ID, type StreamId, stepId } from './strea
 const COUNTERS_BYTES = 2 * ID_BYTES + 8
 
 export class Stream {
-  readonly key: CollectionKey
+  readonly key: AggregateKey
   /** Each element is an ID followed by packed fields and values. */
   readonly entries: Tree
   readonly groups: Directory<ConsumerGroup>
@@ -25,7 +25,7 @@ export class Stream {
   readonly #pages: Pages
 
   constructor(transaction: KvTransaction, entry: KeyEntry, mode?: 'replace') {
-    this.key = new CollectionKey(transaction, entry, ValueType.stream, mode)
+    this.key = new AggregateKey(transaction, entry, ValueType.stream, mode)
     const pages = new Pages(this.key)
     const { body } = pages
     const [entries = null, groups = null] = body === null ? [] : unpack(body, COUNTERS_BYTES)

@@ -2,9 +2,9 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { error } from '../../reply.ts'
-import { integer } from '../collection/arguments.ts'
-import { fail } from '../collection/control-flow.ts'
-import type { Args } from '../collection/define-command.ts'
+import { integer } from '../aggregate/arguments.ts'
+import { fail } from '../aggregate/control-flow.ts'
+import type { Args } from '../aggregate/define-command.ts'
 import type { Stream } from './stream.ts'
 import { parseId, type StreamId } from './stream-ids.ts'
 

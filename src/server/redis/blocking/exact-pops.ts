@@ -3,8 +3,8 @@
  * get it back. So each pop carries a session tag (docs/internals/formats/keyspace.md, "Sessions") and is repeated under it while
  * its outcome is unknown. Sessions migrate with their slots, so a repeat finds the stored reply in another group too.
  */
-import { redisErrorLine } from '../../../base/error-edges.ts'
-import { storageError } from '../../../base/errors.ts'
+import { redisErrorLine } from '../../../base/errors/error-edges.ts'
+import { storageError } from '../../../base/errors/errors.ts'
 import { type Clock, sleep } from '../../../env/clock.ts'
 import type { Random } from '../../../env/random.ts'
 import { WRONG_TYPE } from '../../../kv/errors.ts'

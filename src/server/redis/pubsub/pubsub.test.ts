@@ -3,7 +3,10 @@ import { test } from 'node:test'
 import { connectStoryClient, leaderOf } from '../../../../sim/cluster/redis-story.ts'
 import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
 import { beginStory } from '../../../../sim/cluster/story.ts'
-import { connectLoosely, createLooseServer } from '../../../../test/differential/loose-connection.ts'
+import {
+  connectLoosely,
+  createLooseServer,
+} from '../../../../test/compatibility/differential/loose-connection.ts'
 import { REDIS_COMMANDS } from '../../../redis/redis-commands.ts'
 
 /** Four nodes, so one has no replica of the data group. */

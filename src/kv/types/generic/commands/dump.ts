@@ -2,8 +2,8 @@
 import type { ByteString } from '../../../../base/bytes.ts'
 import type { KvCommandSpec } from '../../../command-spec.ts'
 import { dumpValue } from '../../../dump/dump-value.ts'
-import { openKey } from '../../collection/collection-key.ts'
-import { guarded } from '../../collection/control-flow.ts'
+import { openKey } from '../../aggregate/aggregate-key.ts'
+import { guarded } from '../../aggregate/control-flow.ts'
 
 export const dumpCommand: KvCommandSpec = {
   info: {

@@ -19,8 +19,8 @@ import type { Parts } from '../../../parts.ts'
 import { NO_EXPIRY } from '../../../record.ts'
 import { type ErrorReply, error, OK, type Reply } from '../../../reply.ts'
 import type { KeyEntry, KvTransaction } from '../../../transaction.ts'
-import { COLLECTIONS_VERSION, openKey } from '../../collection/collection-key.ts'
-import { fail, guarded, loaded } from '../../collection/control-flow.ts'
+import { AGGREGATES_VERSION, openKey } from '../../aggregate/aggregate-key.ts'
+import { fail, guarded, loaded } from '../../aggregate/control-flow.ts'
 
 const BUSY_KEY = error('BUSYKEY Target key name already exists.')
 const BAD_TTL = error('ERR Invalid TTL value, must be >= 0')
@@ -108,7 +108,7 @@ function* decode(
   payload: ByteString,
   { machineVersion, maxValueBytes }: Target,
 ): Pausing<DumpedValue | ErrorReply> {
-  const isCurrent = machineVersion >= COLLECTIONS_VERSION
+  const isCurrent = machineVersion >= AGGREGATES_VERSION
   if (!(yield* checkIntact(payload, isCurrent))) return BAD_CHECKSUM
   if (!isCurrent && !isStringOrHash(payload)) return BAD_DATA
   if (hasFieldExpiry(payload)) return FIELD_EXPIRY

@@ -2,7 +2,7 @@
 
 import type { ByteString } from '../../../../base/bytes.ts'
 import type { KvCommandSpec } from '../../../command-spec.ts'
-import { guarded } from '../../collection/control-flow.ts'
+import { guarded } from '../../aggregate/control-flow.ts'
 import { openHash } from '../hashes.ts'
 
 export const hlenCommand: KvCommandSpec = {

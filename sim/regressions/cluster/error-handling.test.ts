@@ -1,0 +1,129 @@
+/** Follows a fault from its classification to the node's response: retry, alert and operator, or repair from a good copy. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { MilvusClient } from '../../../sim/cluster/milvus-client.ts'
+import type { SimNode } from '../../../sim/cluster/sim-node.ts'
+import { beginStory, type Story } from '../../../sim/cluster/story.ts'
+import { SnapshotUser } from '../../../sim/workloads/snapshot-user.ts'
+import { createSimClock } from '../../../sim/world/clock.ts'
+import { explainCode } from '../../../src/base/errors/error-catalogue.ts'
+import {
+  APPLIED_KEY,
+  decodeApplied,
+  makeEngineKeys,
+  metaEpochs,
+} from '../../../src/replica/state/engine-records.ts'
+import { makeMachines } from '../../../src/server/machines.ts'
+import { renderMetrics } from '../../../src/server/monitoring/metrics-text.ts'
+import { startNode } from '../../../src/server/node.ts'
+import type { RunningNode } from '../../../src/server/node-options.ts'
+import { createMemoryEngineStore } from '../../../src/storage/memory-engine.ts'
+
+const TIMING = { heartbeatMs: 200, electionTimeoutMs: 1_000 }
+const OK = { kind: 'status', text: 'OK' }
+
+const running = (node: SimNode): RunningNode => node.running ?? assert.fail(`${node.host} is down`)
+const alertsOf = (node: SimNode): readonly string[] =>
+  running(node)
+    .status()
+    .alerts.map(({ name }) => name)
+const untilStorageIs = ({ cluster }: Story, node: SimNode, state: string): Promise<void> =>
+  cluster.runUntil(`storage is ${state}`, () => node.running?.status().storage.state === state, 60_000)
+
+test('a disk fault is retried; when the retries run out it is logged and alerted, and RESUME ends it', async () => {
+  const story = await beginStory({ seed: 1, nodes: 1, node: { ...TIMING, resumeAttemptsMax: 4 } })
+  const [node] = story.cluster.nodes as [SimNode]
+  const client = await story.client(node)
+  const call = (...words: string[]) => story.settle(words.join(' '), client.call(...words))
+  const breakDisk = async (): Promise<void> => {
+    assert.deepEqual(await call('SET', 'k', 'acknowledged'), OK)
+    node.disk.setFaults(({ operation }) =>
+      operation === 'datasync' ? { kind: 'error', errno: 'EIO' } : null,
+    )
+    assert.match(JSON.stringify(await call('SET', 'other', 'v')), /outcomeUnknown/)
+    await untilStorageIs(story, node, 'degraded')
+  }
+  await breakDisk()
+  node.disk.setFaults(null)
+  await untilStorageIs(story, node, 'healthy')
+  assert.deepEqual(alertsOf(node), [])
+
+  await breakDisk()
+  await untilStorageIs(story, node, 'needs-operator')
+  await story.cluster.run(5_000)
+  assert.ok(alertsOf(node).includes('HoldfastStorageNeedsOperator'))
+  assert.match(story.cluster.log.story(200), /alert: Storage recovery needs an operator/)
+  const part =
+    running(node)
+      .health()
+      .find(({ state }) => state === 'needs-operator') ?? assert.fail()
+  assert.equal(explainCode(Number(part.code))?.name, part.name)
+  assert.match(
+    JSON.stringify(await call('SET', 'k', 'rejected')),
+    new RegExp(`MISCONF ${part.code} ${part.name}`),
+  )
+  assert.equal((await call('RESUME')).kind, 'error')
+
+  node.disk.setFaults(null)
+  assert.deepEqual(await call('RESUME'), OK)
+  await story.cluster.run(5_000)
+  assert.ok(!alertsOf(node).includes('HoldfastStorageNeedsOperator'))
+  assert.deepEqual(await call('GET', 'k'), { kind: 'bulk', text: 'acknowledged' })
+})
+
+test('a replica whose collection shard diverges is alerted as corrupt and rebuilt from the others', async () => {
+  const story = await beginStory({ seed: 1, nodes: 3, node: TIMING })
+  const { nodes, scheduler, random } = story.cluster
+  const victim = nodes[2] as SimNode
+  let corruptsNextWrite = false
+  const faultyMachines: typeof makeMachines = (...limits) => {
+    const machines = makeMachines(...limits)
+    const { machine } = machines.keys
+    const execute: typeof machine.execute = (view, command, context) => {
+      const result = machine.execute(view, command, context)
+      if (!corruptsNextWrite || command.kind !== 'shard' || result.kind !== 'done') return result
+      corruptsNextWrite = false
+      const batch = result.writes.toSorted((a, b) => Number(b.value?.length) - Number(a.value?.length))[0]
+      const writes = result.writes.map((write) =>
+        write === batch ? { ...write, value: `${write.value?.slice(0, -1)}\x7f` } : write,
+      )
+      return { ...result, writes }
+    }
+    return {
+      ...machines,
+      of: (group) =>
+        group === 0 ? machines.of(group) : { ...machines.of(group), machine: { ...machine, execute } },
+    }
+  }
+  // The simulator's own engines would fail the test at the divergence.
+  const engines = createMemoryEngineStore({ random: random.fork('engines') })
+  victim.crash('nothing', false)
+  victim.start((world, options) => startNode({ ...world, engines, makeMachines: faultyMachines }, options))
+  await untilStorageIs(story, victim, 'healthy')
+  const clock = createSimClock(scheduler)
+  const milvus = new MilvusClient(clock, random.fork('latency'), 5_000)
+  const user = new SnapshotUser(
+    { clock, milvus, nodes: nodes.slice(0, 2), onShard: () => {} },
+    random.fork('user'),
+    5_000,
+  )
+  await story.settle('create', user.createCollection(1))
+  corruptsNextWrite = true
+  await story.settle('insert', user.insert())
+  await story.cluster.runUntil('the alert', () => alertsOf(victim).includes('HoldfastDataCorruption'), 30_000)
+  assert.match(renderMetrics(running(victim).metrics()), /holdfast_errors_total\{type="corruption".*iverge/)
+  await untilStorageIs(story, victim, 'healthy')
+  await story.settle('insert', user.insert())
+  await story.cluster.run(5_000)
+  const records = async (node: SimNode) => {
+    await story.settle('stop', running(node).stop())
+    const engine = await (node === victim ? engines : node.engines).open('group-1')
+    // A rebuilt replica stores the same records under a later epoch.
+    const { epochs } = decodeApplied((await engine.getMany([APPLIED_KEY]))[0] ?? assert.fail())
+    const found = await engine.range({ ...metaEpochs(epochs.meta, epochs.meta + 1), limit: 1_000 })
+    return found.map(({ key, value }) => [makeEngineKeys(epochs).machineKeyOf(key), value])
+  }
+  const [rebuilt, good] = [await records(victim), await records(nodes[0] as SimNode)]
+  assert.ok(good.length > 0)
+  assert.deepEqual(rebuilt, good)
+})

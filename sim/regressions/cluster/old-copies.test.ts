@@ -1,0 +1,217 @@
+/** Nodes that run on an old or duplicated copy of a data directory (docs/internals/design/stale-directories.md). */
+import assert from 'node:assert/strict'
+import { Buffer } from 'node:buffer'
+import { test } from 'node:test'
+import type { DiskCopy, SimNode } from '../../../sim/cluster/sim-node.ts'
+import { toStorageError } from '../../../src/base/errors/errors.ts'
+import { makeNodeId } from '../../../src/base/ids.ts'
+import { REBUILD_FILE, successorOf } from '../../../src/server/discovery/rebuild-record.ts'
+import { decodeIdentity, encodeIdentity, IDENTITY_FILE } from '../../../src/storage/identity.ts'
+import { begin, diagnose, increment, type Scenario, statusOf, UNCHECKED, untilWhole } from './hosts.ts'
+
+async function beginUnchecked(nodes = 3): Promise<Scenario> {
+  const story = await begin({ nodes })
+  for (const node of story.nodes) node.crash('close', false)
+  for (const node of story.nodes) node.start(UNCHECKED)
+  await untilWhole(story)
+  await increment(story, story.nodes[0])
+  return story
+}
+
+/** The leader of the data group first. */
+function byRole({ nodes }: Scenario): readonly [SimNode, SimNode, SimNode] {
+  const leader = statusOf(nodes[0]).groups[1]?.leader
+  const sorted = nodes.toSorted((left, right) => Number(right.host === leader) - Number(left.host === leader))
+  return sorted as [SimNode, SimNode, SimNode]
+}
+
+async function restart(story: Scenario, node: SimNode, whileDown?: () => void): Promise<void> {
+  node.crash('close', false)
+  whileDown?.()
+  node.start(UNCHECKED)
+  await story.cluster.run(2_000)
+}
+
+async function copyWhileDown(story: Scenario, node: SimNode): Promise<DiskCopy> {
+  node.crash('close', false)
+  const copy = node.copyDisk()
+  node.start(UNCHECKED)
+  await story.cluster.run(2_000)
+  return copy
+}
+
+async function failureOf({ cluster }: Scenario, node: SimNode): Promise<string> {
+  await cluster.runUntil(`${node.host} fails`, () => (node.startFailure ?? node.failure) !== null, 20_000)
+  const { name, message } = toStorageError(node.startFailure ?? node.failure)
+  return `${name}: ${message}`
+}
+
+/** Leaves the directory as `holdfast start` does after it has quarantined the data. */
+async function rebuild(story: Scenario, node: SimNode): Promise<void> {
+  node.crash('close', false)
+  const record = node.disk.bytes(REBUILD_FILE)
+  const identity = successorOf(decodeIdentity(node.disk.bytes(IDENTITY_FILE)), 'e'.repeat(32))
+  node.wipe([])
+  node.disk.putFile(IDENTITY_FILE, encodeIdentity(identity))
+  node.disk.putFile(REBUILD_FILE, record)
+  node.start(async (world, options) => {
+    await world.disk.makeDirectory('evidence')
+    await world.disk.syncDirectory('')
+    node.disk.putFile('evidence/data', Buffer.from('old'))
+    return UNCHECKED(world, options)
+  })
+  await untilWhole(story)
+  await story.cluster.run(6_000)
+}
+
+function alertsOf(node: SimNode): readonly string[] {
+  return statusOf(node).alerts.map(({ name }) => name)
+}
+
+for (const restarts of [1, 2]) {
+  test(`a copy from ${restarts} starts ago is recognised at the start, and the node rejoins`, async () => {
+    const story = await beginUnchecked()
+    const [leader, , follower] = byRole(story)
+    const copy = await copyWhileDown(story, follower)
+    if (restarts === 2) await restart(story, follower)
+    await increment(story, leader, 20)
+    await restart(story, follower, () => follower.restoreDisk(copy))
+    assert.match(String(follower.startFailure), /the data directory is an old copy: a peer has seen start/)
+    for (let again = 0; again < 3; again++) await restart(story, follower)
+    assert.match(String(follower.startFailure), /old copy/, 'further starts do not outgrow the verdict')
+    await rebuild(story, follower)
+    assert.equal(await increment(story, follower), 22)
+    assert.deepEqual(alertsOf(follower), ['HoldfastNodeRolledBack'])
+    follower.disk.loseFile('evidence/data')
+    await story.cluster.run(11_000)
+    assert.deepEqual(diagnose(story.nodes), [])
+  })
+}
+
+test('a snapshot of a running follower is recognised by the entries that it lacks', async () => {
+  const story = await beginUnchecked()
+  const [leader, , follower] = byRole(story)
+  const copy = follower.copyDisk()
+  await increment(story, leader, 20)
+  await restart(story, follower, () => follower.restoreDisk(copy))
+  assert.match(await failureOf(story, follower), /^staleDataDirectory: .*acknowledged entry \d+ of group/)
+  await rebuild(story, follower)
+  assert.equal(await increment(story, follower), 22)
+})
+
+test('an old copy that reached no peer at its start waits for a quorum, and doctor names it', async () => {
+  const story = await beginUnchecked()
+  const { network } = story.cluster
+  const [leader, other, follower] = byRole(story)
+  const copy = await copyWhileDown(story, follower)
+  await restart(story, follower)
+  other.crash('close', false)
+  network.partition([[follower.host], [leader.host]])
+  await restart(story, follower, () => follower.restoreDisk(copy))
+  network.heal()
+  await story.cluster.run(8_000)
+  assert.equal(follower.failure, null)
+  const findings = diagnose(story.nodes).join('\n')
+  assert.match(findings, /whose handshake it rejects .*restored from an older copy/)
+  assert.doesNotMatch(findings, /partition/)
+  network.partition([[follower.host], [other.host]])
+  other.start(UNCHECKED)
+  assert.match(await failureOf(story, follower), /^staleDataDirectory: .*a peer has seen start/)
+  network.heal()
+  await rebuild(story, follower)
+  assert.equal(await increment(story, follower), 2)
+})
+
+for (const [name, laterWrites] of [
+  ['shorter', 1],
+  ['longer', 300],
+] as const) {
+  test(`a node whose committed entries a ${name} log contradicts gives up its data and alerts`, async () => {
+    const story = await beginUnchecked()
+    const [leader, other, follower] = byRole(story)
+    const copy = await copyWhileDown(story, follower)
+    other.crash('close', false)
+    await story.cluster.run(2_000)
+    assert.equal(await increment(story, leader, 201), 202)
+    for (const node of [leader, follower]) node.crash('close', false)
+    follower.restoreDisk(copy)
+    for (const node of [other, follower]) node.start(UNCHECKED)
+    await story.cluster.run(3_000)
+    assert.equal(await increment(story, other, laterWrites), 1 + laterWrites, 'Raft cannot prevent the loss')
+    leader.start(UNCHECKED)
+    assert.match(await failureOf(story, leader), /^staleDataDirectory: the cluster lost committed writes/)
+    await rebuild(story, leader)
+    assert.deepEqual(alertsOf(leader), ['HoldfastCommittedWritesLost'])
+    assert.equal(await increment(story, leader), 2 + laterWrites)
+  })
+}
+
+test('a second leader of the same term makes the first one give up its data', async () => {
+  const story = await beginUnchecked()
+  const [first, second, third] = byRole(story)
+  const copies = [await copyWhileDown(story, second), await copyWhileDown(story, third)] as const
+  const termOf = (node: SimNode): number | undefined => statusOf(node).groups[1]?.term
+  first.crash('close', false)
+  await story.cluster.run(3_000)
+  const term = termOf(second)
+  await increment(story, second, 50)
+  for (const node of [second, third]) node.crash('close', false)
+  third.restoreDisk(copies[1])
+  for (const node of [first, third]) node.start(UNCHECKED)
+  await story.cluster.run(3_000)
+  assert.equal(termOf(first), term, 'the rolled-back node voted twice in one term')
+  second.start(UNCHECKED)
+  assert.match(await failureOf(story, second), /^staleDataDirectory: the cluster lost committed writes/)
+  await rebuild(story, second)
+  assert.equal(await increment(story, second), 2)
+})
+
+test('a copy of a running node refuses to start, and the original is not disturbed', async () => {
+  const story = await beginUnchecked(4)
+  const [first, , third, spare = assert.fail()] = story.nodes
+  spare.crash('close', false)
+  spare.restoreDisk(third.copyDisk())
+  spare.changes = { nodeId: makeNodeId(third.host) }
+  for (let attempt = 0; attempt < 3; attempt++) {
+    spare.start(UNCHECKED)
+    assert.match(
+      await failureOf(story, spare),
+      /^invalidConfiguration: node n3 is already running at n3:7400/,
+    )
+    spare.crash('close', false)
+  }
+  await story.cluster.run(3_000)
+  assert.equal(third.failure, null)
+  assert.equal(await increment(story, third), 2)
+  assert.equal(statusOf(first).nodes.find(({ id }) => id === third.host)?.state, 'serving')
+})
+
+test('a copy that started during a partition takes over, and the original stops with the reason', async () => {
+  const story = await beginUnchecked(4)
+  const { network } = story.cluster
+  const [first, second, third, spare = assert.fail()] = story.nodes
+  spare.crash('close', false)
+  await story.cluster.run(2_000)
+  spare.restoreDisk(third.copyDisk())
+  spare.changes = { nodeId: makeNodeId(third.host) }
+  network.partition([[spare.host], [first.host, second.host, third.host]])
+  spare.start(UNCHECKED)
+  await story.cluster.run(2_000)
+  network.heal()
+  assert.match(await failureOf(story, third), /^invalidConfiguration: node n3 is already running at n4:7400/)
+  assert.equal(await increment(story, spare), 2)
+})
+
+test('all nodes restored from copies of one moment serve that moment', async () => {
+  const story = await beginUnchecked()
+  const copies = story.nodes.map((node) => node.copyDisk())
+  await increment(story, story.nodes[0], 20)
+  for (const node of story.nodes) await restart(story, node)
+  for (const node of story.nodes) node.crash('close', false)
+  for (const [at, node] of story.nodes.entries()) {
+    node.restoreDisk(copies[at] ?? assert.fail())
+    node.start(UNCHECKED)
+  }
+  await untilWhole(story)
+  assert.equal(await increment(story, story.nodes[0]), 2)
+})

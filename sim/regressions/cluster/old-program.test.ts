@@ -1,0 +1,142 @@
+/**
+ * A node whose program is older than the version that its groups have gone on to: wherever it meets that, it ends and says
+ * why, before it has answered anything from such a state (the simulated node watches for that). With the newer program it
+ * has all there is.
+ */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { NEWEST_RELEASE } from '../../../sim/cluster/releases.ts'
+import { createSimCluster, formCluster, type SimCluster } from '../../../sim/cluster/sim-cluster.ts'
+import type { SimNode } from '../../../sim/cluster/sim-node.ts'
+import { versionEntry } from '../../../sim/faults/release-faults.ts'
+import { missingAt, NumberedWriter } from '../../../sim/workloads/numbered-writer.ts'
+import { driveUntilSettled } from '../../../sim/world/drive.ts'
+import { toStorageError } from '../../../src/base/errors/errors.ts'
+import { CLUSTER_VERSION_MAX as CURRENT } from '../../../src/base/format-versions.ts'
+import { CONTROL_GROUP, type GroupId, makeGroupId } from '../../../src/base/ids.ts'
+import { DEFAULT_GROUP_OPTIONS, type GroupOptions } from '../../../src/replica/group-options.ts'
+import { startNode } from '../../../src/server/node.ts'
+import { forceNewCluster } from '../../../src/server/quorum-loss/force-new-cluster.ts'
+
+const KEYS = makeGroupId(1)
+const PATIENCE_MS = 30_000
+/** Logs are cut all the time, and the engine has every write at once. */
+const SHORT_LOGS = {
+  store: { ...DEFAULT_GROUP_OPTIONS.store, flushRecords: 1, cacheBytes: 0 },
+  logBytesMax: 100,
+  logKeepBytes: 0,
+}
+
+type Upgrade = { readonly cluster: SimCluster; readonly old: SimNode; readonly written: number[] }
+
+/** Three nodes with the newest program, all groups at the current version. `old` leads none of them. */
+async function begin(groupOptions: Partial<GroupOptions> = {}): Promise<Upgrade> {
+  const cluster = createSimCluster({ seed: 'old program', nodes: 3, node: { groupOptions } })
+  for (const node of cluster.nodes) node.release = NEWEST_RELEASE
+  await formCluster(cluster)
+  const old = cluster.nodes.find(({ replicas }) => replicas.every(({ raft }) => raft.role !== 'leader'))
+  assert(old !== undefined)
+  const upgrade = { cluster, old, written: [] }
+  await write(upgrade)
+  return upgrade
+}
+
+async function write({ cluster, old, written }: Upgrade): Promise<void> {
+  const hosts = cluster.nodes.filter((node) => node !== old).map(({ host }) => host)
+  const writer = new NumberedWriter(cluster, `writer ${cluster.scheduler.nowMs}`, hosts)
+  const count = written.length + 20
+  await cluster.runUntil('writes', () => writer.acknowledged.length >= count, PATIENCE_MS)
+  writer.stop()
+  await driveUntilSettled(cluster.scheduler, () => writer.done)
+  written.splice(0, written.length, ...writer.acknowledged)
+  await cluster.run(3_000)
+}
+
+/** The other two nodes raise the group to the next version. */
+async function raise(upgrade: Upgrade, group: GroupId): Promise<void> {
+  const replicas = upgrade.cluster.nodes.flatMap((node) => node.replicas)
+  const leader = replicas.find((one) => one.group === group && one.raft.role === 'leader')
+  assert(leader !== undefined)
+  leader.raft.propose(versionEntry(CURRENT + 1))
+  await write(upgrade)
+}
+
+function restart(node: SimNode, release: number): void {
+  if (node.isUp) node.crash('reset', false)
+  node.release = release
+  node.start()
+}
+
+async function assertEndsAndComesBack({ cluster, old, written }: Upgrade, group: GroupId): Promise<void> {
+  await cluster.runUntil('it ends', () => (old.startFailure ?? old.failure) !== null, PATIENCE_MS)
+  const { name, message } = toStorageError(old.startFailure ?? old.failure)
+  assert.equal(name, 'newerFormat')
+  assert.match(
+    message,
+    new RegExp(`group ${group} uses state machine version ${CURRENT + 1}; .* up to ${CURRENT}$`),
+  )
+  restart(old, NEWEST_RELEASE)
+  const missing = await driveUntilSettled(cluster.scheduler, () => missingAt(cluster, old.host, written))
+  assert.deepEqual(missing, [])
+}
+
+test('an old program ends at the entry that raises the version', async () => {
+  const upgrade = await begin()
+  restart(upgrade.old, CURRENT)
+  await write(upgrade)
+  await raise(upgrade, KEYS)
+  await assertEndsAndComesBack(upgrade, KEYS)
+})
+
+test('an old program does not open what a newer one left in an engine', async () => {
+  const upgrade = await begin(SHORT_LOGS)
+  await raise(upgrade, KEYS)
+  restart(upgrade.old, CURRENT)
+  await assertEndsAndComesBack(upgrade, KEYS)
+})
+
+test('an old program takes no snapshot of a newer version', async () => {
+  const upgrade = await begin(SHORT_LOGS)
+  upgrade.old.crash('reset', false)
+  await raise(upgrade, KEYS)
+  restart(upgrade.old, CURRENT)
+  await assertEndsAndComesBack(upgrade, KEYS)
+})
+
+test('an old program does not replace a damaged engine by a state of a newer version', async () => {
+  const upgrade = await begin(SHORT_LOGS)
+  const { cluster, old } = upgrade
+  restart(old, CURRENT)
+  await write(upgrade)
+  // It applies nothing, and gets no new engine before the others have gone on.
+  old.rotEngines(1)
+  old.failEngine('EIO', new Set(['open']))
+  await write(upgrade)
+  await raise(upgrade, KEYS)
+  assert.equal(old.failure, null)
+  old.failEngine(null)
+  await cluster.runUntil('it ends', () => old.failure !== null, PATIENCE_MS)
+  assert(old.hasRottenEngines, 'the damaged engine still has its place')
+  await assertEndsAndComesBack(upgrade, KEYS)
+})
+
+test('an old program does not go on alone with what a newer one left, in an engine or in the log', async () => {
+  for (const [group, groupOptions] of [
+    [KEYS, SHORT_LOGS],
+    [CONTROL_GROUP, {}],
+  ] as const) {
+    const upgrade = await begin(groupOptions)
+    const { cluster, old } = upgrade
+    await raise(upgrade, group)
+    old.crash('reset', true)
+    old.start(async (world, options) => {
+      await forceNewCluster(world, () => true, options.logSegmentBytes)
+      return startNode(world, options)
+    })
+    await cluster.runUntil('it refuses', () => old.startFailure !== null, PATIENCE_MS)
+    assert.match(
+      String(old.startFailure),
+      new RegExp(`^newerFormat: .*group ${group} uses an unsupported state machine version`),
+    )
+  }
+})

@@ -1,0 +1,152 @@
+/**
+ * What whole clusters once did wrong in runs from random seeds, as stories of their own: a seed tells
+ * another story as soon as anything that is drawn changes.
+ *
+ * Told elsewhere: a founder that crashes early (sim/seeds/start-crashes.test.ts); logs and engines that are
+ * lost (lost-files.test.ts); damage of frames and logs (beside their sources).
+ */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createSimCluster, formCluster, type SimCluster } from '../../../sim/cluster/sim-cluster.ts'
+import type { SimNode } from '../../../sim/cluster/sim-node.ts'
+import { beginStory } from '../../../sim/cluster/story.ts'
+import { missingAt, NumberedWriter } from '../../../sim/workloads/numbered-writer.ts'
+import {
+  createRequest,
+  ofCollection,
+  queryRequest,
+  readQueryReply,
+  renameRequest,
+  writeRequest,
+} from '../../../sim/workloads/row-messages.ts'
+import { driveUntilSettled } from '../../../sim/world/drive.ts'
+import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/group-options.ts'
+import type { RunningNode } from '../../../src/server/node-options.ts'
+import { CollectionClient } from '../../../test/support/vector/collection-client.ts'
+
+const SERVING_MS = 20_000
+/** Nothing fits: whatever is not being written right now is read from the engine. */
+const NO_CACHE = { store: { ...DEFAULT_GROUP_OPTIONS.store, flushRecords: 1, cacheBytes: 0 } }
+
+async function write(cluster: SimCluster, count: number): Promise<readonly number[]> {
+  const hosts = cluster.nodes.filter((node) => node.isUp).map((node) => node.host)
+  const writer = new NumberedWriter(cluster, `writer ${cluster.scheduler.nowMs}`, hosts)
+  await cluster.runUntil('writes', () => writer.acknowledged.length >= count, SERVING_MS)
+  writer.stop()
+  await driveUntilSettled(cluster.scheduler, () => writer.done)
+  return writer.acknowledged
+}
+
+async function assertServes(cluster: SimCluster, node: SimNode, numbers: readonly number[]): Promise<void> {
+  const missing = await driveUntilSettled(cluster.scheduler, () => missingAt(cluster, node.host, numbers))
+  assert.deepEqual(missing, [])
+}
+
+function leaderOf(cluster: SimCluster): SimNode {
+  const leader = cluster.nodes.find((node) => node.replicas.some(({ raft }) => raft.role === 'leader'))
+  assert(leader !== undefined)
+  return leader
+}
+
+test('a catalog too large for the cache is read all the same', async () => {
+  const cluster = createSimCluster({ seed: 'large catalog', nodes: 7, node: { groupOptions: NO_CACHE } })
+  await formCluster(cluster)
+  const numbers = await write(cluster, 20)
+  for (const node of cluster.nodes) await assertServes(cluster, node, numbers)
+})
+
+test('after a cold start the members find each other', async () => {
+  const cluster = createSimCluster({ seed: 'cold start', nodes: 3, node: { groupOptions: NO_CACHE } })
+  await formCluster(cluster)
+  const numbers = await write(cluster, 20)
+  for (const node of cluster.nodes) node.crash('nothing', true)
+  await cluster.run(1_000)
+  for (const node of cluster.nodes) node.start()
+  for (const node of cluster.nodes) await assertServes(cluster, node, numbers)
+})
+
+test('a write that is on its way to a leader that dies is answered', async () => {
+  const cluster = createSimCluster({ seed: 'gone leader', nodes: 3 })
+  await formCluster(cluster)
+  for (let round = 0; round < 5; round++) {
+    const leader = leaderOf(cluster)
+    const gateway = cluster.nodes.find((node) => node !== leader)
+    assert(gateway !== undefined)
+    const writer = new NumberedWriter(cluster, `writer ${round}`, [gateway.host])
+    await cluster.runUntil('writes', () => writer.acknowledged.length >= 10, SERVING_MS)
+    leader.crash('nothing', true)
+    await cluster.runUntil('more writes', () => writer.acknowledged.length >= 20, SERVING_MS)
+    writer.stop()
+    await driveUntilSettled(cluster.scheduler, () => writer.done)
+    leader.start()
+    await assertServes(cluster, leader, writer.acknowledged)
+  }
+})
+
+test('a node whose engines are all rotten at its start serves as soon as they are replaced, though nothing changes', async () => {
+  const groupOptions = { ...NO_CACHE, logBytesMax: 100, logKeepBytes: 0 }
+  const cluster = createSimCluster({ seed: 'rotten start', nodes: 3, node: { groupOptions } })
+  await formCluster(cluster)
+  const numbers = await write(cluster, 20)
+  const victim = cluster.nodes.find((node) => node !== leaderOf(cluster)) as SimNode
+  await cluster.run(5_000)
+  victim.rotEngines(1)
+  victim.crash('reset', true)
+  victim.start()
+  // It has long told the others where it is when the new engines take their places.
+  victim.failEngine('EIO', new Set(['quarantine']))
+  await cluster.run(10_000)
+  victim.failEngine(null)
+  await cluster.runUntil('it serves', () => victim.running !== null, SERVING_MS)
+  await assertServes(cluster, victim, numbers)
+})
+
+test('of the reads through a node whose replica is far behind, only the first waits for it', async () => {
+  const story = await beginStory({ seed: 'far behind', nodes: 3, node: { groupOptions: NO_CACHE } })
+  const { cluster } = story
+  const client = new CollectionClient(story)
+  const leader = leaderOf(cluster).running as RunningNode
+  const slow = cluster.nodes.find(({ replicas }) => replicas.every(({ raft }) => raft.role !== 'leader'))
+  assert(slow !== undefined)
+  const read = async (): Promise<{ rows: number; hasWaited: boolean }> => {
+    const beginMs = cluster.scheduler.nowMs
+    const { size } = await client.read(slow.running as RunningNode)
+    return { rows: size, hasWaited: cluster.scheduler.nowMs - beginMs > 100 }
+  }
+  await client.create(leader)
+  await cluster.run(1_000)
+  slow.engineDelayMsMax = 1_000
+  for (let id = 0; id < 30; id++) await client.upsert(leader, [id], id)
+  assert.deepEqual(await read(), { rows: 30, hasWaited: true })
+  assert.deepEqual(await read(), { rows: 30, hasWaited: false })
+})
+
+test('a node that has not heard that a name means another collection writes to that one, and reads from it', async () => {
+  const story = await beginStory({ seed: 'swapped names', nodes: 3 })
+  const { cluster, settle } = story
+  const client = new CollectionClient(story)
+  const leader = leaderOf(cluster).running as RunningNode
+  const away = cluster.nodes.find(({ replicas }) => replicas.every(({ raft }) => raft.role !== 'leader'))
+  assert(away !== undefined)
+  for (const [serial, name] of ['live', 'next'].entries()) {
+    await client.call(
+      leader,
+      'CreateCollection',
+      createRequest(name, { shardCount: 1, isKeyed: false, isAutoId: false }),
+    )
+    await client.call(leader, 'LoadCollection', ofCollection(name))
+    await client.call(leader, 'Insert', writeRequest(name, '', [[1, serial]]))
+  }
+  await cluster.run(1_000)
+  for (const { host } of cluster.nodes) cluster.network.block(host, away.host)
+  await client.call(leader, 'RenameCollection', renameRequest('live', 'old'))
+  await client.call(leader, 'RenameCollection', renameRequest('next', 'live'))
+  const { milvus } = away.running as RunningNode
+  const read = milvus.call('Query', queryRequest('live', null), () => undefined)
+  const written = milvus.call('Insert', writeRequest('live', '', [[2, 2]]), () => undefined)
+  cluster.network.heal()
+  await settle('both are answered', Promise.all([read, written]))
+  const rows = readQueryReply((await client.call(leader, 'Query', queryRequest('live', null))) as never)
+  assert.deepEqual(Object.fromEntries(rows), { 1: 1, 2: 2 })
+  assert.deepEqual(readQueryReply((await read) as never)[0], [1, 1])
+})

@@ -1,0 +1,66 @@
+/** A node that was taken out of the cluster while it was away or cut off learns of it when it comes back, whatever it has lost. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createSimCluster, formCluster, type SimCluster } from '../../../sim/cluster/sim-cluster.ts'
+import type { SimNode } from '../../../sim/cluster/sim-node.ts'
+import { toStorageError } from '../../../src/base/errors/errors.ts'
+import { CONTROL_GROUP } from '../../../src/base/ids.ts'
+import { order } from './operator.ts'
+
+const PATIENCE_MS = 30_000
+const CALLS = 40
+
+/** Changes of the catalog, until the log of the control group does not begin with the first entry. */
+async function cutControlLog(cluster: SimCluster, victim: SimNode): Promise<void> {
+  const isCut = (): boolean =>
+    (victim.replicas.find(({ group }) => group === CONTROL_GROUP)?.raft.status().firstIndex ?? 0) > 1
+  for (let call = 0; call < CALLS && !isCut(); call++) {
+    await order(cluster, ['ADDGROUP'])
+    await cluster.run(1_000)
+  }
+  assert(isCut())
+}
+
+async function remove(cluster: SimCluster, victim: SimNode): Promise<void> {
+  await order(cluster, ['REMOVENODE', victim.host])
+  const others = cluster.nodes.filter((node) => node !== victim)
+  const knows = (): boolean => others.every(({ running }) => running?.status().nodes.length === others.length)
+  await cluster.runUntil('the node is removed', knows, PATIENCE_MS)
+}
+
+for (const losesEngines of [false, true]) {
+  test(`a removed node that was away ${losesEngines ? 'and lost its engines ' : ''}says that it was removed`, async () => {
+    const groupOptions = { logBytesMax: 2_000, logKeepBytes: 500 }
+    const cluster = createSimCluster({ seed: 'removed', nodes: 4, node: { groupOptions } })
+    await formCluster(cluster)
+    const victim = cluster.nodes[3] as SimNode
+    await cutControlLog(cluster, victim)
+    victim.crash('reset', true)
+    await remove(cluster, victim)
+    if (losesEngines) victim.loseEngines()
+    victim.start()
+    const failure = (): unknown => victim.startFailure ?? victim.failure
+    await cluster.runUntil('it learns of it', () => failure() !== null, PATIENCE_MS)
+    assert.equal(toStorageError(failure()).name, 'joinRefused')
+  })
+}
+
+test('a node that was removed while it was cut off learns of it without a restart', async () => {
+  const cluster = createSimCluster({ seed: 'cut off', nodes: 4 })
+  await formCluster(cluster)
+  const victim = cluster.nodes[3] as SimNode
+  // Until it has announced itself: the answer to that would tell it too.
+  await cluster.run(1_000)
+  for (const { host } of cluster.nodes.slice(0, 3)) {
+    cluster.network.block(host, victim.host)
+    cluster.network.block(victim.host, host)
+  }
+  // Until the connections are given up: in them the news would wait, and arrive after all.
+  await cluster.run(10_000)
+  await remove(cluster, victim)
+  await cluster.run(1_000)
+  assert.equal(victim.failure, null)
+  cluster.network.heal()
+  await cluster.runUntil('it learns of it', () => victim.failure !== null, PATIENCE_MS)
+  assert.equal(toStorageError(victim.failure).name, 'joinRefused')
+})

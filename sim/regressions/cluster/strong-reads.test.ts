@@ -1,0 +1,139 @@
+/** A strong search requests its shard's sequence number during its catalog read. These tests change the cluster between the two. */
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { beginStory, type Story } from '../../../sim/cluster/story.ts'
+import {
+  createRequest,
+  fieldSchema,
+  ofCollection,
+  readSearchReply,
+  searchRequest,
+  writeRequest,
+} from '../../../sim/workloads/row-messages.ts'
+import { slotOf } from '../../../src/kv/slot.ts'
+import type { RunningNode } from '../../../src/server/node-options.ts'
+import { CollectionCatalog } from '../../../src/server/vector/collections/collection-catalog.ts'
+import { ShardReader } from '../../../src/server/vector/collections/shard-reader.ts'
+import { DataType } from '../../../src/vector/schema.ts'
+import { CollectionClient } from '../../../test/support/vector/collection-client.ts'
+import { order } from './operator.ts'
+
+type Reply = Parameters<typeof readSearchReply>[0]
+type World = Story & {
+  readonly gateway: RunningNode
+  /** Calls a method on another node. */
+  readonly call: (method: string, request: object) => Promise<unknown>
+  /** Creates and loads a collection with one row. */
+  readonly create: (name: string, key: number) => Promise<void>
+}
+type Outcome = {
+  readonly reply: Reply
+  readonly keys: readonly number[]
+  readonly awaited: readonly number[]
+}
+
+async function createWorld(seed: string): Promise<World> {
+  const story = await beginStory({ seed, nodes: 3 })
+  const [other, gateway] = story.cluster.nodes.map(({ running }) => running) as [RunningNode, RunningNode]
+  const client = new CollectionClient(story)
+  const call: World['call'] = (method, request) => client.call(other, method, request)
+  const create: World['create'] = async (name, key) => {
+    await call('CreateCollection', createRequest(name, { shardCount: 1, isKeyed: false, isAutoId: false }))
+    await call('LoadCollection', ofCollection(name))
+    await call('Insert', writeRequest(name, '', [[key, key]]))
+  }
+  await create('rows', 1)
+  return { ...story, gateway, call, create }
+}
+
+/** Holds the search's catalog read until its shard has answered and `change` has finished. `awaited`: the sequences it waited for. */
+async function searchAcross(
+  t: TestContext,
+  { cluster, settle, gateway }: World,
+  name: string,
+  change: (shard: string) => Promise<unknown>,
+  output_fields = ['serial'],
+): Promise<Outcome> {
+  await cluster.run(200)
+  const gate = Promise.withResolvers<void>()
+  const held = t.mock.method(CollectionCatalog.prototype, 'read', function (this: CollectionCatalog) {
+    return gate.promise.then(() => this.read())
+  })
+  const requests = t.mock.method(ShardReader.prototype, 'nextSequence')
+  const search = gateway.milvus.execute('Search', { ...searchRequest(name, null, [0, 0], 10), output_fields })
+  held.mock.restore()
+  const [early] = requests.mock.calls
+  assert(early?.result !== undefined, 'the shard read starts before the catalog read ends')
+  await settle('the shard answers', early.result)
+  await change(early.arguments[0])
+  const reads = t.mock.method(ShardReader.prototype, 'askAt')
+  gate.resolve()
+  const reply = (await settle('the search ends', search)) as Reply
+  const keys = readSearchReply(reply)
+    .rows.map(([key]) => key)
+    .toSorted((left, right) => left - right)
+  return { reply, keys, awaited: reads.mock.calls.map((read) => read.arguments[2]) }
+}
+
+test('with an unchanged catalog, the search uses the early sequence number', async (t) => {
+  const world = await createWorld('unchanged catalog')
+  const { keys, awaited } = await searchAcross(t, world, 'rows', () =>
+    world.call('Insert', writeRequest('rows', '', [[2, 2]])),
+  )
+  // The second insert is concurrent with the search, which need not wait for it.
+  assert.deepEqual(awaited, [2])
+  assert(keys.includes(1))
+})
+
+test('a collection that is dropped and recreated is searched with its own sequence number', async (t) => {
+  const world = await createWorld('recreated')
+  const { keys, awaited } = await searchAcross(t, world, 'rows', async () => {
+    await world.call('DropCollection', ofCollection('rows'))
+    await world.create('rows', 5)
+    await world.call('Insert', writeRequest('rows', '', [[6, 6]]))
+  })
+  assert.deepEqual({ keys, awaited }, { keys: [5, 6], awaited: [3] })
+})
+
+test('an alias that moves leads to the other collection, and one that returns exposes the writes before its return', async (t) => {
+  const world = await createWorld('alias')
+  const point = (method: string, name: string) => world.call(method, { ...ofCollection(name), alias: 'live' })
+  await world.create('next', 5)
+  await point('CreateAlias', 'rows')
+  const moved = await searchAcross(t, world, 'live', () => point('AlterAlias', 'next'))
+  assert.deepEqual(moved.keys, [5])
+  const { keys, awaited } = await searchAcross(t, world, 'live', async () => {
+    await point('AlterAlias', 'rows')
+    await world.call('Insert', writeRequest('next', '', [[6, 6]]))
+    await point('AlterAlias', 'next')
+  })
+  assert.deepEqual({ keys, awaited }, { keys: [5, 6], awaited: [3] })
+})
+
+test('a search that sees a new field also sees the writes before the schema change', async (t) => {
+  const world = await createWorld('schema change')
+  const change = async (): Promise<void> => {
+    await world.call('Insert', writeRequest('rows', '', [[2, 2]]))
+    const schema = fieldSchema('added', DataType.int64, { nullable: true })
+    await world.call('AddCollectionField', { ...ofCollection('rows'), schema })
+    await world.cluster.run(200)
+  }
+  const { reply, keys, awaited } = await searchAcross(t, world, 'rows', change, ['serial', 'added'])
+  assert.deepEqual({ keys, awaited }, { keys: [1, 2], awaited: [3] })
+  assert(reply.results.fields_data.some(({ field_name }) => field_name === 'added'))
+})
+
+test('an early sequence number stays valid when its shard moves to another group', async (t) => {
+  const world = await createWorld('moved shard')
+  const { cluster } = world
+  await order(cluster, ['ADDGROUP'])
+  await cluster.run(2_000)
+  const { keys, awaited } = await searchAcross(t, world, 'rows', async (shard) => {
+    const slot = slotOf(shard)
+    await order(cluster, ['MOVE', String(slot), String(slot), '2'])
+    await cluster.run(3_000)
+    const { groups, moves } = JSON.parse(JSON.parse(await order(cluster, ['SHOW'])).text)
+    assert.deepEqual([groups[1].slots, moves], [[[slot, slot]], []])
+  })
+  assert.deepEqual({ keys, awaited }, { keys: [1], awaited: [2] })
+})

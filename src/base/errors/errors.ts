@@ -1,0 +1,195 @@
+/**
+ * `StorageError`, the only error type that crosses a layer boundary. It says what happened, where, whether it
+ * heals by itself, and what to do.
+ *
+ * `storageError` creates one from the catalogue, and `toStorageError` converts any thrown value. No other
+ * code classifies errors. An unrecognised value becomes an `internalError`, which is never retried. This
+ * layer has no clock, so the caller passes the time.
+ */
+import assert from 'node:assert/strict'
+import { errorNameOfErrno } from '../errno.ts'
+import { type PlainRecord, redact, redactText } from '../redaction.ts'
+import { type ErrorName, errorRow } from './error-catalogue.ts'
+import { type ErrorType, TYPE_ADVICE } from './error-row.ts'
+
+/** The most causes that are followed. A longer chain is a bug, perhaps a cycle. */
+export const CAUSE_DEPTH_MAX = 8
+
+export type ErrorDetails = {
+  /** What happened, with names and numbers. Defaults to the catalogue's sentence. */
+  readonly message?: string
+  readonly cause?: unknown
+  /** Operation, path, errno, group, index … Secrets are redacted by key name. */
+  readonly context?: Readonly<Record<string, unknown>>
+  /** When it happened, in milliseconds since 1970 UTC. */
+  readonly timeMs?: number
+  /** Overrides the catalogue's hint. */
+  readonly hint?: string
+  /** Overrides the catalogue's value. */
+  readonly healsByItself?: boolean
+}
+
+export class StorageError extends Error {
+  override readonly name: ErrorName
+  readonly code: number
+  readonly type: ErrorType
+  /** Frozen, plain, redacted. */
+  readonly context: PlainRecord
+  readonly timeMs: number | null
+  readonly hint: string
+  readonly healsByItself: boolean
+
+  /** Use `storageError`, `retriesExhausted` or `toStorageError`, which choose `type`. */
+  constructor(name: ErrorName, type: ErrorType, details: ErrorDetails) {
+    const row = errorRow(name)
+    const timeMs = details.timeMs ?? null
+    assert(timeMs === null || Number.isFinite(timeMs), `not a time: ${timeMs}`)
+    super(
+      redactText(details.message ?? row.what),
+      details.cause === undefined ? undefined : { cause: details.cause },
+    )
+    this.name = name
+    this.code = row.code
+    this.type = type
+    this.context = redact(details.context ?? {})
+    this.timeMs = timeMs
+    this.hint = details.hint ?? row.hint
+    this.healsByItself = details.healsByItself ?? row.healsByItself
+    if (type === 'corruption') markCorruption(this)
+  }
+
+  /** The same request may be retried, if it is idempotent or carries a request ID. */
+  get retryable(): boolean {
+    return TYPE_ADVICE[this.type].retryable
+  }
+}
+
+/**
+ * Creates a catalogue error. Its type comes from the catalogue, or from its cause if the row has
+ * `inheritsType`.
+ */
+export function storageError(name: ErrorName, details: ErrorDetails = {}): StorageError {
+  const row = errorRow(name)
+  const inherited = row.inheritsType === true ? storageErrorIn(details.cause)?.type : undefined
+  return new StorageError(name, inherited ?? row.type, details)
+}
+
+/**
+ * The error to report after the last attempt fails. It keeps its cause's type, so callers treat it the same
+ * way.
+ */
+export function retriesExhausted(cause: StorageError, attempts: number, timeMs?: number): StorageError {
+  assert(Number.isSafeInteger(attempts) && attempts >= 1, `not a number of attempts: ${attempts}`)
+  return storageError('retriesExhausted', {
+    message: `gave up after ${attempts} ${attempts === 1 ? 'attempt' : 'attempts'}: ${cause.message}`,
+    cause,
+    context: { ...cause.context, attempts },
+    hint: cause.hint,
+    healsByItself: cause.healsByItself,
+    ...(timeMs === undefined ? {} : { timeMs }),
+  })
+}
+
+export type NormaliseOptions = {
+  readonly timeMs?: number
+  readonly context?: Readonly<Record<string, unknown>>
+  /** The name to use instead of `internalError` for an error without an errno. */
+  readonly otherwise?: ErrorName
+}
+
+/**
+ * Converts any thrown value to a `StorageError`. An existing `StorageError` is returned unchanged, even from
+ * inside wrappers. Otherwise an errno anywhere in the cause chain selects the name, and a corruption mark
+ * sets the type to corruption.
+ */
+export function toStorageError(thrown: unknown, options: NormaliseOptions = {}): StorageError {
+  const known = storageErrorIn(thrown)
+  if (known !== null) return known
+  const fault = findFault(thrown)
+  const name =
+    fault === null ? nameWithoutErrno(thrown, options) : errorNameOfErrno(fault.errno, fault.operation)
+  const context = { ...faultContext(fault), ...options.context }
+  const type = isCorruption(thrown) ? 'corruption' : errorRow(name).type
+  return new StorageError(name, type, {
+    message: messageOf(thrown),
+    cause: thrown,
+    context,
+    ...(options.timeMs === undefined ? {} : { timeMs: options.timeMs }),
+    // Corruption does not heal by itself, even if it surfaced as an otherwise transient fault.
+    ...(type === 'corruption' && errorRow(name).type !== 'corruption' ? { healsByItself: false } : {}),
+  })
+}
+
+const corruptionMarks = new WeakSet<Error>()
+
+/** Marks any error as caused by corrupt data, and returns it. */
+export function markCorruption<E extends Error>(error: E): E {
+  corruptionMarks.add(error)
+  return error
+}
+
+/** True when the error, or any of its causes, is marked. */
+export function isCorruption(thrown: unknown): boolean {
+  return findInChain(thrown, (error) => (corruptionMarks.has(error) ? true : null)) ?? false
+}
+
+function storageErrorIn(thrown: unknown): StorageError | null {
+  return findInChain(thrown, (error) => (error instanceof StorageError ? error : null))
+}
+
+type Fault = { readonly errno: string; readonly operation?: string; readonly path?: string }
+
+/**
+ * Finds the first error in the chain with an errno name: in `errno` (env's faults) or in `code` (Node's and
+ * the engine's errors). Errors are recognised by shape, because base must not import env.
+ */
+function findFault(thrown: unknown): Fault | null {
+  return findInChain(thrown, (error) => {
+    const { errno, code, operation, syscall, path } = error as Error & Record<string, unknown>
+    const name = typeof errno === 'string' ? errno : errnoFromCode(code)
+    if (name === null) return null
+    const doing = operation ?? syscall
+    return {
+      errno: name,
+      ...(typeof doing === 'string' ? { operation: doing } : {}),
+      ...(typeof path === 'string' ? { path } : {}),
+    }
+  })
+}
+
+function errnoFromCode(code: unknown): string | null {
+  return typeof code === 'string' &&
+    /^(E[A-Z0-9]+(_[A-Z]+)?|LEVEL_[A-Z_]+)$/.test(code) &&
+    !code.startsWith('ERR_')
+    ? code
+    : null
+}
+
+function faultContext(fault: Fault | null): Record<string, string> {
+  return fault === null ? {} : { ...fault }
+}
+
+function nameWithoutErrno(thrown: unknown, options: NormaliseOptions): ErrorName {
+  if (thrown instanceof Error) {
+    if (thrown.name === 'TimeoutError') return 'deadlineExceeded'
+    if (thrown.name === 'AbortError') return 'cancelled'
+    if (thrown.name === 'AssertionError') return 'internalError'
+  }
+  return options.otherwise ?? 'internalError'
+}
+
+function messageOf(thrown: unknown): string {
+  if (thrown instanceof Error) return thrown.message === '' ? thrown.name : thrown.message
+  if (typeof thrown === 'string') return thrown
+  return `thrown: ${typeof thrown === 'number' || typeof thrown === 'boolean' ? thrown : typeof thrown}`
+}
+
+function findInChain<Found>(thrown: unknown, find: (error: Error) => Found | null): Found | null {
+  let current = thrown
+  for (let depth = 0; depth < CAUSE_DEPTH_MAX && current instanceof Error; depth++) {
+    const found = find(current)
+    if (found !== null) return found
+    current = current.cause
+  }
+  return null
+}

@@ -1,0 +1,114 @@
+/**
+ * Builds indexes in a worker thread, which inserts each batch on all cores at low priority.
+ *
+ * The thread asks for a batch and sleeps until it is there, because the library takes vectors from a loop; so whoever has the
+ * vectors never holds more than one batch twice.
+ *
+ * The thread is terminated only while it waits for a batch: termination inside a usearch call aborts the process.
+ */
+
+import { statSync } from 'node:fs'
+import { Worker } from 'node:worker_threads'
+import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
+import type {
+  BuildReport,
+  IndexBase,
+  IndexBuilder,
+  IndexShape,
+  VectorBatch,
+} from '../../env/nearest-index.ts'
+import { INDEX_SETTINGS } from '../../env/nearest-index.ts'
+import { guardExit } from '../exit-gate.ts'
+import { workerUrl } from '../worker-url.ts'
+import { canQuantize } from './scalar-quantizer.ts'
+
+export type BuildOrder = {
+  readonly path: string
+  readonly shape: IndexShape
+  readonly base: IndexBase | null
+  readonly isQuantized: boolean
+  readonly signal: SharedArrayBuffer
+}
+export type FromBuilder =
+  | { readonly kind: 'next' }
+  | { readonly kind: 'built'; readonly report: BuildReport }
+  | { readonly kind: 'failed'; readonly error: unknown }
+export type ToBuilder = { readonly batch: VectorBatch | null }
+
+/** A build is abandoned with `diskFull` as soon as its file would not fit into `availableDiskBytes`. */
+export function createIndexBuilder(
+  availableDiskBytes: () => number = () => Number.POSITIVE_INFINITY,
+): IndexBuilder {
+  let isClosed = false
+  let exited: Promise<unknown> = Promise.resolve()
+  const findRefusal = (fileBytes: number): StorageError | null =>
+    isClosed
+      ? storageError('cancelled', { message: 'the index builder is closed' })
+      : checkSpace(fileBytes, availableDiskBytes())
+  let last: Promise<unknown> = Promise.resolve()
+  const run = (order: BuildOrder, next: () => VectorBatch | null): Promise<BuildReport> =>
+    new Promise((resolve, reject) => {
+      const fileBytes = estimateFileBytes(order)
+      const refusal = findRefusal(fileBytes)
+      if (refusal !== null) return reject(refusal)
+      guardExit()
+      const builder = new Worker(workerUrl(import.meta.url, 'index-builder-worker'), { workerData: order })
+      exited = new Promise((onExit) => builder.once('exit', onExit))
+      const signal = new Int32Array(order.signal)
+      builder.on('message', (message: FromBuilder) => {
+        if (message.kind === 'built') resolve(message.report)
+        else if (message.kind === 'failed') reject(toStorageError(message.error))
+        else {
+          const reason = findRefusal(fileBytes)
+          if (reason !== null) {
+            reject(reason)
+            void builder.terminate()
+            return
+          }
+          const batch = next()
+          builder.postMessage({ batch } satisfies ToBuilder, batch === null ? [] : buffersOf(batch))
+          Atomics.add(signal, 0, 1)
+          Atomics.notify(signal, 0)
+        }
+      })
+      builder.on('error', reject)
+      builder.on('exit', () => {
+        reject(new Error('the index builder thread exited'))
+      })
+    })
+  return {
+    build: (path, shape, next, base, isQuantized = false) => {
+      const building = last.then(() =>
+        run({ path, shape, base, isQuantized, signal: new SharedArrayBuffer(4) }, next),
+      )
+      last = building.catch(() => undefined)
+      return building
+    },
+    close: async () => {
+      isClosed = true
+      await exited
+    },
+  }
+}
+
+function estimateFileBytes({ shape, base, isQuantized }: BuildOrder): number {
+  const { metric, dimension, count } = shape
+  // An extended index keeps the encoding and the connectivity of its base. The build reports a missing base.
+  if (base !== null && base.shape.count > 0)
+    return Math.ceil(((statSync(base.path, { throwIfNoEntry: false })?.size ?? 0) * count) / base.shape.count)
+  const componentBytes = base === null && isQuantized && canQuantize(shape) ? 1 : 4
+  const vectorBytes = metric === 'HAMMING' ? Math.ceil(dimension / 8) : componentBytes * dimension
+  // Twice `connectivity` links of 4 bytes in the base layer; the key and the upper layers fit into the rest.
+  return count * (vectorBytes + 10 * INDEX_SETTINGS.connectivity)
+}
+
+function checkSpace(fileBytes: number, availableBytes: number): StorageError | null {
+  if (fileBytes <= availableBytes) return null
+  return storageError('diskFull', {
+    message: `a vector index needs ${fileBytes} bytes of disk space, and ${availableBytes} are available`,
+  })
+}
+
+function buffersOf({ rows, vectors }: VectorBatch): ArrayBuffer[] {
+  return [rows.buffer, vectors.buffer] as ArrayBuffer[]
+}

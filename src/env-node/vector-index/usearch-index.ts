@@ -1,0 +1,290 @@
+/**
+ * Indexes by usearch, an HNSW graph in C++. What its Node binding leaves to us:
+ *
+ *   - It aborts the process over a damaged file: index-file.ts checks every byte first.
+ *   - Opening takes dimension, metric and kind from the file: they are compared with what is expected.
+ *   - How many candidates a search looks at is fixed for an index, unless more results are asked for: so they are.
+ *   - It has no `close`, and V8 knows nothing of the memory behind its objects: see `unload`.
+ *   - Told to open a file that it can't, it closes descriptor 0, whoever has that: it is only ever given files that are there.
+ *   - It takes vectors with numbers that are none, and then the graph around them is broken: `build` refuses them.
+ *   - Its own 8-bit quantisation keeps only the direction of a vector, so scalar-quantizer.ts makes the codes: see `asCodes`.
+ *   - `save` ignores errors of `fclose`, so a full disk leaves a truncated file: every saved file is loaded before it is used.
+ */
+
+import assert from 'node:assert/strict'
+import { closeSync, fsyncSync, openSync, renameSync, rmSync, statSync } from 'node:fs'
+import path from 'node:path'
+import { threadId } from 'node:worker_threads'
+import type { BatchMatches, Matches } from 'usearch'
+import { storageError } from '../../base/errors/errors.ts'
+import {
+  type BuildOptions,
+  type BuildReport,
+  type Candidates,
+  INDEX_SETTINGS,
+  type IndexBase,
+  type IndexMetric,
+  type IndexSettings,
+  type IndexShape,
+  type NearestIndex,
+  type NearestIndexes,
+  type VectorBatch,
+} from '../../env/nearest-index.ts'
+import { checkIndexFile, sealIndexFile } from './index-file.ts'
+import { canQuantize, ScalarQuantizer } from './scalar-quantizer.ts'
+import { SelfSearch } from './self-search.ts'
+import { Index, MetricKind, ScalarKind } from './usearch-binding.ts'
+
+const METRIC_KINDS = {
+  L2: MetricKind.L2sq,
+  IP: MetricKind.IP,
+  COSINE: MetricKind.Cos,
+  HAMMING: MetricKind.Hamming,
+} as const satisfies Record<IndexMetric, unknown>
+
+const SCALAR_KINDS = { bf16: ScalarKind.BF16, f16: ScalarKind.F16, f32: ScalarKind.F32 } as const
+
+const NO_CANDIDATES: Candidates = { rows: new Uint32Array(0), scores: new Float32Array(0) }
+
+/** An index without vectors, stored beside the others: see `unload`. */
+const EMPTY = 'empty.usearch'
+
+export function createUsearchIndexes(): NearestIndexes {
+  return { build, open }
+}
+
+function build(
+  file: string,
+  shape: IndexShape,
+  batches: Iterable<VectorBatch>,
+  options: BuildOptions = {},
+): BuildReport {
+  const temporary = `${file}.tmp`
+  try {
+    rmSync(temporary, { force: true })
+    if (!loadEmpty(makeEmpty(), path.dirname(file))) saveEmpty(path.dirname(file))
+    const { sample, quantizer } = writeGraph(temporary, shape, batches, options)
+    const sizeBytes = sealIndexFile(temporary, shape, quantizer?.toBytes() ?? new Uint8Array())
+    // Of the file and not of the graph in memory: so the file is known to open.
+    const index = open(temporary, shape)
+    const { recall, isBlurred } = sample.measure(index, quantizer)
+    index.close()
+    renameSync(temporary, file)
+    syncFolderOf(file)
+    return { sizeBytes, selfRecall: recall, isDistorted: isBlurred || quantizer?.fits(shape.count) === false }
+  } catch (error) {
+    rmSync(temporary, { force: true })
+    throw error
+  }
+}
+
+function writeGraph(
+  file: string,
+  shape: IndexShape,
+  batches: Iterable<VectorBatch>,
+  { base = null, settings = INDEX_SETTINGS, isQuantized = false, threads = 1 }: BuildOptions,
+): { readonly sample: SelfSearch; readonly quantizer: ScalarQuantizer | null } {
+  let quantizer = base === null ? null : readQuantizer(base)
+  const hasCodes = base === null ? isQuantized && canQuantize(shape) : quantizer !== null
+  const index = makeIndex(shape, settings, hasCodes)
+  const sample = new SelfSearch(shape)
+  let count = base?.shape.count ?? 0
+  try {
+    if (base !== null) index.load(base.path)
+    assert.equal(index.size(), count)
+    for (const { rows, vectors, isSample = false } of batches) {
+      assert.equal(vectors.length, rows.length * shape.dimension)
+      if (rows.length === 0) continue
+      checkFinite(vectors)
+      if (hasCodes) quantizer ??= ScalarQuantizer.train(shape, vectors)
+      if (isSample) {
+        if (base !== null) sample.takeAll(vectors)
+        continue
+      }
+      sample.take(vectors)
+      index.add(
+        BigUint64Array.from(rows, BigInt),
+        quantizer === null ? vectors : asCodes(quantizer.encodeRows(vectors)),
+        threads,
+      )
+      count += rows.length
+    }
+    assert.equal(count, shape.count, 'the vectors are as many as was said')
+    index.save(file)
+  } finally {
+    unload(index, path.dirname(file))
+  }
+  return { sample, quantizer }
+}
+
+function checkFinite(vectors: Float32Array): void {
+  for (let at = 0; at < vectors.length; at++)
+    if (!Number.isFinite(vectors[at]))
+      throw storageError('invalidFormat', { message: 'a vector contains NaN or an infinite value' })
+}
+
+/**
+ * The native binding stores an Int8Array unchanged, but its JavaScript wrapper first converts every array whose `constructor` is not
+ * Float32Array, and the binding then normalises the floats. The recall tests fail if a new version of usearch changes this.
+ */
+function asCodes(codes: Int8Array): Int8Array {
+  codes.constructor = Float32Array
+  return codes
+}
+
+/** Verifies the whole file. Null: the index has no 8-bit codes. */
+function readQuantizer({ path: file, shape }: IndexBase): ScalarQuantizer | null {
+  const bytes = checkIndexFile(file, shape)
+  return bytes.length === 0 ? null : ScalarQuantizer.fromBytes(shape, bytes)
+}
+
+function open(file: string, shape: IndexShape): NearestIndex {
+  const quantizer = readQuantizer({ path: file, shape })
+  const index = makeIndex(shape, INDEX_SETTINGS, quantizer !== null)
+  try {
+    index.view(file)
+  } catch (cause) {
+    throw storageError('invalidHeader', {
+      message: `index of vectors ${path.basename(file)}: the checksum is valid, but usearch cannot read it`,
+      cause,
+      hint: 'Another version of Holdfast wrote it. The index is rebuilt from the vectors.',
+    })
+  }
+  assert.equal(index.size(), shape.count)
+  if (shape.count > 0) assert.equal(index.dimensions(), shape.dimension)
+  let isOpen = true
+  return {
+    search: (query, limit, expansion) => {
+      assert(isOpen, 'the index is closed')
+      return search(index, shape, quantizer, query, limit, expansion)
+    },
+    searchEach: (queries, limit, expansion, threads) => {
+      assert(isOpen, 'the index is closed')
+      if (queries.length < 2 || shape.count === 0)
+        return queries.map((query) => search(index, shape, quantizer, query, limit, expansion))
+      const wanted = Math.min(shape.count, Math.max(limit, expansion))
+      return searchEach(index, shape, quantizer, queries, { limit, wanted, threads })
+    },
+    close: () => {
+      isOpen = false
+      unload(index, path.dirname(file))
+    },
+  }
+}
+
+function search(
+  index: Index,
+  { metric, dimension, count }: IndexShape,
+  quantizer: ScalarQuantizer | null,
+  query: Float32Array,
+  limit: number,
+  expansion: number,
+): Candidates {
+  assert.equal(query.length, dimension)
+  assert(limit > 0 && expansion > 0)
+  if (count === 0) return NO_CANDIDATES
+  const encoded = quantizer?.encodeQuery(query) ?? null
+  const wanted = Math.min(count, Math.max(limit, expansion))
+  const matches = index.search(encoded === null ? query : asCodes(encoded.codes), wanted, 1)
+  return candidatesOf(matches, metric, encoded, limit)
+}
+
+/** usearch starts and joins its threads within the call. They share the mapping of the file. */
+function searchEach(
+  index: Index,
+  { metric, dimension }: IndexShape,
+  quantizer: ScalarQuantizer | null,
+  queries: readonly Float32Array[],
+  { limit, wanted, threads }: { readonly limit: number; readonly wanted: number; readonly threads: number },
+): Candidates[] {
+  const length = queries.length * dimension
+  const matrix = quantizer === null ? new Float32Array(length) : asCodes(new Int8Array(length))
+  const encodings = queries.map((query, at) => {
+    assert.equal(query.length, dimension)
+    const encoded = quantizer?.encodeQuery(query) ?? null
+    matrix.set(encoded?.codes ?? query, at * dimension)
+    return encoded
+  })
+  const batch = index.search(matrix, wanted, Math.min(threads, queries.length)) as unknown as BatchMatches
+  return encodings.map((encoded, at) => candidatesOf(batch.get(at), metric, encoded, limit))
+}
+
+function candidatesOf(
+  { keys, distances }: Matches,
+  metric: IndexMetric,
+  encoded: ReturnType<ScalarQuantizer['encodeQuery']> | null,
+  limit: number,
+): Candidates {
+  if (encoded?.isReliable(distances) === false) return NO_CANDIDATES
+  const found = Math.min(limit, keys.length)
+  // Keys have 64 bits, rows are their lower halves: a bigint for each would cost more than the rest.
+  const halves = new Uint32Array(keys.buffer, keys.byteOffset, found * 2)
+  const rows = new Uint32Array(found)
+  const scores = distances.slice(0, found)
+  const isSimilarity = metric === 'IP' || metric === 'COSINE'
+  for (let index = 0; index < found; index++) {
+    rows[index] = halves[index * 2] as number
+    const distance = scores[index] as number
+    if (encoded !== null) scores[index] = encoded.scoreOf(distance)
+    else if (isSimilarity) scores[index] = 1 - distance
+  }
+  return { rows, scores }
+}
+
+function makeIndex({ metric, dimension }: IndexShape, settings: IndexSettings, hasCodes = false): Index {
+  const scalarKind = hasCodes ? ScalarKind.I8 : SCALAR_KINDS[settings.quantization]
+  return new Index({
+    dimensions: dimension,
+    metric: METRIC_KINDS[hasCodes && metric === 'COSINE' ? 'L2' : metric],
+    quantization: metric === 'HAMMING' ? ScalarKind.B1 : scalarKind,
+    connectivity: settings.connectivity,
+    expansion_add: settings.expansionAdd,
+    // The least: a search then looks at as many candidates as it is asked for results.
+    expansion_search: 1,
+    multi: false,
+  })
+}
+
+/**
+ * Frees the graph and unmaps its file at once, by loading the empty index in their place. It writes nothing, so it works on a
+ * full disk. Without a valid empty index the garbage collector frees them later, and the next build rewrites that file.
+ */
+function unload(index: Index, folder: string): void {
+  if (loadEmpty(index, folder)) assert.equal(index.size(), 0)
+}
+
+function makeEmpty(): Index {
+  return makeIndex({ metric: 'L2', dimension: 1, count: 0 }, INDEX_SETTINGS)
+}
+
+/** False if the file is missing, truncated or corrupt. */
+function loadEmpty(index: Index, folder: string): boolean {
+  const file = path.join(folder, EMPTY)
+  if ((statSync(file, { throwIfNoEntry: false })?.size ?? 0) === 0) return false
+  try {
+    index.load(file)
+    return true
+  } catch {
+    return false
+  }
+}
+
+function saveEmpty(folder: string): void {
+  const temporary = path.join(folder, `${EMPTY}.${threadId}.tmp`)
+  try {
+    makeEmpty().save(temporary)
+    makeEmpty().load(temporary)
+    renameSync(temporary, path.join(folder, EMPTY))
+  } finally {
+    rmSync(temporary, { force: true })
+  }
+}
+
+function syncFolderOf(file: string): void {
+  const descriptor = openSync(path.dirname(file), 'r')
+  try {
+    fsyncSync(descriptor)
+  } finally {
+    closeSync(descriptor)
+  }
+}

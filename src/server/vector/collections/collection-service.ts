@@ -1,0 +1,175 @@
+/** A node's part in keeping collections: the catalog's copy, rows in memory, and what writes and reads them. */
+
+import type { ByteString } from '../../../base/bytes.ts'
+import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../../base/ids.ts'
+import type { Catalog } from '../../../cluster/catalog.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { Logger } from '../../../env/logger.ts'
+import type { Random } from '../../../env/random.ts'
+import type { AnyGroup } from '../../../replica/group-factory.ts'
+import type { Transport } from '../../../replica/transport/transport.ts'
+import { collectionWithId } from '../../../vector/catalog/collections.ts'
+import { parseShardId } from '../../../vector/shard/shard-records.ts'
+import type { Routers } from '../../routing/routers.ts'
+import { AbandonedIndexes } from './abandoned-indexes.ts'
+import { CollectionCatalog } from './collection-catalog.ts'
+import type { CollectionViews } from './collection-views.ts'
+import { CollectionWriter } from './collection-writer.ts'
+import { CompactionScheduler } from './compaction/compaction-scheduler.ts'
+import { FieldExpiry } from './compaction/field-expiry.ts'
+import type { DiskPressure } from './compaction/shard-compaction.ts'
+import { DroppedCollections } from './dropped-collections.ts'
+import { ShardFeeds } from './shard-feeds.ts'
+import { ShardReader } from './shard-reader.ts'
+import { ShardRouter } from './shard-router.ts'
+import { StoredCounts } from './stored-counts.ts'
+
+/** The cluster version that introduced guarded writes and the cancellation of remote reads. */
+const GUARDS_VERSION = 2
+
+export type CollectionServiceSources = {
+  readonly clock: Clock
+  readonly random: Random
+  readonly logger: Logger
+  readonly views: CollectionViews
+  readonly disk: DiskPressure
+  readonly transport: Transport
+  readonly routers: () => Routers | null
+  readonly clusterCatalog: () => Catalog | null
+  readonly groupHere: (group: GroupId) => AnyGroup | null
+  /** Those that can be reached, without this node. */
+  readonly othersWith: (group: GroupId) => readonly ReplicaId[]
+  /** This node has a replica of the group, or should have one. */
+  readonly isHolder: (group: GroupId) => boolean
+  /** What the process may still take. */
+  readonly availableMemoryBytes: () => number
+}
+
+export class CollectionService {
+  readonly clock: Clock
+  readonly random: Random
+  readonly logger: Logger
+  readonly views: CollectionViews
+  readonly catalog: CollectionCatalog
+  readonly router: ShardRouter
+  readonly writer: CollectionWriter
+  readonly feeds: ShardFeeds
+  readonly reader: ShardReader
+  readonly clusterVersion: () => number
+  readonly #dropped: DroppedCollections
+  readonly #merges: CompactionScheduler
+  readonly #expiry: FieldExpiry
+  readonly #storedCounts: StoredCounts
+  readonly #abandoned: AbandonedIndexes
+
+  constructor(sources: CollectionServiceSources) {
+    const { clock, random, logger, views, routers, groupHere } = sources
+    this.clock = clock
+    this.logger = logger
+    this.views = views
+    this.random = random
+    this.catalog = new CollectionCatalog({
+      router: () => routers()?.cluster ?? null,
+      onChange: () => this.feeds.keep(),
+      onFailure: (error) => logger.error('the catalog of collections could not be read', { error }),
+    })
+    this.router = new ShardRouter({
+      clock,
+      router: () => routers()?.keys ?? null,
+      catalog: sources.clusterCatalog,
+    })
+    this.clusterVersion = () => routers()?.keys.clusterVersion ?? 1
+    const supportsGuards = (): boolean => this.clusterVersion() >= GUARDS_VERSION
+    this.writer = new CollectionWriter({ clock, random, router: this.router, supportsGuards })
+    this.feeds = new ShardFeeds({
+      clock,
+      logger,
+      views,
+      collections: () => this.catalog.known,
+      groupOf: (shard) => this.router.groupOf(shard),
+      groupHere,
+      availableMemoryBytes: sources.availableMemoryBytes,
+    })
+    this.#storedCounts = this.#createStoredCounts(sources)
+    this.reader = this.#createReader(sources, supportsGuards)
+    const { router, feeds, catalog, reader, writer } = this
+    this.#expiry = new FieldExpiry({ clock, logger, views, feeds, catalog, reader, writer })
+    this.#merges = new CompactionScheduler({
+      disk: sources.disk,
+      clock,
+      logger,
+      views,
+      router,
+      feeds,
+      catalog,
+    })
+    this.#abandoned = new AbandonedIndexes({
+      clock,
+      logger,
+      views,
+      collections: () => this.catalog.known,
+      groupOf: (shard) => this.router.groupOf(shard),
+      isHolder: sources.isHolder,
+    })
+    this.#dropped = new DroppedCollections({
+      clock,
+      logger,
+      catalog: this.catalog,
+      router: this.router,
+      isLeader: () => groupHere(CONTROL_GROUP)?.isLeader === true,
+    })
+  }
+
+  #createStoredCounts({ clock, views, groupHere }: CollectionServiceSources): StoredCounts {
+    const replicaOf = (shard: ByteString): AnyGroup | null => {
+      const group = this.router.groupOf(shard)
+      return group === null ? null : groupHere(group)
+    }
+    return new StoredCounts({ clock, views, collections: () => this.catalog.known, replicaOf })
+  }
+
+  #createReader(sources: CollectionServiceSources, supportsCancellation: () => boolean): ShardReader {
+    const { clock, logger, transport, views } = sources
+    return new ShardReader({
+      clock,
+      logger,
+      transport,
+      views,
+      feeds: this.feeds,
+      router: this.router,
+      storedCounts: this.#storedCounts,
+      supportsCancellation,
+      isLoaded: (shard) => {
+        const collection = collectionWithId(this.catalog.known, parseShardId(shard).collection)
+        return collection !== null && collection.loaded !== null
+      },
+      holdersOf: (shard: ByteString) => {
+        const group = this.router.groupOf(shard)
+        return group === null ? [] : sources.othersWith(group)
+      },
+    })
+  }
+
+  /** The group applied something: it may be the control group, and about collections. */
+  onApplied(group: GroupId, here: AnyGroup | null): void {
+    if (group === CONTROL_GROUP && here !== null) this.catalog.refresh(here.store)
+  }
+
+  start(): void {
+    this.feeds.start()
+    this.#dropped.start()
+    this.#merges.start()
+    this.#expiry.start()
+    this.#abandoned.start()
+  }
+
+  stop(): void {
+    this.reader.stop()
+    this.feeds.stop()
+    this.#dropped.stop()
+    this.#merges.stop()
+    this.#expiry.stop()
+    this.#storedCounts.stop()
+    this.#abandoned.stop()
+  }
+}

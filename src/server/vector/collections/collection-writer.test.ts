@@ -1,0 +1,239 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
+import fc from 'fast-check'
+import { createSimClock } from '../../../../sim/world/clock.ts'
+import { createSimRandom } from '../../../../sim/world/random.ts'
+import { createScheduler } from '../../../../sim/world/scheduler.ts'
+import {
+  arbitraryRows,
+  makeColumn,
+  makeField,
+  type Value,
+  valuesOf,
+} from '../../../../test/support/vector/arbitrary-rows.ts'
+import { MemoryShard } from '../../../../test/support/vector/memory-shard.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import type { Collection } from '../../../vector/catalog/collections.ts'
+import type { Rows } from '../../../vector/column.ts'
+import { decodeStoredPiece, type StoredPiece, takeOutPiece } from '../../../vector/piece.ts'
+import { DataType, type Field } from '../../../vector/schema.ts'
+import { makesShardGrow, parseHeadReply, ShardStep } from '../../../vector/shard/execute-shard.ts'
+import { shardId } from '../../../vector/shard/shard-records.ts'
+import { CollectionWriter } from './collection-writer.ts'
+import type { ShardRouter } from './shard-router.ts'
+
+const KEY = makeField(100, 'id', DataType.varChar, { isPrimaryKey: true })
+const TENANT = makeField(101, 'tenant', DataType.int32, { isPartitionKey: true })
+const SHARDS = 3
+const PARTITIONS = [11, 12, 13, 14]
+
+test('each row is in one shard, the same one as its deletion, and all of a tenant in one partition', async () => {
+  await fc.assert(
+    fc.asyncProperty(arbitraryRows([KEY, TENANT], 30), async (rows) => {
+      const { writer, pieces } = createShards()
+      const target = collection([KEY, TENANT])
+      const inserted = await writer.insert(target, rows, 0)
+      const deleted = await writer.delete(target, columnOf(rows, KEY))
+      assert(inserted !== null && deleted !== null && (rows.count === 0 || deleted > inserted))
+
+      const found: { readonly id: Value; readonly shard: number }[] = []
+      const gone = new Set<string>()
+      const partitionOf = new Map<Value, number>()
+      for (const [shard, { piece }] of pieces().flatMap((own, at) => own.map((one) => [at, one] as const))) {
+        assert(piece.kind === 'rows' || piece.kind === 'deletion')
+        const ids = valuesOf(columnOf(piece.rows, KEY))
+        if (piece.kind === 'deletion') for (const id of ids) gone.add(`${shard} ${String(id)}`)
+        else {
+          for (const id of ids) found.push({ id, shard })
+          for (const tenant of valuesOf(columnOf(piece.rows, TENANT))) {
+            assert.equal(partitionOf.get(tenant) ?? piece.partition, piece.partition)
+            partitionOf.set(tenant, piece.partition)
+          }
+        }
+      }
+      assert.deepEqual(
+        found.map(({ id }) => String(id)).toSorted(byText),
+        valuesOf(columnOf(rows, KEY)).map(String).toSorted(byText),
+      )
+      for (const { id, shard } of found) assert(gone.has(`${shard} ${String(id)}`))
+    }),
+  )
+})
+
+test('rows for a dropped collection are refused, in whichever shard that is known', async () => {
+  const { writer, ask } = createShards()
+  const target = collection([KEY])
+  const ids = Array.from({ length: 30 }, (_, at) => `row ${at}`)
+  const rows: Rows = { count: ids.length, columns: new Map([[KEY.id, makeColumn(KEY, ids)]]) }
+  assert.notEqual(await writer.insert(target, rows, 11), null)
+  const shard = shardId({ collection: target.id, number: 1 })
+  assert.equal(parseHeadReply(ask(shard, [ShardStep.head]))?.rows, rowsIn(rows, ask, target))
+  ask(shard, [ShardStep.drop, '100'])
+  assert.equal(await writer.insert(target, rows, 11), null)
+  assert.equal(parseHeadReply(ask(shard, [ShardStep.head])), null)
+})
+
+test('a write to several shards is answered when all have ended, and is refused only when all have refused', async () => {
+  const stories = [
+    { count: 30, ends: ['noLeader', 'overloaded', 'noLeader'], told: 'noLeader' },
+    { count: 30, ends: ['noLeader', 'done', 'noLeader'], told: 'partlyWritten' },
+    { count: 30, ends: ['noLeader', 'done', 'outcomeUnknown'], told: 'outcomeUnknown' },
+    // Shards that get no row have written nothing.
+    { count: 1, ends: ['noLeader'], told: 'noLeader' },
+  ] as const
+  for (const { count, ends, told } of stories) {
+    const left = [...ends]
+    const ask = async (_shard: ByteString, args: readonly ByteString[]): Promise<ByteString> => {
+      await setImmediate()
+      const end = left.shift() ?? assert.fail('one more shard')
+      if (end !== 'done') throw storageError(end)
+      return new MemoryShard().run(args)
+    }
+    const ids = Array.from({ length: count }, (_, at) => `row ${at}`)
+    const writer = writerOn({ ask })
+    await assert.rejects(writer.delete(collection([KEY]), makeColumn(KEY, ids)), { name: told })
+    assert.deepEqual(left, [])
+  }
+})
+
+test('a field that no row has takes no room', async () => {
+  const { writer, pieces } = createShards()
+  const place = makeField(102, 'place', DataType.floatVector, { dimension: 4, isNullable: true })
+  const columns = new Map([
+    [KEY.id, makeColumn(KEY, ['a', 'b'])],
+    [place.id, makeColumn(place, [null, null])],
+  ])
+  await writer.insert(collection([KEY, place]), { count: 2, columns }, 11)
+  for (const { piece } of pieces().flat())
+    assert.deepEqual(piece.kind === 'rows' && [...piece.rows.columns.keys()], [KEY.id])
+})
+
+test('emptied partitions are told to every shard', async () => {
+  const { writer, pieces } = createShards()
+  await writer.emptyPartitions(collection([KEY]), [12, 14])
+  for (const own of pieces())
+    assert.deepEqual(
+      own.map(({ piece }) => piece),
+      [12, 14].map((partition) => ({ kind: 'droppedPartition', partition })),
+    )
+})
+
+test('the retry of a partly applied autoID insert writes only the missing shards, with the original keys', async () => {
+  for (let failing = 0; failing < SHARDS; failing++) {
+    const { writer, ask, pieces } = createShards()
+    const target = collection([KEY])
+    const keysFrom = (first: number): string[] => Array.from({ length: 30 }, (_, at) => String(first + at))
+    const withKeys = (first: number): Rows => ({
+      count: 30,
+      columns: new Map([[KEY.id, makeColumn(KEY, keysFrom(first))]]),
+    })
+    const down = shardId({ collection: target.id, number: failing })
+    const broken = writerOn({
+      ask: async (shard, args) =>
+        shard === down ? Promise.reject(storageError('noLeader')) : ask(shard, args),
+    })
+    // This id makes shard 0 settle the keys.
+    const tag = { id: 'ff0000', delivery: null }
+    await assert.rejects(broken.insertOnce(target, { firstKey: 100, withKeys }, 11, tag), {
+      name: failing === 0 ? 'noLeader' : 'partlyWritten',
+    })
+    const { firstKey } = await writer.insertOnce(target, { firstKey: 200, withKeys }, 11, tag)
+    assert.equal(firstKey, failing === 0 ? 200 : 100)
+    const stored = pieces()
+      .flat()
+      .flatMap(({ piece }) => (piece.kind === 'rows' ? valuesOf(columnOf(piece.rows, KEY)) : []))
+    assert.deepEqual(stored.map(String).toSorted(byText), keysFrom(firstKey))
+  }
+})
+
+test('an autoID insert that stored only its receipt reports the refusal, with a status that SDKs do not retry', async () => {
+  for (const refusal of [storageError('diskFull'), storageError('noLeader')]) {
+    const { ask } = createShards()
+    const writer = writerOn({
+      ask: async (shard, args) => (makesShardGrow(args) ? Promise.reject(refusal) : ask(shard, args)),
+    })
+    const withKeys = (): Rows => ({ count: 1, columns: new Map([[KEY.id, makeColumn(KEY, ['1'])]]) })
+    const errors: unknown[] = []
+    for (let deciding = 0; deciding < SHARDS; deciding++)
+      await writer
+        .insertOnce(collection([KEY]), { firstKey: 1, withKeys }, 11, {
+          id: `ff000${deciding}`,
+          delivery: null,
+        })
+        .catch((error: unknown) => errors.push(error))
+    const afterReceipt = errors.filter((error) => error instanceof MilvusError)
+    assert.deepEqual([errors.includes(refusal), afterReceipt.length], [true, SHARDS - 1])
+    for (const { message } of afterReceipt)
+      assert.match(message, new RegExp(`^${refusal.code} ${refusal.name}: no row was written`))
+  }
+})
+
+test('at cluster version 1 every write uses the unguarded step', async () => {
+  const steps: unknown[] = []
+  const ask = async (_shard: ByteString, args: readonly ByteString[]): Promise<ByteString> => {
+    steps.push(args[0])
+    return new MemoryShard().run(args)
+  }
+  const writer = writerOn({ ask }, false)
+  const rows: Rows = { count: 1, columns: new Map([[KEY.id, makeColumn(KEY, ['a'])]]) }
+  await writer.insert(collection([KEY]), rows, 11)
+  const { count } = await writer.modify(collection([KEY]), [0], async () => ({
+    kind: 'delete',
+    rows,
+    readSequence: 1,
+  }))
+  assert.deepEqual([count, steps], [1, [ShardStep.write, ShardStep.write]])
+})
+
+function writerOn(router: Pick<ShardRouter, 'ask'>, hasGuards = true): CollectionWriter {
+  const clock = createSimClock(createScheduler())
+  return new CollectionWriter({ clock, random: createSimRandom(1), router, supportsGuards: () => hasGuards })
+}
+
+function byText(left: string, right: string): number {
+  return left < right ? -1 : Number(left > right)
+}
+
+/** Of all rows, those that the other shards don't count. */
+function rowsIn(
+  rows: Rows,
+  ask: (shard: ByteString, args: readonly ByteString[]) => ByteString,
+  { id }: Collection,
+) {
+  const others = [0, 2].map((number) =>
+    parseHeadReply(ask(shardId({ collection: id, number }), [ShardStep.head])),
+  )
+  return others.reduce((left, head) => left - (head?.rows ?? 0), rows.count)
+}
+
+function collection(fields: readonly Field[]): Collection {
+  const partitions = PARTITIONS.map((id) => ({ id, name: `p${id}`, createdMs: 0 }))
+  return { id: 5, shardCount: SHARDS, schema: { fields }, partitions } as unknown as Collection
+}
+
+function columnOf({ columns }: Rows, { id }: Field) {
+  const column = columns.get(id)
+  assert(column !== undefined)
+  return column
+}
+
+function createShards() {
+  const shards = new Map<ByteString, MemoryShard>()
+  const ask = (id: ByteString, args: readonly ByteString[]): ByteString => {
+    const shard = shards.get(id) ?? new MemoryShard()
+    shards.set(id, shard)
+    shard.timeMs += 1
+    return shard.run(args)
+  }
+  const pieces = (): readonly (readonly StoredPiece[])[] =>
+    [...shards.values()].map((shard) =>
+      shard.pieces().map(({ sequence, record }) => decodeStoredPiece(takeOutPiece(sequence, record))),
+    )
+  const router = {
+    ask: (shard: ByteString, args: readonly ByteString[]) => Promise.resolve(ask(shard, args)),
+  }
+  return { writer: writerOn(router), ask, pieces }
+}

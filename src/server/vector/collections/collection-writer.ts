@@ -1,0 +1,249 @@
+/**
+ * Splits a row write by shard and sends each shard its record batches (`Piece`) as one atomic command.
+ *
+ * Failure model: rejects with a `StorageError` or a `MilvusError`. No row was written unless it is
+ * `outcomeUnknown` or `partlyWritten`.
+ */
+import assert from 'node:assert/strict'
+import type { ByteString } from '../../../base/bytes.ts'
+import { StorageError, storageError } from '../../../base/errors/errors.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import { countBits } from '../../../vector/bitmap.ts'
+import type { Collection } from '../../../vector/catalog/collections.ts'
+import type { Column, Rows } from '../../../vector/column.ts'
+import { gatherRows } from '../../../vector/gather-rows.ts'
+import type { HybridTime } from '../../../vector/hybrid-time.ts'
+import { deletionsOf, encodePiece, type Piece, piecesOf } from '../../../vector/piece.ts'
+import { type Field, primaryKeyOf } from '../../../vector/schema.ts'
+import { ShardStep } from '../../../vector/shard/execute-shard.ts'
+import type { RequestTag } from '../../../vector/shard/request-receipts.ts'
+import { shardId } from '../../../vector/shard/shard-records.ts'
+import { spreadRows } from '../../../vector/spread.ts'
+import { type ShardResult, type ShardWrite, ShardWriter, type ShardWriterSources } from './shard-writer.ts'
+
+/** `partition` applies where the collection has no partition key: one for all rows, or one for each. */
+export type RowChange =
+  | { readonly kind: 'upsert'; readonly rows: Rows; readonly partition: number | readonly number[] }
+  /** `rows` holds only primary keys. */
+  | { readonly kind: 'delete'; readonly rows: Rows }
+
+/** Reads the rows of one shard and derives a change. The read saw at least every piece below `readSequence`. */
+export type ShardPlan = (number: number) => Promise<RowChange & { readonly readSequence: number }>
+
+/** Every method resolves once the write is durable on a majority. A null time means that the collection was dropped. */
+export class CollectionWriter {
+  readonly #sources: ShardWriterSources
+  readonly #shards: ShardWriter
+
+  constructor(sources: ShardWriterSources) {
+    this.#sources = sources
+    this.#shards = new ShardWriter(sources)
+  }
+
+  /** False at cluster version 1, where shards detect no conflicts and callers must pass no request tags. */
+  get supportsGuards(): boolean {
+    return this.#sources.supportsGuards()
+  }
+
+  /** Replaces rows that have the same keys. */
+  async insert(
+    collection: Collection,
+    rows: Rows,
+    partition: number,
+    tag: RequestTag | null = null,
+  ): Promise<HybridTime | null> {
+    return this.#writeAll(splitByShard(collection, { kind: 'upsert', rows, partition }, tag))
+  }
+
+  /**
+   * Inserts `withKeys(firstKey)`, unless an earlier transmission of the request chose another first key. Keys decide the shard of
+   * each row, so one shard, chosen by the tag, settles the first key before the others are written.
+   */
+  async insertOnce(
+    collection: Collection,
+    { firstKey, withKeys }: { readonly firstKey: number; readonly withKeys: (firstKey: number) => Rows },
+    partition: number,
+    tag: RequestTag,
+  ): Promise<{ readonly time: HybridTime | null; readonly firstKey: number }> {
+    const split = (first: number): readonly ShardWrite[] =>
+      splitByShard(
+        collection,
+        { kind: 'upsert', rows: withKeys(first), partition },
+        { id: `${tag.id}-${first}`, delivery: null },
+      )
+    const deciding = Number.parseInt(tag.id.slice(-4), 16) % collection.shardCount
+    const proposed = split(firstKey)
+    const write = proposed[deciding] ?? assert.fail('every shard has a write')
+    const decided = await this.#shards.write({
+      ...write,
+      guards: { ...write.guards, request: { ...tag, result: firstKey } },
+    })
+    if (decided.kind === 'dropped') return { time: null, firstKey }
+    const writes = decided.result === firstKey ? proposed : split(decided.result)
+    const others = writes.toSpliced(deciding, 1)
+    const isReceiptOnly = decided.kind === 'applied' && write.pieces.length === 0
+    const time = isReceiptOnly
+      ? await this.#writeAll(others).catch(rejectWithoutRetry)
+      : await this.#writeAll(others, [decided])
+    return { time, firstKey: decided.result }
+  }
+
+  /** Ignores keys that have no row. */
+  async delete(
+    collection: Collection,
+    keys: Column,
+    tag: RequestTag | null = null,
+  ): Promise<HybridTime | null> {
+    const rows: Rows = { count: keys.length, columns: new Map([[primaryKeyOf(collection.schema).id, keys]]) }
+    return this.#writeAll(splitByShard(collection, { kind: 'delete', rows }, tag))
+  }
+
+  /**
+   * A read-modify-write on each of the numbered shards. All are planned before any is written, so an invalid request changes nothing.
+   * `count` is the number of rows changed.
+   */
+  async modify(
+    collection: Collection,
+    numbers: readonly number[],
+    plan: ShardPlan,
+    tag: RequestTag | null = null,
+  ): Promise<{ readonly time: HybridTime | null; readonly count: number }> {
+    const counts = new Map<number, number>()
+    const prepare = async (number: number): Promise<ShardWrite> => {
+      const change = await plan(number)
+      counts.set(number, change.rows.count)
+      const write = shardWrite(collection, number, change, tag)
+      return { ...write, guards: { ...write.guards, unchangedSince: change.readSequence } }
+    }
+    const planned = await Promise.all(
+      numbers.map(async (number) => ({ number, first: await prepare(number) })),
+    )
+    const results = await ofAllShards(
+      planned
+        // Without a receipt, the retry of a delete that matched nothing would delete rows written since.
+        .filter(({ first }) => first.pieces.length > 0 || tag !== null)
+        .map(async ({ number, first }) => {
+          const result = await this.#shards.modify(first, () => prepare(number))
+          if (result.kind === 'duplicate') counts.set(number, result.result)
+          return result
+        }),
+    )
+    return { time: latestTime(results), count: [...counts.values()].reduce((sum, count) => sum + count, 0) }
+  }
+
+  /** Deletes all rows of the partitions. */
+  async emptyPartitions(collection: Collection, partitions: readonly number[]): Promise<void> {
+    const pieces = partitions.map((partition) => encodePiece({ kind: 'droppedPartition', partition }))
+    const args: readonly ByteString[] = [ShardStep.write, '0', ...pieces]
+    await ofAllShards(
+      Array.from({ length: collection.shardCount }, (_, number) =>
+        this.#sources.router.ask(shardId({ collection: collection.id, number }), args, true),
+      ),
+    )
+  }
+
+  /** `earlier`: the results of shards that have already applied their part of the request. */
+  async #writeAll(
+    writes: readonly ShardWrite[],
+    earlier: readonly ShardResult[] = [],
+  ): Promise<HybridTime | null> {
+    const pending = writes.filter(({ pieces }) => pieces.length > 0).map((write) => this.#shards.write(write))
+    return latestTime(await ofAllShards([...earlier.map(async (result) => result), ...pending]))
+  }
+}
+
+/** One write for each shard, in order. Shards that get no row have no pieces. */
+function splitByShard(
+  collection: Collection,
+  change: RowChange,
+  tag: RequestTag | null,
+): readonly ShardWrite[] {
+  const { shardCount, schema } = collection
+  if (shardCount === 1) return [shardWrite(collection, 0, change, tag)]
+  return spreadRows(columnOf(change.rows, primaryKeyOf(schema)), shardCount).map((own, number) =>
+    shardWrite(collection, number, { ...change, rows: gatherRows(change.rows, own) }, tag),
+  )
+}
+
+function shardWrite(
+  collection: Collection,
+  number: number,
+  change: RowChange,
+  tag: RequestTag | null,
+): ShardWrite {
+  const keyField = primaryKeyOf(collection.schema).id
+  return {
+    shard: shardId({ collection: collection.id, number }),
+    pieces:
+      change.kind === 'delete'
+        ? deletionsOf(change.rows)
+        : piecesOfPartitions(collection, change.rows, change.partition),
+    guards: tag === null ? { keyField } : { keyField, request: { ...tag, result: change.rows.count } },
+  }
+}
+
+function latestTime(results: readonly ShardResult[]): HybridTime | null {
+  let latest = 0n
+  for (const result of results) {
+    if (result.kind === 'dropped') return null
+    if (result.time > latest) latest = result.time
+  }
+  return latest
+}
+
+/** Waits for all shards even if one fails: a part still in flight could overwrite the client's next write. */
+async function ofAllShards<Written>(writes: readonly Promise<Written>[]): Promise<readonly Written[]> {
+  const ends = await Promise.allSettled(writes)
+  const written = ends.flatMap((end) => (end.status === 'fulfilled' ? [end.value] : []))
+  const errors = ends.flatMap((end): unknown[] => (end.status === 'rejected' ? [end.reason] : []))
+  if (errors.length === 0) return written
+  for (const error of errors) if (!isRefusal(error)) throw error
+  const [cause] = errors as [Error]
+  if (written.length === 0) throw cause
+  const message = `${written.length} of ${writes.length} shards applied their part of the write; another failed: ${cause.message}`
+  throw storageError('partlyWritten', { message, cause })
+}
+
+/** An automatic retry on the same connection would leave a second receipt with other keys (vector/shard/request-receipts.ts). */
+function rejectWithoutRetry(error: unknown): never {
+  if (!(error instanceof StorageError) || !isRefusal(error) || error.name === 'partlyWritten') throw error
+  throw new MilvusError(
+    'internal',
+    `${error.code} ${error.name}: no row was written: ${error.message} ${error.hint}`,
+  )
+}
+
+/** Whether the error guarantees that its shard wrote nothing. */
+function isRefusal(error: unknown): boolean {
+  return error instanceof MilvusError || (error instanceof StorageError && error.name !== 'outcomeUnknown')
+}
+
+/** Readers find nothing where a column is missing either, and vectors that are not there would take as much room as others. */
+function withoutEmpty({ count, columns }: Rows): Rows {
+  const hasValues = ({ validity }: Column): boolean => validity === null || countBits(validity, count) > 0
+  return { count, columns: new Map([...columns].filter(([, column]) => hasValues(column))) }
+}
+
+function piecesOfPartitions(
+  collection: Collection,
+  all: Rows,
+  partition: number | readonly number[],
+): readonly Piece[] {
+  const rows = withoutEmpty(all)
+  const key = collection.schema.fields.find(({ isPartitionKey }) => isPartitionKey)
+  if (key === undefined) {
+    if (typeof partition === 'number') return piecesOf(rows, partition)
+    return [...Map.groupBy(partition.keys(), (row) => partition[row] as number)].flatMap(([id, own]) =>
+      piecesOf(own.length === rows.count ? rows : gatherRows(rows, Uint32Array.from(own)), id),
+    )
+  }
+  const { partitions } = collection
+  return spreadRows(columnOf(all, key), partitions.length).flatMap((own, at) => {
+    const { id } = partitions[at] ?? assert.fail('a partition for each place')
+    return own.length === 0 ? [] : piecesOf(gatherRows(rows, own), id)
+  })
+}
+
+function columnOf(rows: Rows, field: Field): Column {
+  return rows.columns.get(field.id) ?? assert.fail(`rows without ${field.name}`)
+}

@@ -1,0 +1,197 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import type { SimNode } from '../../../../../sim/cluster/sim-node.ts'
+import { beginStory } from '../../../../../sim/cluster/story.ts'
+import { createSimClock, WALL_START_MS } from '../../../../../sim/world/clock.ts'
+import { createSimLog } from '../../../../../sim/world/logger.ts'
+import { createScheduler } from '../../../../../sim/world/scheduler.ts'
+import { CollectionClient } from '../../../../../test/support/vector/collection-client.ts'
+import { encodePiece } from '../../../../vector/piece.ts'
+import { NO_MERGES, shardId } from '../../../../vector/shard/shard-records.ts'
+import type { RunningNode } from '../../../node-options.ts'
+import { CompactionScheduler, type CompactionSchedulerSources } from './compaction-scheduler.ts'
+
+/** Records of shards in the engine of the first group with keys. */
+async function countPieces(node: SimNode): Promise<number> {
+  const engine = await node.engines.open('group-1')
+  const records = await engine.range({ from: '', to: '\xff\xff', limit: 100_000 })
+  return records.filter(({ key }) => /\0w.{12}p/s.test(key)).length
+}
+
+test('a shard of many single writes has few records, and every node the same rows, also after a start', async () => {
+  const story = await beginStory({ seed: 7, nodes: 3 })
+  const { cluster } = story
+  const client = new CollectionClient(story)
+  const running = (): readonly RunningNode[] => cluster.nodes.flatMap(({ running: node }) => node ?? [])
+  const [first] = running() as [RunningNode]
+  await client.create(first)
+  const expected = new Map<number, number>()
+  for (let serial = 0; serial < 1_500; serial++) {
+    const id = serial % 50
+    expected.set(id, serial)
+    await client.upsert(running()[serial % 3] as RunningNode, [id], serial)
+  }
+  await client.delete(first, 'id < 10')
+  for (let id = 0; id < 10; id++) expected.delete(id)
+  const { compactionID } = await client.call(first, 'ManualCompaction', {
+    db_name: '',
+    collection_name: 'rows',
+  })
+  const state = (): Promise<unknown> =>
+    client
+      .call(running()[1] as RunningNode, 'GetCompactionState', { compactionID })
+      .then((answer) => answer['state'])
+  assert.equal(await state(), 1)
+  await cluster.run(5_000)
+  assert.equal(await state(), 2)
+  for (const node of running()) assert.deepEqual(await client.read(node), expected)
+  for (const node of cluster.nodes) node.crash('nothing', true)
+  for (const node of cluster.nodes) node.start()
+  await cluster.runUntil('all serve again', () => running().length === 3, 30_000)
+  for (const node of running()) assert.deepEqual(await client.read(node), expected)
+  for (const node of running()) await story.settle('it stops', node.stop())
+  for (const node of cluster.nodes) assert.equal(await countPieces(node), 1)
+})
+
+test('rows expire at their age on every node, leave the records, and stay away after a start', async () => {
+  const story = await beginStory({ seed: 8, nodes: 3 })
+  const { cluster } = story
+  const client = new CollectionClient(story)
+  const running = (): readonly RunningNode[] => cluster.nodes.flatMap(({ running: node }) => node ?? [])
+  const [first] = running() as [RunningNode]
+  await client.create(first, { 'collection.ttl.seconds': '10' })
+  await client.upsert(first, [1, 2], 1)
+  await cluster.run(6_000)
+  await client.upsert(first, [2, 3], 2)
+  for (const node of running()) assert.equal((await client.read(node)).size, 3)
+  await cluster.run(6_000)
+  const young = new Map([2, 3].map((id) => [id, 2]))
+  for (const node of running()) assert.deepEqual(await client.read(node), young)
+  await client.call(first, 'ManualCompaction', { db_name: '', collection_name: 'rows' })
+  await cluster.run(3_000)
+  for (const node of cluster.nodes) node.crash('nothing', true)
+  for (const node of cluster.nodes) node.start()
+  await cluster.runUntil('all serve again', () => running().length === 3, 30_000)
+  for (const node of running()) assert.deepEqual(await client.read(node), young)
+  await cluster.run(8_000)
+  for (const node of running()) assert.deepEqual(await client.read(node), new Map())
+  await client.call(running()[0] as RunningNode, 'ManualCompaction', { db_name: '', collection_name: 'rows' })
+  await cluster.run(3_000)
+  for (const node of running()) await story.settle('it stops', node.stop())
+  for (const node of cluster.nodes) assert.equal(await countPieces(node), 0)
+})
+
+test('rows die by the age that the cluster has now, not by the one that this node remembers', async () => {
+  const startSeconds = WALL_START_MS / 1_000
+  const shard = shardId({ collection: 7, number: 0 })
+  const feed = {
+    shard,
+    isLoaded: true,
+    group: { isLeader: true },
+    definition: { lifeSeconds: 10 },
+    merges: NO_MERGES,
+    loose: { count: 0 },
+  }
+  const cases = [
+    { ttl: '0', written: [] },
+    { ttl: '1000', written: [] },
+    { ttl: '50', written: [encodePiece({ kind: 'expiry', beforeSeconds: startSeconds + 1 - 50 })] },
+  ]
+  for (const { ttl, written } of cases) {
+    const scheduler = createScheduler()
+    const log = createSimLog(scheduler)
+    const pieces: unknown[] = []
+    new CompactionScheduler({
+      clock: createSimClock(scheduler),
+      logger: log.logger('n1'),
+      disk: { isAnyDiskFull: false },
+      feeds: { releasedShardsLed: () => [], all: [feed] },
+      views: {
+        status: async () => [{ shard, oldestSeconds: startSeconds - 100, rowCount: 1, wasteCount: 0 }],
+      },
+      router: { ask: async (_shard: string, step: readonly string[]) => pieces.push(step.at(-1)) },
+      catalog: {
+        read: async () => ({ collections: [{ id: 7, properties: { 'collection.ttl.seconds': ttl } }] }),
+      },
+    } as unknown as CompactionSchedulerSources).start()
+    await scheduler.run({ untilMs: 1_500 })
+    assert.deepEqual([pieces, log.lines], [written, []], ttl)
+  }
+})
+
+test('a node that stops in the pause after a merge leaves no timer behind', async () => {
+  let syncMs = 0
+  const story = await beginStory({
+    seed: 9,
+    nodes: 1,
+    diskLatencyMs: (_random, operation) => (operation === 'datasync' ? syncMs : 0),
+  })
+  const client = new CollectionClient(story)
+  const [node] = story.cluster.nodes as [SimNode]
+  const running = node.running as RunningNode
+  await client.create(running)
+  for (const serial of [1, 2, 3]) await client.upsert(running, [1], serial)
+  await client.call(running, 'ManualCompaction', { db_name: '', collection_name: 'rows' })
+  // The merge begins within a second and takes a sync; its pause is three times as long.
+  syncMs = 600
+  await story.cluster.run(2_300)
+  syncMs = 0
+  await story.settle('it stops', running.stop())
+  assert.equal(node.calls.timers, 0)
+  assert.equal(await countPieces(node), 1)
+})
+
+test('a collection that is released and loaded again amid a merge loses no row (seed 550089)', async () => {
+  let syncMs = 0
+  let engineMs = 0
+  const story = await beginStory({
+    seed: 10,
+    nodes: 1,
+    diskLatencyMs: (_random, operation) => (operation === 'datasync' ? syncMs : 0),
+    engineLatencyMs: () => engineMs,
+  })
+  const client = new CollectionClient(story)
+  const [node] = story.cluster.nodes as [SimNode]
+  const call = (method: string): Promise<unknown> =>
+    client.call(node.running as RunningNode, method, { db_name: '', collection_name: 'rows' })
+  await client.create(node.running as RunningNode)
+  // Three runs of records; the first is merged within a second, and a long pause follows.
+  const rows = 700
+  for (let id = 0; id < rows; id++) await client.upsert(node.running as RunningNode, [id], id)
+  syncMs = 600
+  await story.cluster.run(2_000)
+  syncMs = 0
+  await call('ReleaseCollection')
+  // When the pause is over, most rows are not in memory yet.
+  engineMs = 400
+  await call('LoadCollection')
+  await story.cluster.run(10_000)
+  engineMs = 0
+  await story.settle('it stops', (node.running as RunningNode).stop())
+  node.crash('nothing', true)
+  node.start()
+  await story.cluster.runUntil('it serves again', () => node.running !== null, 30_000)
+  assert.equal((await client.read(node.running as RunningNode)).size, rows)
+})
+
+test('a failed poll logs a warning, unless shutdown interrupted it', async () => {
+  for (const isStopped of [false, true]) {
+    const scheduler = createScheduler()
+    const log = createSimLog(scheduler)
+    const compaction: CompactionScheduler = new CompactionScheduler({
+      clock: createSimClock(scheduler),
+      logger: log.logger('n1'),
+      disk: { isAnyDiskFull: false },
+      feeds: { releasedShardsLed: () => [], all: [{ isLoaded: true, group: { isLeader: true } }] },
+      views: {
+        status: async () => {
+          if (isStopped) compaction.stop()
+          throw new Error('the thread exited')
+        },
+      },
+    } as unknown as CompactionSchedulerSources)
+    compaction.start()
+    await scheduler.run({ untilMs: 1_500 })
+    assert.equal(log.lines.length, isStopped ? 0 : 1)
+  }
+})

@@ -1,0 +1,126 @@
+/**
+ * Schedules shard compaction on the leader of each shard's group, one shard at a time. Small records are merged soon. A whole
+ * shard is compacted once it has as many dead rows as live ones, which bounds write amplification, or at any dead row while a
+ * disk is full. Also writes the tombstones of expired rows.
+ *
+ * Failure model: a failed compaction is retried at the next poll.
+ */
+
+import type { ByteString } from '../../../../base/bytes.ts'
+import type { Timer } from '../../../../env/clock.ts'
+import type { Logger } from '../../../../env/logger.ts'
+import { startPeriodicTask } from '../../../../env/periodic-task.ts'
+import { collectionWithId } from '../../../../vector/catalog/collections.ts'
+import { expiredBefore, lifeSecondsOf } from '../../../../vector/catalog/row-life.ts'
+import { encodePiece } from '../../../../vector/piece.ts'
+import { ShardStep } from '../../../../vector/shard/execute-shard.ts'
+import { parseShardId } from '../../../../vector/shard/shard-records.ts'
+import type { CollectionCatalog } from '../collection-catalog.ts'
+import type { ShardFeed } from '../shard-feed.ts'
+import type { ShardFeeds } from '../shard-feeds.ts'
+import type { ShardStatus } from '../view/view-host.ts'
+import { ReleasedShards } from './released-shards.ts'
+import { type CompactionWorld, ShardCompaction } from './shard-compaction.ts'
+
+const POLL_MS = 1_000
+/** Small records that are worth merging. */
+const LOOSE_RECORDS_MIN = 256
+/** Rows that have died, and deletions: so many at least, and as many as there are rows. */
+const WASTE_MIN = 1_000
+
+export type CompactionSchedulerSources = Omit<CompactionWorld, 'isStopped' | 'pause'> & {
+  readonly logger: Logger
+  readonly feeds: ShardFeeds
+  readonly catalog: Pick<CollectionCatalog, 'read'>
+}
+
+export class CompactionScheduler {
+  readonly #sources: CompactionSchedulerSources
+  readonly #world: CompactionWorld
+  /** What `wasteCount` was when the shard was gone through the last time. */
+  readonly #swept = new WeakMap<ShardFeed, number>()
+  readonly #released: ReleasedShards
+  #task: Timer | null = null
+  #pauseTimer: Timer | null = null
+  #isStopped = false
+  #endPause: () => void = () => {}
+
+  constructor(sources: CompactionSchedulerSources) {
+    this.#sources = sources
+    this.#released = new ReleasedShards(sources.feeds, sources.router)
+    this.#world = {
+      ...sources,
+      isStopped: () => this.#isStopped,
+      pause: (delayMs) => this.#pause(delayMs),
+    }
+  }
+
+  start(): void {
+    const { clock, logger } = this.#sources
+    this.#task = startPeriodicTask(clock, POLL_MS, () =>
+      this.#poll().catch((error: unknown) => {
+        if (!this.#isStopped) logger.warning('shard compaction failed; retrying', { error })
+      }),
+    )
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#task?.cancel()
+    this.#pauseTimer?.cancel()
+    this.#endPause()
+  }
+
+  #pause(delayMs: number): Promise<void> {
+    if (this.#isStopped) return Promise.resolve()
+    return new Promise((resolve) => {
+      this.#endPause = resolve
+      this.#pauseTimer = this.#sources.clock.setTimer(delayMs, resolve)
+    })
+  }
+
+  async #poll(): Promise<void> {
+    await this.#released.update(this.#sources.disk.isAnyDiskFull)
+    const led = this.#sources.feeds.all.filter(({ group, isLoaded }) => isLoaded && group.isLeader)
+    if (led.length === 0) return
+    const status = new Map<ByteString, ShardStatus>()
+    for (const one of await this.#sources.views.status()) status.set(one.shard, one)
+    for (const feed of led) {
+      const known = status.get(feed.shard)
+      if (known === undefined || this.#isStopped) continue
+      await this.#expire(feed, known)
+      await this.#compactIfDue(feed, known)
+    }
+  }
+
+  /** Readers leave out by themselves what has expired; here it dies for all of them, so that merging drops it. */
+  async #expire({ shard, definition }: ShardFeed, { oldestSeconds }: ShardStatus): Promise<void> {
+    const { catalog, clock, router } = this.#sources
+    const nowMs = clock.wallMs()
+    if (oldestSeconds >= expiredBefore(definition.lifeSeconds, nowMs)) return
+    // What this node knows may be old by any length of time, and rows may have been given longer to live since.
+    const collection = collectionWithId(await catalog.read(), parseShardId(shard).collection)
+    if (collection === null) return
+    const beforeSeconds = expiredBefore(lifeSecondsOf(collection.properties), nowMs)
+    if (oldestSeconds >= beforeSeconds) return
+    await router.ask(shard, [ShardStep.write, '0', encodePiece({ kind: 'expiry', beforeSeconds })], true)
+  }
+
+  async #compactIfDue(feed: ShardFeed, { rowCount, wasteCount }: ShardStatus): Promise<void> {
+    const { merges, loose, pinnedBelow } = feed
+    const before = this.#swept.get(feed) ?? 0
+    // After a reload, the rows that compaction removed no longer count.
+    const waste = wasteCount < before ? wasteCount : wasteCount - before
+    const isRequested = merges.wanted > merges.swept
+    if (waste === 0 && !isRequested && this.#released.isHeld(feed.shard))
+      return this.#released.finish(feed.shard)
+    const isUrgent = this.#sources.disk.isAnyDiskFull || this.#released.isHeld(feed.shard)
+    const isFullDue = isRequested || waste >= (isUrgent ? 1 : Math.max(WASTE_MIN, rowCount))
+    // A full compaction waits for snapshot exports. Newer small records are merged meanwhile.
+    if (isFullDue && pinnedBelow === 0) {
+      loose.take()
+      if (await new ShardCompaction(this.#world, feed, true).run(0)) this.#swept.set(feed, wasteCount)
+    } else if (loose.count >= LOOSE_RECORDS_MIN)
+      await new ShardCompaction(this.#world, feed, false).run(Math.max(loose.take(), pinnedBelow))
+  }
+}

@@ -1,0 +1,74 @@
+/**
+ * Removes the rows of collections that were dropped, bit by bit, and then the last word of them from the catalog. The node that
+ * leads the control group does it; whoever leads next goes on.
+ */
+
+import { type Clock, sleep, type Timer } from '../../../env/clock.ts'
+import type { Logger } from '../../../env/logger.ts'
+import { startPeriodicTask } from '../../../env/periodic-task.ts'
+import { parseDropped, ShardStep } from '../../../vector/shard/execute-shard.ts'
+import { shardId } from '../../../vector/shard/shard-records.ts'
+import type { CollectionCatalog } from './collection-catalog.ts'
+import type { ShardRouter } from './shard-router.ts'
+
+const POLL_MS = 1_000
+/** Pieces of one step: each is read before it is removed. */
+const STEP_PIECES = 32
+/** Others write meanwhile. */
+const PAUSE_MS = 5
+
+export type DroppedSources = {
+  readonly clock: Clock
+  readonly logger: Logger
+  readonly catalog: CollectionCatalog
+  readonly router: ShardRouter
+  readonly isLeader: () => boolean
+}
+
+export class DroppedCollections {
+  readonly #sources: DroppedSources
+  #timer: Timer | null = null
+  #isStopped = false
+
+  constructor(sources: DroppedSources) {
+    this.#sources = sources
+  }
+
+  start(): void {
+    const { clock, logger } = this.#sources
+    this.#timer = startPeriodicTask(clock, POLL_MS, () =>
+      this.#clear().catch((error: unknown) => {
+        if (!this.#isStopped)
+          logger.warning('removing the rows of a dropped collection failed; retrying', { error })
+      }),
+    )
+  }
+
+  stop(): void {
+    this.#isStopped = true
+    this.#timer?.cancel()
+  }
+
+  async #clear(): Promise<void> {
+    const { catalog, isLeader } = this.#sources
+    for (const { id, shardCount } of catalog.known.dropped) {
+      if (!isLeader() || this.#isStopped) return
+      let isEmpty = true
+      for (let number = 0; isEmpty && number < shardCount; number++)
+        isEmpty = await this.#clearShard(shardId({ collection: id, number }))
+      if (isEmpty && !this.#isStopped) await catalog.change({ kind: 'forgetDropped', id })
+    }
+  }
+
+  /** False if records remain, because a snapshot has yet to export them or the node is stopping. */
+  async #clearShard(shard: string): Promise<boolean> {
+    const { clock, router } = this.#sources
+    while (!this.#isStopped) {
+      const removed = parseDropped(await router.ask(shard, [ShardStep.drop, String(STEP_PIECES)], true))
+      if (removed === null) return false
+      if (removed < STEP_PIECES) return true
+      await sleep(clock, PAUSE_MS)
+    }
+    return false
+  }
+}

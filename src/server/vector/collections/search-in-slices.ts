@@ -1,0 +1,55 @@
+/**
+ * A search for many vectors, some of them at a time: whoever else asks for rows gets between. Each slice sees at least what was applied
+ * before the search began.
+ */
+import { rowsBytes } from '../../../vector/rows-codec.ts'
+import { refusalOf } from '../../../vector/view/answer-room.ts'
+import { joinHits } from './merge-replies.ts'
+import type { Hits, ViewReply, ViewRequest } from './view-messages.ts'
+
+type Search = Extract<ViewRequest, { readonly kind: 'search' }>
+
+/** Where all rows are compared, each of them may take a tenth of a second. */
+const SLICE_QUERIES = 8
+
+export function isLongSearch(request: ViewRequest): request is Search {
+  return request.kind === 'search' && request.queryCount > SLICE_QUERIES
+}
+
+export async function searchInSlices(
+  request: Search,
+  ask: (slice: Search) => Promise<ViewReply>,
+): Promise<ViewReply> {
+  const { queryCount } = request
+  const parts: Hits[] = []
+  let [rowCount, bytes] = [0, 0]
+  for (let from = 0; from < queryCount; from += SLICE_QUERIES) {
+    const to = Math.min(queryCount, from + SLICE_QUERIES)
+    const reply = await ask(sliceOf(request, from, to))
+    if (reply.kind !== 'hits') return reply
+    parts.push(reply)
+    rowCount += reply.rows.count
+    bytes += rowsBytes(reply.rows)
+    // Each slice has room for itself; the answer is all of them.
+    const message = refusalOf(rowCount, bytes)
+    if (message !== null) return { kind: 'refused', message }
+  }
+  return { kind: 'hits', ...joinHits(parts) }
+}
+
+/** Copies the queries, because sending a view to a thread would copy its whole buffer. */
+function sliceOf(request: Search, from: number, to: number): Search {
+  const { queries, queryCount, sparse } = request
+  const offsetOf = (query: number): number => sparse?.offsets[query] ?? (query * queries.length) / queryCount
+  const start = offsetOf(from)
+  const slice = {
+    ...request,
+    queries: new Uint8Array(queries.subarray(start, offsetOf(to))),
+    queryCount: to - from,
+  }
+  if (sparse === undefined) return slice
+  return {
+    ...slice,
+    sparse: { ...sparse, offsets: sparse.offsets.slice(from, to + 1).map((at) => at - start) },
+  }
+}

@@ -1,0 +1,263 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createSimClock } from '../../../../sim/world/clock.ts'
+import { driveUntilSettled } from '../../../../sim/world/drive.ts'
+import { createSimLog } from '../../../../sim/world/logger.ts'
+import { createScheduler } from '../../../../sim/world/scheduler.ts'
+import { makeColumn, makeField, tableOf } from '../../../../test/support/vector/arbitrary-rows.ts'
+import { MemoryShard, rangeOf } from '../../../../test/support/vector/memory-shard.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { makeGroupId, SLOT_COUNT } from '../../../base/ids.ts'
+import type { KeyRange } from '../../../base/machine.ts'
+import { shardPrefix } from '../../../kv/record-keys.ts'
+import { encodeScope, type SlotState } from '../../../kv/slots/scope.ts'
+import type { AnyGroup } from '../../../replica/group-factory.ts'
+import type { WriteWatcher } from '../../../replica/state/write-watchers.ts'
+import { encodePiece } from '../../../vector/piece.ts'
+import { DataType } from '../../../vector/schema.ts'
+import { formatMerge, ShardStep } from '../../../vector/shard/execute-shard.ts'
+import { MERGES_KEY, parseMerges, shardId } from '../../../vector/shard/shard-records.ts'
+import { type CollectionViews, createLocalViews } from './collection-views.ts'
+import { ShardFeed } from './shard-feed.ts'
+
+const SHARD = shardId({ collection: 7, number: 0 })
+const PREFIX = shardPrefix(SHARD)
+const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
+const DEFINITION = { schema: { fields: [KEY] }, graphs: [], lifeSeconds: null }
+const EVERYTHING = { expression: '', values: new Map(), partitions: null }
+
+test('pieces that are applied while older ones are read come after them, each once', async () => {
+  const world = new World()
+  for (let id = 0; id < 100; id++) world.insert(id)
+  world.pageGate = Promise.withResolvers()
+  const feed = world.feed()
+  await world.run(10)
+  world.insert(100)
+  world.remove(3)
+  assert.equal(feed.isLoaded, false)
+  world.pageGate.resolve()
+  assert.equal(await world.settle(feed.reached(103, 1_000)), true)
+  // And one of nothing, which tells the time of the last that was read.
+  assert.equal(world.applied, 102 + 1)
+  world.insert(3)
+  assert.deepEqual(
+    await world.ids(),
+    Array.from({ length: 101 }, (_, id) => BigInt(id)),
+  )
+})
+
+test('what is merged while it is read, or later, changes nothing in memory', async () => {
+  const world = new World()
+  for (const id of [1, 2, 1, 3]) world.insert(id)
+  world.remove(2)
+  world.pageGate = Promise.withResolvers()
+  const feed = world.feed()
+  await world.run(10)
+  // Of the rows 1, 2, 1, 3 the last two live; so the deletion can go too.
+  world.merge(1, 5, 0b1100)
+  assert.equal(world.shard.pieces().length, 1)
+  world.pageGate.resolve()
+  await world.settle(feed.reached(6, 1_000))
+  world.insert(4)
+  world.merge(4, 6, 0b111)
+  assert.deepEqual(await world.ids(), [1n, 3n, 4n])
+  assert.equal(feed.merges.count, 2)
+})
+
+test('a shard whose last pieces were merged away is loaded up to where it ended', async () => {
+  const world = new World()
+  world.insert(1)
+  world.remove(1)
+  world.merge(1, 2, 0)
+  assert.equal(world.shard.pieces().length, 0)
+  const feed = world.feed()
+  assert.equal(await world.settle(feed.reached(3, 1_000)), true)
+  assert.equal(await world.settle(feed.reached(4, 1_000)), false)
+  world.insert(2)
+  assert.equal(await world.settle(feed.reached(4, 1_000)), true)
+  assert.deepEqual(await world.ids(), [2n])
+})
+
+test('another state begins anew, and a failed read is tried again', async () => {
+  const world = new World()
+  world.insert(1)
+  const feed = world.feed()
+  await world.settle(feed.reached(2, 1_000))
+  world.shard.records.clear()
+  world.insertSilently(5)
+  world.failures = 1
+  world.onInstalled()
+  assert.equal(feed.isLoaded, false)
+  assert.equal(await world.settle(feed.reached(2, 5_000)), true)
+  assert.equal(world.failures, 0)
+  assert.deepEqual(await world.ids(), [5n])
+  const waiting = feed.reached(9, 1_000)
+  feed.stop()
+  assert.equal(await world.settle(waiting), false)
+})
+
+test('a shard that left its group and came back is read again, whatever was merged meanwhile', async () => {
+  const world = new World()
+  for (const id of [1, 2, 3]) world.insert(id)
+  const feed = world.feed()
+  await world.settle(feed.reached(4, 1_000))
+  world.moveTo('leaving')
+  assert.equal(feed.isLoaded, false)
+  world.moveTo('receiving')
+  world.insertSilently(4)
+  world.insertSilently(5)
+  // One record for all of them: nobody will ever tell the fourth.
+  world.merge(1, 5, 0b11111)
+  world.moveTo('serving')
+  assert.equal(await world.settle(feed.reached(6, 5_000)), true)
+  assert.deepEqual(await world.ids(), [1n, 2n, 3n, 4n, 5n])
+})
+
+test('rows that do not fit into memory leave it to others, and come when there is room', async () => {
+  const world = new World()
+  for (let id = 0; id < 200; id++) world.insert(id)
+  // It runs short amid the rows.
+  world.memoryBytes = [1e9, 1e9, 1e8]
+  const feed = world.feed()
+  assert.equal(await world.settle(feed.reached(201, 2_000)), false)
+  assert.equal(feed.shortage?.name, 'memoryExhausted')
+  assert.deepEqual(await world.status(), [])
+  world.insert(200)
+  feed.change({ ...DEFINITION, lifeSeconds: 60 })
+  assert.equal(await world.settle(feed.reached(202, 2_000)), false)
+  world.memoryBytes = [1e9]
+  await world.run(6_000)
+  assert.equal(await world.settle(feed.reached(202, 2_000)), true)
+  assert.equal(feed.shortage, null)
+  assert.equal(((await world.ids()) as readonly unknown[]).length, 201)
+})
+
+function rowWith(id: number) {
+  return { count: 1, columns: new Map([[KEY.id, makeColumn(KEY, [BigInt(id)])]]) }
+}
+
+/** A shard in a group that has only what a feed looks at, and a node that follows it. */
+class World {
+  /** Pieces that came into memory. */
+  applied = 0
+  /** What is free at each look; the last one stays. */
+  memoryBytes = [1e9]
+  /** Reads that fail. */
+  failures = 0
+  /** Pages are read once it is open. */
+  pageGate: PromiseWithResolvers<void> | null = null
+  onInstalled: () => void = () => {}
+  readonly shard = new MemoryShard((writes) =>
+    this.#watcher?.onWrites(
+      writes.map((write) => ({ ...write, key: PREFIX + write.key })),
+      false,
+    ),
+  )
+  readonly #scheduler = createScheduler()
+  readonly #views = createLocalViews()
+  #scope = ''
+  #watcher: WriteWatcher | null = null
+
+  insert(id: number): void {
+    const piece = encodePiece({ kind: 'rows', partition: 1, rows: rowWith(id) })
+    this.shard.run([ShardStep.write, '1', piece])
+  }
+
+  /** As part of a state that took the place of another. */
+  insertSilently(id: number): void {
+    const watcher = this.#watcher
+    this.#watcher = null
+    this.insert(id)
+    this.#watcher = watcher
+  }
+
+  /** What happens to all slots of the group. */
+  moveTo(state: SlotState): void {
+    this.#scope = encodeScope([{ first: 0, last: SLOT_COUNT - 1, state, move: 1, peer: makeGroupId(2) }])
+    this.#watcher?.onWrites([], false)
+  }
+
+  remove(id: number): void {
+    this.shard.run([ShardStep.write, '0', encodePiece({ kind: 'deletion', rows: rowWith(id) })])
+  }
+
+  /** `living`: a bit for each row. */
+  merge(first: number, last: number, living: number): void {
+    const merges = parseMerges(this.shard.records.get(MERGES_KEY) ?? null).count
+    const order = { merges, first, last, keyField: KEY.id, keepsDeletions: false }
+    this.shard.run(formatMerge({ ...order, living: Uint8Array.of(living) }))
+  }
+
+  feed(): ShardFeed {
+    const views: CollectionViews = {
+      ...this.#views,
+      apply: (id, pieces) => {
+        this.applied += pieces.length
+        this.#views.apply(id, pieces)
+      },
+    }
+    const clock = createSimClock(this.#scheduler)
+    const logger = createSimLog(this.#scheduler).logger('node')
+    const scope = (): ByteString => this.#scope
+    const store = {
+      applied: { position: { index: 1 } },
+      get scope() {
+        return scope()
+      },
+      watch: (watcher: WriteWatcher) => {
+        this.#watcher = watcher
+        this.onInstalled = () => watcher.onInstalled?.()
+        return () => {
+          this.#watcher = null
+        }
+      },
+      freeze: () => this.#freeze(),
+    }
+    const availableMemoryBytes = (): number =>
+      (this.memoryBytes.length > 1 ? this.memoryBytes.shift() : this.memoryBytes[0]) as number
+    return new ShardFeed(
+      { clock, logger, views, availableMemoryBytes },
+      SHARD,
+      { store } as unknown as AnyGroup,
+      DEFINITION,
+    )
+  }
+
+  run(timeMs: number): Promise<unknown> {
+    return this.#scheduler.run({ untilMs: this.#scheduler.nowMs + timeMs })
+  }
+
+  settle<Value>(promise: Promise<Value>): Promise<Value> {
+    return driveUntilSettled(this.#scheduler, () => promise)
+  }
+
+  status(): Promise<readonly unknown[]> {
+    return this.#views.status()
+  }
+
+  async ids(): Promise<unknown> {
+    const wanted = { choice: EVERYTHING, fields: [KEY.id], limit: 1_000 }
+    const reply = await this.#views.ask(SHARD, { kind: 'query', ...wanted }, 0)
+    assert(reply.kind === 'rows')
+    return tableOf(reply.rows)[KEY.id]
+  }
+
+  async #freeze(): Promise<object> {
+    if (this.failures > 0) {
+      this.failures -= 1
+      throw new Error('the disk does not answer')
+    }
+    const frozen = new Map([...this.shard.records].map(([key, value]) => [PREFIX + key, value]))
+    return {
+      applied: { scope: this.#scope },
+      values: async (keys: readonly ByteString[]) =>
+        keys.map((key) => ({ key, value: frozen.get(key) ?? null })),
+      page: async ({ from, to, limit }: KeyRange) => {
+        await this.pageGate?.promise
+        const records = rangeOf(frozen, from, to, limit)
+        return { records, isLast: records.length < limit }
+      },
+      close: async () => {},
+    }
+  }
+}

@@ -1,0 +1,213 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createSimClock } from '../../../../sim/world/clock.ts'
+import { driveUntilSettled } from '../../../../sim/world/drive.ts'
+import { createSimLog } from '../../../../sim/world/logger.ts'
+import { createScheduler, type Scheduler } from '../../../../sim/world/scheduler.ts'
+import { ByteReader } from '../../../base/byte-reader.ts'
+import { ByteWriter } from '../../../base/byte-writer.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { StorageError } from '../../../base/errors/errors.ts'
+import { makeReplicaId } from '../../../base/ids.ts'
+import { sleep } from '../../../env/clock.ts'
+import type { RequestHandler, Transport } from '../../../replica/transport/transport.ts'
+import { formatHead, shardId } from '../../../vector/shard/shard-records.ts'
+import type { CollectionViews } from './collection-views.ts'
+import type { ShardFeed } from './shard-feed.ts'
+import type { ShardFeeds } from './shard-feeds.ts'
+import { ShardReader } from './shard-reader.ts'
+import type { ShardRouter } from './shard-router.ts'
+import type { ViewRequest } from './view-messages.ts'
+
+const SHARD = shardId({ collection: 7, number: 0 })
+const COUNT: ViewRequest = { kind: 'count', choice: { expression: '', values: new Map(), partitions: null } }
+/** What the group says comes next. */
+const NEXT = 5
+
+test('a fresh read waits for all that was acknowledged, another one for nothing', async () => {
+  const { scheduler, nodes } = createWorld([{ reaches: 4, laterMs: 300 }])
+  const [node] = nodes
+  assert(node !== undefined)
+  await driveUntilSettled(scheduler, () => node.reader.ask(SHARD, COUNT, false))
+  assert.equal(scheduler.nowMs, 0)
+  const reply = await driveUntilSettled(scheduler, () => node.reader.ask(SHARD, COUNT, true))
+  assert.deepEqual(reply, { kind: 'count', count: 0 })
+  assert.equal(scheduler.nowMs, 300)
+})
+
+test('where the rows are not here another node answers, as late as it must', async () => {
+  const { scheduler, nodes } = createWorld([null, null, { reaches: 4, laterMs: 300 }])
+  const reply = await driveUntilSettled(scheduler, async () => nodes[0]?.reader.ask(SHARD, COUNT, true))
+  assert.deepEqual(reply, { kind: 'count', count: 2 })
+  assert.equal(scheduler.nowMs, 300)
+})
+
+test('rows that were let go while somebody waited for them are asked elsewhere', async () => {
+  const { scheduler, nodes } = createWorld([
+    { reaches: 4, laterMs: 300 },
+    { reaches: NEXT, laterMs: 0 },
+  ])
+  const [first] = nodes
+  assert(first !== undefined)
+  const reply = driveUntilSettled(scheduler, () => {
+    const asked = first.reader.ask(SHARD, COUNT, true)
+    first.letGo()
+    return asked
+  })
+  assert.deepEqual(await reply, { kind: 'count', count: 1 })
+})
+
+test('while rows are being loaded here, a node that has them answers', async () => {
+  const { scheduler, nodes } = createWorld([
+    { reaches: 0, laterMs: 9_000, isLoading: true },
+    { reaches: 0, laterMs: 9_000, isLoading: true },
+    { reaches: NEXT, laterMs: 0 },
+  ])
+  const reply = await driveUntilSettled(scheduler, async () => nodes[0]?.reader.ask(SHARD, COUNT, true))
+  assert.deepEqual(reply, { kind: 'count', count: 2 })
+  assert.equal(scheduler.nowMs, 0)
+})
+
+test('a fault of another node is told at once, as a fault', async () => {
+  const { scheduler, nodes } = createWorld([null, { reaches: NEXT, laterMs: 0, fails: 'out of luck' }])
+  const reply = driveUntilSettled(scheduler, async () => nodes[0]?.reader.ask(SHARD, COUNT, true))
+  await assert.rejects(reply, { name: 'Error', message: 'the read failed on another node: out of luck' })
+  assert.equal(scheduler.nowMs, 0)
+})
+
+test('rows of a collection that was released are not waited for', async () => {
+  const { scheduler, nodes } = createWorld([{ reaches: 4, laterMs: 300 }])
+  const [node] = nodes
+  assert(node !== undefined)
+  const reply = driveUntilSettled(scheduler, () => {
+    const asked = node.reader.ask(SHARD, COUNT, true)
+    node.release()
+    return asked
+  })
+  await assert.rejects(reply, /released or dropped/)
+  assert.equal(scheduler.nowMs, 0)
+})
+
+test('rows that nobody has in memory are waited for, but not for ever', async () => {
+  const { scheduler, nodes } = createWorld([null, null])
+  await assert.rejects(
+    driveUntilSettled(scheduler, async () => nodes[0]?.reader.ask(SHARD, COUNT, true)),
+    (error) => error instanceof StorageError && error.name === 'groupUnavailable',
+  )
+  assert(scheduler.nowMs >= 10_000 && scheduler.nowMs < 11_000)
+})
+
+test('a remote read stops when its client cancels it or its gateway disconnects', async () => {
+  const { scheduler, nodes } = createWorld([null, { reaches: NEXT, laterMs: 0, searchMs: 60_000 }])
+  const [gateway, holder] = nodes
+  assert(gateway !== undefined && holder !== undefined)
+  const aborted = (): readonly boolean[] => holder.signals.map((signal) => signal.aborted)
+  const controller = new AbortController()
+  gateway.clock.setTimer(100, () => controller.abort())
+  const cancelled = gateway.reader.ask(SHARD, COUNT, true, controller.signal)
+  const other = gateway.reader.ask(SHARD, COUNT, true)
+  await assert.rejects(
+    driveUntilSettled(scheduler, () => cancelled),
+    { name: 'AbortError' },
+  )
+  assert.deepEqual([scheduler.nowMs, aborted()], [100, [true, false]])
+  holder.disconnect()
+  await driveUntilSettled(scheduler, () => other)
+  assert.deepEqual(aborted(), [true, true])
+})
+
+/** `reaches`: up to where its rows are in memory; all are, `laterMs` from the beginning. */
+type Here = {
+  readonly reaches: number
+  readonly laterMs: number
+  readonly fails?: string
+  readonly searchMs?: number
+  readonly isLoading?: boolean
+}
+
+/** Each node answers with its number. Null: it has no rows of the shard. */
+function createWorld(here: readonly (Here | null)[]) {
+  const scheduler = createScheduler()
+  const handlers = new Map<string, RequestHandler>()
+  const nodes = here.map((one, number) => createNode(scheduler, handlers, one, number, here.length))
+  return { scheduler, nodes }
+}
+
+function createNode(
+  scheduler: Scheduler,
+  handlers: Map<string, RequestHandler>,
+  here: Here | null,
+  number: number,
+  nodes: number,
+) {
+  const clock = createSimClock(scheduler)
+  let isLoaded = true
+  let isConnected = true
+  const signals: AbortSignal[] = []
+  let feed = here === null ? null : (feedOf(clock, here) as ShardFeed)
+  const transport: Pick<Transport, 'handle' | 'request' | 'isConnected'> = {
+    isConnected: () => isConnected,
+    handle: (kind, handler) => handlers.set(`${number + 1} ${kind}`, handler),
+    request: (kind, to, write, onResponse) => {
+      const body = written(write)
+      handlers.get(`${to} ${kind}`)?.(makeReplicaId(number + 1), body, (answer) =>
+        onResponse(answer === null ? null : written(answer)),
+      )
+    },
+  }
+  const reader = new ShardReader({
+    clock,
+    logger: createSimLog(scheduler).logger('node'),
+    transport,
+    supportsCancellation: () => true,
+    views: {
+      ask: async (_shard: unknown, _request: unknown, _since: unknown, signal: AbortSignal) => {
+        signals.push(signal)
+        if (here?.searchMs !== undefined) await sleep(clock, here.searchMs)
+        if (here?.fails !== undefined) throw new Error(here.fails)
+        return { kind: 'count', count: number }
+      },
+    } as unknown as CollectionViews,
+    feeds: { feedOf: () => feed } as unknown as ShardFeeds,
+    router: {
+      ask: async () => formatHead({ isDropped: false, next: NEXT, time: 1n, rows: 0 }),
+    } as unknown as ShardRouter,
+    storedCounts: { count: async () => null },
+    isLoaded: () => isLoaded,
+    holdersOf: (_shard: ByteString) =>
+      Array.from({ length: nodes }, (_, at) => makeReplicaId(at + 1)).filter((one) => one !== number + 1),
+  })
+  return {
+    reader,
+    clock,
+    signals,
+    disconnect: () => {
+      isConnected = false
+    },
+    letGo: () => {
+      feed = null
+    },
+    release: () => {
+      isLoaded = false
+      feed = null
+    },
+  }
+}
+
+function feedOf(clock: ReturnType<typeof createSimClock>, { reaches, laterMs, isLoading }: Here): unknown {
+  return {
+    isLoaded: isLoading !== true,
+    isCloseTo: () => isLoading !== true,
+    definition: { lifeSeconds: 10 },
+    reached: (next: number) =>
+      next <= reaches
+        ? Promise.resolve(true)
+        : new Promise((resolve) => clock.setTimer(laterMs, () => resolve(true))),
+  }
+}
+
+function written(write: (writer: ByteWriter) => void): ByteReader {
+  const writer = new ByteWriter()
+  write(writer)
+  return new ByteReader(writer.takeBytes())
+}

@@ -1,0 +1,142 @@
+/**
+ * Runs a query or search on a shard's view, locally if it is loaded here and otherwise on another replica.
+ *
+ * A strong (`isFresh`) read first gets the shard's next sequence number through ReadIndex, then waits for the
+ * view to reach it. It therefore sees every previously acknowledged write on any node.
+ */
+
+import type { ByteString } from '../../../base/bytes.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import type { ReplicaId } from '../../../base/ids.ts'
+import { sleep } from '../../../env/clock.ts'
+import { expiredBefore } from '../../../vector/catalog/row-life.ts'
+import { parseHeadReply, ShardStep } from '../../../vector/shard/execute-shard.ts'
+import type { CollectionViews } from './collection-views.ts'
+import { type RemoteReadSources, RemoteReads, type ShardRead } from './remote-reads.ts'
+import type { ShardFeeds } from './shard-feeds.ts'
+import type { ShardRouter } from './shard-router.ts'
+import type { StoredCounts } from './stored-counts.ts'
+import type { ViewReply, ViewRequest } from './view-messages.ts'
+
+/** Rows that are being loaded are waited for; clients have their own deadlines. */
+const LOAD_TIMEOUT_MS = 10_000
+const PAUSE_MS = 20
+/** For a replica that is behind, or still loads; then the others are asked. */
+const WAIT_MS = 500
+
+export type ShardReaderSources = RemoteReadSources & {
+  readonly views: CollectionViews
+  readonly feeds: ShardFeeds
+  readonly router: ShardRouter
+  readonly storedCounts: Pick<StoredCounts, 'count'>
+  /** The collection is there, and its rows belong in memory. */
+  readonly isLoaded: (shard: ByteString) => boolean
+  /** Nodes that have a replica of the shard's group, and can be reached. */
+  readonly holdersOf: (shard: ByteString) => readonly ReplicaId[]
+}
+
+export class ShardReader {
+  readonly #sources: ShardReaderSources
+  readonly #remote: RemoteReads
+  #isStopped = false
+
+  constructor(sources: ShardReaderSources) {
+    this.#sources = sources
+    // A node that lags declines at once: the gateway has other replicas to ask.
+    this.#remote = new RemoteReads(sources, async (read) => (this.#isHere(read) ? this.#askHere(read) : null))
+  }
+
+  /** Whoever waits for rows is refused soon. */
+  stop(): void {
+    this.#isStopped = true
+  }
+
+  /**
+   * A fresh read sees every write acknowledged before it, or before `early` was requested from `nextSequence`. Rejects with the
+   * reason of `signal` once that aborts.
+   */
+  async ask(
+    shard: ByteString,
+    request: ViewRequest,
+    isFresh: boolean,
+    signal?: AbortSignal,
+    early?: Promise<number>,
+  ): Promise<ViewReply> {
+    const next = isFresh ? await (early ?? this.nextSequence(shard)) : 1
+    return this.askAt(shard, request, next, signal)
+  }
+
+  /** The sequence of the shard's next piece, by a linearizable read. */
+  async nextSequence(shard: ByteString): Promise<number> {
+    return parseHeadReply(await this.#sources.router.ask(shard, [ShardStep.head], false))?.next ?? 1
+  }
+
+  /** Reads a view that has applied at least every piece below `next`. */
+  async askAt(
+    shard: ByteString,
+    request: ViewRequest,
+    next: number,
+    signal?: AbortSignal,
+  ): Promise<ViewReply> {
+    const { clock, feeds } = this.#sources
+    const untilMs = clock.monotonicMs() + LOAD_TIMEOUT_MS
+    while (clock.monotonicMs() < untilMs && !this.#isStopped) {
+      const reply = await this.#askAnyReplica({ shard, request, next, signal })
+      signal?.throwIfAborted()
+      if (reply !== null) return reply
+      const shortage = feeds.feedOf(shard)?.shortage ?? null
+      if (shortage !== null) throw shortage
+      // Whoever asks again learns which of the two it was.
+      if (!isStoredCount(request) && !this.#sources.isLoaded(shard))
+        throw storageError('groupUnavailable', {
+          message: 'the collection was released or dropped while it was read',
+          hint: 'Try again.',
+        })
+      await sleep(clock, PAUSE_MS)
+    }
+    throw storageError('groupUnavailable', {
+      message: 'the collection is not yet loaded on any reachable node',
+      hint: 'Retry; GetLoadingProgress reports the progress.',
+    })
+  }
+
+  /** While the rows are loaded here, or the replica is far behind, others may have them. */
+  async #askAnyReplica(read: ShardRead): Promise<ViewReply | null> {
+    if (this.#isHere(read)) return (await this.#askHere(read)) ?? this.#askOthers(read)
+    return (await this.#askOthers(read)) ?? this.#askHere(read)
+  }
+
+  #isHere({ shard, request, next }: ShardRead): boolean {
+    return isStoredCount(request) || this.#sources.feeds.feedOf(shard)?.isCloseTo(next) === true
+  }
+
+  /** Null: they are not here, or not all of them yet. */
+  async #askHere({ shard, request, next, signal }: ShardRead): Promise<ViewReply | null> {
+    const { clock, feeds, views, storedCounts } = this.#sources
+    if (isStoredCount(request))
+      return storedCounts.count({ shard, partitions: request.choice.partitions, next, signal })
+    const feed = feeds.feedOf(shard)
+    if (feed === null || !(await feed.reached(next, WAIT_MS))) return null
+    // It may have been closed, or begun anew, since it said so.
+    if (feeds.feedOf(shard) !== feed || !feed.isLoaded) return null
+    const { lifeSeconds, expiryField } = feed.definition
+    const nowMs = clock.wallMs()
+    const asked =
+      expiryField === undefined ? request : { ...request, expiry: { field: expiryField.id, nowMs } }
+    return views.ask(shard, asked, expiredBefore(lifeSeconds, nowMs), signal)
+  }
+
+  async #askOthers(read: ShardRead): Promise<ViewReply | null> {
+    for (const holder of this.#sources.holdersOf(read.shard)) {
+      const answer = await this.#remote.ask(holder, read)
+      if (answer !== null) return answer
+    }
+    return null
+  }
+}
+
+function isStoredCount(
+  request: ViewRequest,
+): request is ViewRequest & { readonly kind: 'count'; readonly isStored: true } {
+  return request.kind === 'count' && request.isStored === true
+}

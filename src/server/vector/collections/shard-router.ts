@@ -1,0 +1,115 @@
+/**
+ * Routes shard commands (vector/shard/execute-shard.ts) to the group that owns the shard's slot, including
+ * during a slot migration.
+ *
+ * Failure model: rejects with a `StorageError`. Nothing was written unless it is `outcomeUnknown`.
+ */
+import type { ByteString } from '../../../base/bytes.ts'
+import { type StorageError, storageError } from '../../../base/errors/errors.ts'
+import type { GroupId } from '../../../base/ids.ts'
+import { type Catalog, groupOfSlot } from '../../../cluster/catalog.ts'
+import { type Clock, sleep } from '../../../env/clock.ts'
+import type { KvCommand } from '../../../kv/command.ts'
+import { isError, type Reply } from '../../../kv/reply.ts'
+import { slotOf } from '../../../kv/slot.ts'
+import { isOutOfScope, peerOfRefusal } from '../../../kv/slots/out-of-scope.ts'
+import { ShardStep } from '../../../vector/shard/execute-shard.ts'
+import { failureError } from '../../routing/failure-error.ts'
+import type { GroupRouter } from '../../routing/group-router.ts'
+
+/** While slots move nobody serves them for a few milliseconds. */
+const PAUSE_MS = 5
+const PATIENCE_MS = 10_000
+const OVERHEAD_BYTES = 64
+
+export type ShardRouterWorld = {
+  readonly clock: Clock
+  /** Null: the node does not serve yet. */
+  readonly router: () => GroupRouter<KvCommand, Reply> | null
+  readonly catalog: () => Catalog | null
+}
+
+type Answer = { readonly reply: Reply; readonly marked: KvCommand | undefined }
+
+export class ShardRouter {
+  readonly #world: ShardRouterWorld
+
+  constructor(world: ShardRouterWorld) {
+    this.#world = world
+  }
+
+  /** Null: nobody has the slot, or this node does not know who. */
+  groupOf(shard: ByteString): GroupId | null {
+    const catalog = this.#world.catalog()
+    return catalog === null ? null : groupOfSlot(catalog, slotOf(shard))
+  }
+
+  /** What `executeShardStep` answers. A write takes effect once. */
+  async ask(shard: ByteString, args: readonly ByteString[], isWrite: boolean): Promise<ByteString> {
+    const { clock } = this.#world
+    const immediate = isWrite ? null : this.#readImmediately(shard, args)
+    if (immediate !== null) return immediate
+    const untilMs = clock.monotonicMs() + PATIENCE_MS
+    let command: KvCommand = { kind: 'shard', shard, args, session: null }
+    let isTagged = false
+    let named: GroupId | null = null
+    for (;;) {
+      const group = named ?? this.groupOf(shard)
+      if (group === null) throw this.#giveUp(command, isTagged, 'slotNotServed')
+      const { reply, marked } = await this.#submit(group, command, isWrite, isTagged)
+      if (!isOutOfScope(reply)) return bytesOf(reply)
+      if (marked !== undefined) {
+        command = marked
+        isTagged = true
+      }
+      if (clock.monotonicMs() >= untilMs) throw this.#giveUp(command, isTagged, 'slotMoving')
+      // Each names the other while the slots are between them.
+      named = named === null ? peerOfRefusal(reply) : null
+      await sleep(clock, PAUSE_MS)
+    }
+  }
+
+  /** Reads a shard's head on a sole voter without a ReadIndex round. Null: the read takes the general path. */
+  #readImmediately(shard: ByteString, args: readonly ByteString[]): ByteString | null {
+    const group = args[0] === ShardStep.head ? this.groupOf(shard) : null
+    const reads = group === null ? null : this.#world.router()?.immediateReads(group)
+    const reply = reads?.read({ kind: 'shard', shard, args, session: null })
+    return typeof reply === 'string' ? reply : null
+  }
+
+  /** Sent under a mark, it may have been carried out before its slot was frozen: only who gets the slot could tell. */
+  #giveUp(command: KvCommand, isTagged: boolean, reason: 'slotNotServed' | 'slotMoving'): StorageError {
+    if (!isTagged) return storageError(reason)
+    this.#world.router()?.giveUp(command)
+    return storageError('outcomeUnknown')
+  }
+
+  #submit(group: GroupId, command: KvCommand, isWrite: boolean, isTagged: boolean): Promise<Answer> {
+    const router = this.#world.router()
+    if (router === null) {
+      const refusal = storageError('groupUnavailable', { message: 'this node is not serving yet' })
+      return Promise.reject(isTagged ? storageError('outcomeUnknown') : refusal)
+    }
+    const args = command.kind === 'shard' ? command.args : []
+    const bytes = args.reduce((sum, { length }) => sum + length, OVERHEAD_BYTES)
+    return new Promise((resolve, reject) => {
+      router.submit(
+        { group, isWrite, command, bytes, lane: null, isTagged },
+        {
+          reply: (reply, marked) => resolve({ reply, marked: marked as KvCommand | undefined }),
+          fail: (failure) => reject(failureError(failure)),
+        },
+      )
+    })
+  }
+}
+
+function bytesOf(reply: Reply): ByteString {
+  if (typeof reply === 'string') return reply
+  throw refused(isError(reply) ? reply.text : JSON.stringify(reply))
+}
+
+/** By the session under which it was sent (kv/session.ts). */
+function refused(text: string): StorageError {
+  return storageError('outcomeUnknown', { message: `the group answered: ${text}` })
+}

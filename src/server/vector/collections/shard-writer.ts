@@ -1,0 +1,145 @@
+/**
+ * Proposes the row writes of clients to one shard, and retries those that the shard rejects because of a conflict or a reservation
+ * (vector/shard/guarded-write.ts). At cluster version 1 it proposes unguarded writes.
+ *
+ * Failure model: rejects with a `StorageError`, or with what a plan throws. All but `outcomeUnknown` mean that nothing was written.
+ */
+import type { ByteString } from '../../../base/bytes.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { type Clock, sleep } from '../../../env/clock.ts'
+import type { Random } from '../../../env/random.ts'
+import { encodePiece, type Piece } from '../../../vector/piece.ts'
+import { parseWritten, ShardStep } from '../../../vector/shard/execute-shard.ts'
+import {
+  type GuardedOutcome,
+  parseGuardedOutcome,
+  type WriteGuards,
+} from '../../../vector/shard/guarded-write.ts'
+import type { ShardRouter } from './shard-router.ts'
+
+/** Attempts of a read-modify-write before it queues for a reservation. */
+const OPTIMISTIC_ATTEMPTS = 2
+/** Counted from the write's turn, so a long queue that advances fails no write. */
+const CONFLICT_TIMEOUT_MS = 30_000
+/** A lease lasts this many times as long as the previous attempt took. */
+const LEASE_FACTOR = 4
+const LEASE_MS_MIN = 250
+/** Also the longest that a write waits for the reservations of others. */
+const LEASE_MS_MAX = 5_000
+const PAUSE_MS_MIN = 2
+const PAUSE_MS_MAX = 100
+
+export type ShardWriterSources = {
+  readonly clock: Clock
+  readonly random: Random
+  readonly router: Pick<ShardRouter, 'ask'>
+  /** Whether the cluster version allows guarded writes. */
+  readonly supportsGuards: () => boolean
+}
+
+export type ShardWrite = {
+  readonly shard: ByteString
+  readonly pieces: readonly Piece[]
+  readonly guards: WriteGuards
+}
+
+export type ShardResult = Exclude<GuardedOutcome, { readonly kind: 'conflict' | 'reserved' }>
+
+export class ShardWriter {
+  readonly #sources: ShardWriterSources
+  /** The tail of each shard's queue of contended writes. Running them one at a time keeps them from defeating each other. */
+  readonly #queues = new Map<ByteString, Promise<void>>()
+
+  constructor(sources: ShardWriterSources) {
+    this.#sources = sources
+  }
+
+  /** Applies a write that depends on no read. */
+  async write(write: ShardWrite): Promise<ShardResult> {
+    const { clock } = this.#sources
+    const startedMs = clock.monotonicMs()
+    for (;;) {
+      const ignoresReservation = clock.monotonicMs() - startedMs >= LEASE_MS_MAX
+      const outcome = await this.#propose(write, ignoresReservation ? { ignoresReservation } : {})
+      if (isFinal(outcome)) return outcome
+      await this.#pause(startedMs)
+    }
+  }
+
+  /** Applies `first`. If its rows changed after they were read, calls `replan` to read them again. */
+  async modify(first: ShardWrite, replan: () => Promise<ShardWrite>): Promise<ShardResult> {
+    const { clock } = this.#sources
+    let attemptMs = 0
+    for (let attempt = 0; attempt < OPTIMISTIC_ATTEMPTS; attempt++) {
+      const startedMs = clock.monotonicMs()
+      const outcome = await this.#propose(attempt === 0 ? first : await replan(), {})
+      if (isFinal(outcome)) return outcome
+      attemptMs = clock.monotonicMs() - startedMs
+    }
+    const previous = this.#queues.get(first.shard)
+    const turn = Promise.withResolvers<void>()
+    this.#queues.set(first.shard, turn.promise)
+    try {
+      await previous
+      return await this.#modifyWithReservation(replan, attemptMs)
+    } finally {
+      if (this.#queues.get(first.shard) === turn.promise) this.#queues.delete(first.shard)
+      turn.resolve()
+    }
+  }
+
+  async #modifyWithReservation(
+    replan: () => Promise<ShardWrite>,
+    firstAttemptMs: number,
+  ): Promise<ShardResult> {
+    const { clock, random } = this.#sources
+    const owner = random.u32()
+    const startedMs = clock.monotonicMs()
+    const deadlineMs = startedMs + CONFLICT_TIMEOUT_MS
+    let attemptMs = firstAttemptMs
+    for (let nowMs = startedMs; nowMs < deadlineMs; nowMs = clock.monotonicMs()) {
+      const leaseMs = Math.min(LEASE_MS_MAX, LEASE_MS_MIN + Math.ceil(LEASE_FACTOR * attemptMs))
+      const ignoresReservation = nowMs - startedMs >= LEASE_MS_MAX
+      const outcome = await this.#propose(await replan(), { reserve: { owner, leaseMs }, ignoresReservation })
+      if (isFinal(outcome)) return outcome
+      attemptMs = clock.monotonicMs() - nowMs
+      if (outcome.kind === 'reserved') await this.#pause(startedMs)
+    }
+    throw storageError('overloaded', {
+      message: `the write conflicted with concurrent writes to the same rows for ${CONFLICT_TIMEOUT_MS / 1_000} s`,
+      hint: 'Retry, or reduce the number of clients that write these rows at the same time.',
+    })
+  }
+
+  async #propose({ shard, pieces, guards }: ShardWrite, more: Partial<WriteGuards>): Promise<GuardedOutcome> {
+    const { router, supportsGuards } = this.#sources
+    const inserted = pieces.reduce((sum, piece) => sum + (piece.kind === 'rows' ? piece.rows.count : 0), 0)
+    const encoded = pieces.map(encodePiece)
+    if (supportsGuards()) {
+      const args = [
+        ShardStep.guardedWrite,
+        String(inserted),
+        JSON.stringify({ ...guards, ...more }),
+        ...encoded,
+      ]
+      return parseGuardedOutcome(await router.ask(shard, args, true))
+    }
+    const written = parseWritten(
+      await router.ask(shard, [ShardStep.write, String(inserted), ...encoded], true),
+    )
+    return written === null ? { kind: 'dropped' } : { kind: 'applied', time: written.time, result: 0 }
+  }
+
+  /** The pause grows with the time already spent, so a large write, whose attempts are slow, is proposed less often. */
+  #pause(startedMs: number): Promise<void> {
+    const { clock, random } = this.#sources
+    return sleep(
+      clock,
+      PAUSE_MS_MIN + random.next() * Math.min(PAUSE_MS_MAX, clock.monotonicMs() - startedMs),
+    )
+  }
+}
+
+function isFinal(outcome: GuardedOutcome): outcome is ShardResult {
+  return outcome.kind !== 'conflict' && outcome.kind !== 'reserved'
+}

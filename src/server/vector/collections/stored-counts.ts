@@ -1,0 +1,158 @@
+/**
+ * Counts the live rows of a shard that is not loaded. It replays the local replica's records, reduced to their primary keys, into a
+ * temporary view. One shard is counted at a time, and a count is reused until the shard is written to.
+ *
+ * Failure model: null means that this node cannot count the shard now. A failed engine read rejects.
+ */
+import type { ByteString } from '../../../base/bytes.ts'
+import type { Clock } from '../../../env/clock.ts'
+import { shardPrefix } from '../../../kv/record-keys.ts'
+import type { AnyGroup } from '../../../replica/group-factory.ts'
+import type { FrozenState } from '../../../replica/state/frozen-state.ts'
+import { type Collection, type Collections, collectionWithId } from '../../../vector/catalog/collections.ts'
+import { expiredBefore, expiryFieldOf, lifeSecondsOf } from '../../../vector/catalog/row-life.ts'
+import {
+  decodeStoredPiece,
+  encodePiece,
+  plainPieces,
+  SECONDS_FIELD,
+  takeOutPiece,
+} from '../../../vector/piece.ts'
+import { primaryKeyOf } from '../../../vector/schema.ts'
+import {
+  EMPTY_HEAD,
+  HEAD_KEY,
+  parseHead,
+  parseShardId,
+  pieceKey,
+  sequenceOfPiece,
+  shardId,
+  u64Bytes,
+} from '../../../vector/shard/shard-records.ts'
+import type { CollectionViews } from './collection-views.ts'
+import { isServed } from './shard-feed.ts'
+import type { ViewReply } from './view-messages.ts'
+
+/** No collection has the id 0. */
+const TEMPORARY_VIEW = shardId({ collection: 0, number: 0 })
+const PAGE = { limit: 1_024, bytesMax: 4 * 1024 * 1024 }
+const REMEMBERED_MAX = 4_096
+
+export type StoredCountSources = {
+  readonly clock: Clock
+  readonly views: CollectionViews
+  readonly collections: () => Collections
+  /** The local replica of the shard's group. */
+  readonly replicaOf: (shard: ByteString) => AnyGroup | null
+}
+
+export type StoredCountRequest = {
+  readonly shard: ByteString
+  /** Null: all. */
+  readonly partitions: readonly number[] | null
+  /** The replica must have applied every piece below this sequence. */
+  readonly next: number
+  readonly signal: AbortSignal | undefined
+}
+
+export class StoredCounts {
+  readonly #sources: StoredCountSources
+  readonly #remembered = new Map<string, ViewReply>()
+  #queue: Promise<unknown> = Promise.resolve()
+  #isViewLost = false
+  #isStopped = false
+
+  constructor(sources: StoredCountSources) {
+    this.#sources = sources
+    sources.views.onLost(() => {
+      this.#isViewLost = true
+    })
+  }
+
+  stop(): void {
+    this.#isStopped = true
+  }
+
+  count(request: StoredCountRequest): Promise<ViewReply | null> {
+    const result = this.#queue.then(() => this.#count(request))
+    this.#queue = Promise.allSettled([result])
+    return result
+  }
+
+  async #count(request: StoredCountRequest): Promise<ViewReply | null> {
+    const { shard, partitions, next } = request
+    const { collection: id, number } = parseShardId(shard)
+    const collection = collectionWithId(this.#sources.collections(), id)
+    const store = this.#sources.replicaOf(shard)?.store
+    if (this.#isStopped || collection === null || store === undefined || store.applied.position.index === 0)
+      return null
+    const canExpire = lifeSecondsOf(collection.properties) !== null || expiryFieldOf(collection) !== null
+    const name = `${id} ${number} ${next} ${partitions?.join()}`
+    const known = canExpire ? undefined : this.#remembered.get(name)
+    if (known !== undefined) return known
+    const state = await store.freezeForRead()
+    try {
+      if (!isServed(state.applied.scope, shard)) return null
+      const [stored] = await state.values([shardPrefix(shard) + HEAD_KEY])
+      const head = typeof stored?.value === 'string' ? parseHead(stored.value) : EMPTY_HEAD
+      if (head.next < next) return null
+      const reply = await this.#replay(state, collection, request, head.next)
+      if (this.#remembered.size === REMEMBERED_MAX) this.#remembered.clear()
+      if (reply !== null && !canExpire && head.next === next) this.#remembered.set(name, reply)
+      return reply
+    } finally {
+      await state.close()
+    }
+  }
+
+  async #replay(
+    state: FrozenState,
+    collection: Collection,
+    { shard, partitions, signal }: StoredCountRequest,
+    end: number,
+  ): Promise<ViewReply | null> {
+    const { views, clock } = this.#sources
+    const expiryField = expiryFieldOf(collection)
+    const fields = [primaryKeyOf(collection.schema), ...(expiryField === null ? [] : [expiryField])]
+    const kept = [SECONDS_FIELD, ...fields.map(({ id }) => id)]
+    const prefix = shardPrefix(shard)
+    this.#isViewLost = false
+    views.open(TEMPORARY_VIEW, { schema: { fields }, graphs: [], lifeSeconds: null })
+    try {
+      for (let from = 1, isMore = true; isMore; ) {
+        const page = await state.page({ from: prefix + pieceKey(from), to: prefix + pieceKey(end), ...PAGE })
+        await views.settled()
+        signal?.throwIfAborted()
+        if (this.#isViewLost || this.#isStopped) return null
+        const pieces = page.records.map(({ key, value }) => {
+          from = (sequenceOfPiece(key.slice(prefix.length)) as number) + 1
+          return withFields(from - 1, value, kept)
+        })
+        views.apply(TEMPORARY_VIEW, pieces)
+        isMore = !page.isLast
+      }
+      const nowMs = clock.wallMs()
+      const expiry = expiryField === null ? {} : { expiry: { field: expiryField.id, nowMs } }
+      const choice = { expression: '', values: new Map(), partitions }
+      const sinceSeconds = expiredBefore(lifeSecondsOf(collection.properties), nowMs)
+      return await views.ask(TEMPORARY_VIEW, { kind: 'count', choice, ...expiry }, sinceSeconds, signal)
+    } finally {
+      views.close(TEMPORARY_VIEW)
+    }
+  }
+}
+
+/** The record with only these fields of its rows. */
+function withFields(
+  sequence: number,
+  record: ByteString,
+  fields: readonly number[],
+): Uint8Array<ArrayBuffer> {
+  const { time, piece } = decodeStoredPiece(takeOutPiece(sequence, record))
+  const pieces = plainPieces(piece).map((part) => {
+    if (part.kind !== 'rows') return part
+    const columns = new Map([...part.rows.columns].filter(([id]) => fields.includes(id)))
+    return { ...part, rows: { count: part.rows.count, columns } }
+  })
+  return takeOutPiece(sequence, u64Bytes(time) + encodePiece({ kind: 'several', pieces }))
+}

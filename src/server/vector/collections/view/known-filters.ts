@@ -1,0 +1,31 @@
+/** Plans of the filters that were used last: reading a filter costs more than a search among few rows. */
+import { compileFilter, type FilterTemplates } from '../../../../vector/filter/parse-filter.ts'
+import type { Filter } from '../../../../vector/filter/plan.ts'
+import type { Schema } from '../../../../vector/schema.ts'
+
+const FILTERS_MAX = 64
+/** Longer ones list values, others each time, and their plans take as much memory as many rows. */
+const KEPT_CHARS_MAX = 1_024
+
+export class KnownFilters {
+  /** By their expressions, the oldest first. */
+  readonly #filters = new Map<string, Filter>()
+
+  /** Throws a `FilterError`. */
+  compile(expression: string, schema: Schema, values: FilterTemplates): Filter {
+    if (values.size > 0 || expression.length > KEPT_CHARS_MAX)
+      return compileFilter(expression, schema, values)
+    const known = this.#filters.get(expression)
+    if (known !== undefined) return known
+    const filter = compileFilter(expression, schema, values)
+    this.#filters.set(expression, filter)
+    const [oldest] = this.#filters.keys()
+    if (this.#filters.size > FILTERS_MAX && oldest !== undefined) this.#filters.delete(oldest)
+    return filter
+  }
+
+  /** The schema has changed. */
+  clear(): void {
+    this.#filters.clear()
+  }
+}

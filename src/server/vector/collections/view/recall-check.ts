@@ -1,0 +1,110 @@
+/**
+ * Measures how many more candidates an index must examine to find its own vectors. An HNSW graph can have regions that ordinary
+ * searches do not reach. The check runs in short steps, because it shares a thread with searches.
+ */
+import { type NearestIndex, SELF_RECALL_MIN } from '../../../../env/nearest-index.ts'
+import { hasValue } from '../../../../vector/column.ts'
+import { isCloser } from '../../../../vector/distance/metric.ts'
+import { toNumbers } from '../../../../vector/distance/to-numbers.ts'
+import type { Segment } from '../../../../vector/view/segment.ts'
+import type { Graph } from '../view-messages.ts'
+import { innerProduct, sharedOffset } from './shared-offset.ts'
+
+const SAMPLE_ROWS_MAX = 1_000
+/** A healthy index finds its own vectors with this many candidates. */
+const BASE_EXPANSION = 200
+const FACTORS = [1, 4, 16]
+/** The work of one step, in searches at the base expansion. */
+const STEP_SEARCHES = 25
+/** Candidates come best first, so a better row than the query's own is among the first. */
+const COMPARED_CANDIDATES = 20
+
+export class RecallCheck {
+  readonly #index: NearestIndex
+  readonly #segment: Segment
+  readonly #graph: Graph
+  readonly #sample: Uint32Array
+  /** Under IP, what the check subtracts from a vector to make its query. */
+  readonly #offset: Float64Array | null
+  /** Those not yet ruled out, ascending. */
+  readonly #factors: number[]
+  #isSuspect: boolean
+  #pending: number[]
+  #missed: number[] = []
+
+  /** The index covers the first `rows` rows. `selfRecall`: what its builder measured at the base expansion, if known. */
+  constructor(index: NearestIndex, segment: Segment, graph: Graph, rows: number, selfRecall: number | null) {
+    const isSuspect = selfRecall !== null && selfRecall < SELF_RECALL_MIN
+    this.#index = index
+    this.#segment = segment
+    this.#graph = graph
+    this.#isSuspect = isSuspect
+    this.#factors = FACTORS.slice(isSuspect ? 1 : 0)
+    const present = segment.vectorsOf(graph.field.id)?.present ?? null
+    const indexed = segment.livingRows.filter((row) => row < rows && hasValue(present, row))
+    const length = Math.min(indexed.length, SAMPLE_ROWS_MAX)
+    this.#sample = Uint32Array.from(
+      { length },
+      (_, at) => indexed[Math.floor((at * indexed.length) / length)] as number,
+    )
+    this.#offset =
+      graph.metric === 'IP' ? sharedOffset(this.#numbersOf(this.#sample), graph.field.dimension) : null
+    // The builder's queries keep the offset, so its result proves nothing where there is one.
+    const isProven = selfRecall !== null && !isSuspect && this.#offset === null
+    this.#pending = isProven ? [] : [...this.#sample]
+  }
+
+  get isDone(): boolean {
+    return this.#pending.length === 0 || this.#factors.length === 0
+  }
+
+  /** What searches multiply their expansion by. Null: they must scan the segment. */
+  get expansionFactor(): number | null {
+    return this.#isSuspect && !this.isDone ? null : (this.#factors[0] ?? null)
+  }
+
+  step(): void {
+    for (let work = 0; work < STEP_SEARCHES && !this.isDone; ) {
+      const factor = this.#factors[0] as number
+      const row = this.#pending.pop() as number
+      work += factor
+      if (!this.#finds(row, BASE_EXPANSION * factor)) this.#missed.push(row)
+      if (1 - this.#missed.length / this.#sample.length >= SELF_RECALL_MIN) continue
+      this.#isSuspect = true
+      this.#factors.shift()
+      this.#pending.push(...this.#missed)
+      this.#missed = []
+    }
+  }
+
+  /** Any candidate that is as near counts: vectors may be equal, and a longer one has a larger inner product. */
+  #finds(row: number, expansion: number): boolean {
+    const { field, metric } = this.#graph
+    const table = this.#segment.vectorsOf(field.id)?.table
+    if (table === undefined) return true
+    if (this.#offset !== null) return this.#findsWithoutOffset(row, expansion, this.#offset)
+    const own = Uint32Array.of(row)
+    const vector = table.gather(own)
+    const { rows } = this.#index.search(toNumbers(field.type, vector), expansion, expansion)
+    // Without candidates, a search scans the segment.
+    if (rows.length === 0 || rows.includes(row)) return true
+    const [ownScore = 0] = table.scores(metric, vector, own)
+    return table.scores(metric, vector, rows).some((score) => !isCloser(metric, ownScore, score))
+  }
+
+  #findsWithoutOffset(row: number, expansion: number, offset: Float64Array): boolean {
+    const vector = this.#numbersOf(Uint32Array.of(row))
+    const query = vector.map((value, at) => value - (offset[at] as number))
+    const { rows } = this.#index.search(query, expansion, expansion)
+    if (rows.length === 0 || rows.includes(row)) return true
+    const ownScore = innerProduct(query, vector)
+    return rows
+      .subarray(0, COMPARED_CANDIDATES)
+      .some((other) => innerProduct(query, this.#numbersOf(Uint32Array.of(other))) >= ownScore)
+  }
+
+  #numbersOf(rows: Uint32Array): Float32Array {
+    const { id, type } = this.#graph.field
+    return toNumbers(type, this.#segment.vectorsOf(id)?.table.gather(rows) ?? new Uint8Array())
+  }
+}

@@ -1,0 +1,311 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { createSimLog } from '../../../../../sim/world/logger.ts'
+import { createScheduler } from '../../../../../sim/world/scheduler.ts'
+import { makeColumn, makeField } from '../../../../../test/support/vector/arbitrary-rows.ts'
+import type { IndexBase, IndexShape, NearestIndex, VectorBatch } from '../../../../env/nearest-index.ts'
+import { VectorArena } from '../../../../vector/distance/vector-arena.ts'
+import type { PlainPiece } from '../../../../vector/piece.ts'
+import { DataType, type Schema } from '../../../../vector/schema.ts'
+import { shardId } from '../../../../vector/shard/shard-records.ts'
+import { ShardView } from '../../../../vector/view/shard-view.ts'
+import type { Graph } from '../view-messages.ts'
+import { type IndexFolder, type IndexThresholds, SegmentIndexes } from './segment-indexes.ts'
+
+const SHARD = shardId({ collection: 7, number: 0 })
+const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
+/** So long that few are worth an index. */
+const PLACE = makeField(101, 'place', DataType.binaryVector, { dimension: 32_768 })
+const SCHEMA: Schema = { fields: [KEY, PLACE] }
+const GRAPHS: readonly Graph[] = [{ field: PLACE, metric: 'HAMMING' }]
+const VECTOR = new Uint8Array(PLACE.dimension / 8)
+/** Worth an index, unless more are coming. */
+const ROWS = 250
+
+test('rows that have settled get an index, which proposes the living among them', async () => {
+  const world = createWorld()
+  const { indexes, view } = world.begin([insertion(0, ROWS), deletion(0, 2)])
+  indexes.look()
+  assert.equal(world.files.size, 0, 'rows may still be coming')
+  assert.deepEqual(indexes.pendingRows(SHARD), [{ field: PLACE.id, rows: ROWS }])
+  settle(indexes)
+  await world.built()
+  assert.equal(world.files.size, 1)
+  assert.deepEqual(indexes.pendingRows(SHARD), [{ field: PLACE.id, rows: 0 }])
+  const proposer = indexes.proposerOf(SHARD, 3)
+  assert(proposer !== null)
+  assert.deepEqual(proposer.propose(0, PLACE, 'HAMMING', VECTOR, 3), {
+    rows: Uint32Array.of(2, 3, 4),
+    covered: ROWS,
+  })
+  assert.equal(proposer.propose(0, PLACE, 'L2', VECTOR, 3), null)
+  view.free()
+})
+
+test('an index serves again after a start, if its rows came with the same records', async () => {
+  const world = createWorld()
+  const pieces = [insertion(0, ROWS), deletion(0, 2)]
+  await world.buildOnce(pieces)
+  const [name] = world.files
+  assert.notEqual(world.begin(pieces).indexes.proposerOf(SHARD, 3), null)
+  assert.deepEqual([...world.files], [name])
+  const merged = [deletion(0, 2), insertion(0, ROWS)]
+  assert.equal(world.begin(merged).indexes.proposerOf(SHARD, 3), null)
+  assert.equal(world.files.size, 0)
+})
+
+test('an index whose rows never come after a start goes', async () => {
+  const world = createWorld()
+  await world.buildOnce([insertion(0, ROWS)])
+  const { indexes } = world.begin([insertion(0, 1)])
+  indexes.look()
+  assert.equal(world.files.size, 1, 'more may be coming')
+  settle(indexes)
+  assert.equal(world.files.size, 0)
+})
+
+test('an index goes with its segment, and when the collection has it no more', async () => {
+  const world = createWorld()
+  const { indexes, view } = await world.buildOnce([insertion(0, ROWS)])
+  view.apply({ sequence: 2, time: 2n, piece: deletion(0, ROWS - 10) })
+  assert.equal(view.segments[0]?.count, 10, 'the segment was copied without its dead rows')
+  indexes.look()
+  assert.equal(world.files.size, 0)
+
+  const second = await world.buildOnce([insertion(0, ROWS)])
+  second.indexes.change(SHARD, [])
+  second.indexes.look()
+  assert.equal(world.files.size, 0)
+  assert.equal(world.openCount, 0)
+})
+
+test('rows that come later are added to the index, unless too many of its own are dead', async () => {
+  const world = createWorld()
+  const { indexes, view } = await world.buildOnce([insertion(0, ROWS)])
+  const more = ROWS / 10
+  view.apply({ sequence: 2, time: 2n, piece: insertion(ROWS, ROWS + more) })
+  settle(indexes)
+  await world.built()
+  assert.equal(world.added, more)
+  assert.equal(world.files.size, 1)
+  assert.deepEqual(indexes.pendingRows(SHARD), [{ field: PLACE.id, rows: 0 }])
+  const proposed = indexes.proposerOf(SHARD, 3)?.propose(0, PLACE, 'HAMMING', VECTOR, ROWS + more)
+  assert.equal(proposed?.covered, ROWS + more)
+  assert.equal(proposed?.rows.length, ROWS + more)
+
+  view.apply({ sequence: 3, time: 3n, piece: deletion(0, 100) })
+  view.apply({ sequence: 4, time: 4n, piece: insertion(ROWS * 2, ROWS * 2 + more) })
+  settle(indexes)
+  await world.built()
+  assert.equal(world.added, ROWS - 100 + more * 2)
+})
+
+test('an index that can not be opened is built again', async () => {
+  const world = createWorld()
+  const pieces = [insertion(0, ROWS)]
+  await world.buildOnce(pieces)
+  world.isDamaged = true
+  const { indexes } = world.begin(pieces)
+  assert.equal(world.files.size, 0)
+  world.isDamaged = false
+  settle(indexes)
+  await world.built()
+  assert.notEqual(indexes.proposerOf(SHARD, 3), null)
+})
+
+test('an index that can not be built is tried again, after a longer pause each time', async () => {
+  const world = createWorld()
+  const { indexes } = world.begin([insertion(0, ROWS)])
+  world.isDiskFull = true
+  settle(indexes)
+  await world.built()
+  for (let look = 0; look < 1_000; look++) {
+    indexes.look()
+    await world.built()
+  }
+  assert.equal(world.builds, 5)
+  world.isDiskFull = false
+  for (let look = 0; look < 1_000; look++) indexes.look()
+  await world.built()
+  assert.notEqual(indexes.proposerOf(SHARD, 3), null)
+})
+
+test('a large load is indexed in steps that end with a record, and each step serves searches', async () => {
+  const world = createWorld()
+  const pieces = [0, 100, 200, 300, 400].map((from) => insertion(from, from + 100))
+  const { indexes } = world.begin(pieces, { stepRows: 150 })
+  for (const covered of [200, 400, 500]) {
+    settle(indexes)
+    await world.built()
+    assert.equal(indexes.proposerOf(SHARD, 3)?.propose(0, PLACE, 'HAMMING', VECTOR, 3)?.covered, covered)
+    assert.deepEqual(indexes.pendingRows(SHARD), [{ field: PLACE.id, rows: 500 - covered }])
+    assert.notEqual(world.begin(pieces).indexes.proposerOf(SHARD, 3), null, 'it survives a restart')
+  }
+})
+
+test('no build starts while the rows of a stored index are still being loaded', async () => {
+  const world = createWorld()
+  const pieces = Array.from({ length: 100 }, (_, at) => insertion(2 * at, 2 * at + 2))
+  await world.buildOnce(pieces)
+  const { indexes, view } = world.begin([])
+  for (const [at, piece] of pieces.entries()) {
+    view.apply({ sequence: at + 1, time: 1n, piece })
+    indexes.applied(SHARD)
+    indexes.look()
+  }
+  assert.equal(world.builds, 1)
+  assert.notEqual(indexes.proposerOf(SHARD, 3), null)
+})
+
+test('distorted codes are discarded: the quantiser is retrained, and then omitted', async () => {
+  const world = createWorld()
+  const { indexes, view } = await world.buildOnce([insertion(0, ROWS)])
+  view.apply({ sequence: 2, time: 2n, piece: insertion(ROWS, ROWS + 10) })
+  world.isDistorting = true
+  for (const [added, covered] of [
+    [10, ROWS],
+    [ROWS + 10, ROWS],
+    [ROWS + 10, ROWS + 10],
+  ]) {
+    settle(indexes)
+    await world.built()
+    assert.equal(world.added, added)
+    assert.equal(indexes.proposerOf(SHARD, 3)?.propose(0, PLACE, 'HAMMING', VECTOR, 3)?.covered, covered)
+    assert.equal(world.files.size, 1)
+  }
+})
+
+/** Looks until a pause is the end of the rows: row-pace.ts. */
+function settle(indexes: SegmentIndexes): void {
+  for (let look = 0; look < 100; look++) indexes.look()
+}
+
+function keysOf(from: number, to: number) {
+  return makeColumn(
+    KEY,
+    Array.from({ length: to - from }, (_, at) => BigInt(from + at)),
+  )
+}
+
+function insertion(from: number, to: number): PlainPiece {
+  const count = to - from
+  const values = new Uint8Array(count * VECTOR.length)
+  return {
+    kind: 'rows',
+    partition: 1,
+    rows: {
+      count,
+      columns: new Map([
+        [KEY.id, keysOf(from, to)],
+        [PLACE.id, { kind: 'vectors', length: count, width: VECTOR.length, validity: null, values }],
+      ]),
+    },
+  }
+}
+
+function deletion(from: number, to: number): PlainPiece {
+  return { kind: 'deletion', rows: { count: to - from, columns: new Map([[KEY.id, keysOf(from, to)]]) } }
+}
+
+function takeAll(next: () => VectorBatch | null): readonly number[] {
+  const rows: number[] = []
+  for (let batch = next(); batch !== null; batch = next())
+    if (batch.isSample !== true) rows.push(...batch.rows)
+  return rows
+}
+
+/** A folder that outlives those who use it, with indexes that propose the first rows they have. */
+function createWorld() {
+  const world = {
+    files: new Set<string>(),
+    openCount: 0,
+    isDamaged: false,
+    isDiskFull: false,
+    isDistorting: false,
+    builds: 0,
+    /** By the last build. */
+    added: 0,
+    /** Whoever asked for an index has heard of it. */
+    built: () => new Promise((resolve) => setImmediate(resolve)),
+    /** As after a start. */
+    begin(pieces: readonly PlainPiece[], thresholds: Partial<IndexThresholds> = {}) {
+      const indexes = new SegmentIndexes(folder, createSimLog(createScheduler()).logger('node'), thresholds)
+      const view = new ShardView(SCHEMA, new VectorArena(), ROWS / 2)
+      indexes.open(SHARD, view, GRAPHS)
+      for (const [at, piece] of pieces.entries()) {
+        view.apply({ sequence: at + 1, time: 1n, piece })
+        indexes.applied(SHARD)
+      }
+      return { indexes, view }
+    },
+    async buildOnce(pieces: readonly PlainPiece[]) {
+      const begun = this.begin(pieces)
+      settle(begun.indexes)
+      await this.built()
+      assert.equal(this.files.size, 1)
+      return begun
+    },
+  }
+  const folder = createFolder(world)
+  return world
+}
+
+type Circumstances = {
+  readonly files: Set<string>
+  openCount: number
+  readonly isDamaged: boolean
+  readonly isDiskFull: boolean
+  readonly isDistorting: boolean
+  builds: number
+  added: number
+}
+
+function createFolder(world: Circumstances): IndexFolder {
+  const files = new Map<string, readonly number[]>()
+  const open = (path: string): NearestIndex => {
+    const rows = files.get(path)
+    if (rows === undefined || world.isDamaged) throw new Error('damaged')
+    world.openCount += 1
+    return {
+      search: (_query, limit) => ({
+        rows: Uint32Array.from(rows.slice(0, limit)),
+        scores: new Float32Array(Math.min(limit, rows.length)),
+      }),
+      close: () => {
+        world.openCount -= 1
+      },
+    }
+  }
+  return {
+    nearest: { open, build: () => assert.fail('in a thread of its own') },
+    builder: {
+      build: (
+        path: string,
+        { count }: IndexShape,
+        next: () => VectorBatch | null,
+        base: IndexBase | null,
+        isQuantized = false,
+      ) => {
+        world.builds += 1
+        if (world.isDiskFull) return Promise.reject(new Error('no space'))
+        const added = takeAll(next)
+        const known = base === null ? [] : (files.get(base.path) ?? assert.fail('an index to begin with'))
+        world.added = added.length
+        files.set(path, [...known, ...added])
+        assert.equal(known.length + added.length, count)
+        world.files.add(path)
+        return Promise.resolve({
+          sizeBytes: 1,
+          selfRecall: 1,
+          isDistorted: isQuantized && world.isDistorting,
+        })
+      },
+      close: async () => {},
+    },
+    pathOf: (name: string) => name,
+    names: () => [...world.files],
+    remove: (name: string) => {
+      world.files.delete(name)
+    },
+  }
+}

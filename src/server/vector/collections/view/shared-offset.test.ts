@@ -1,0 +1,55 @@
+/** Inner products over a real graph: the recall check must notice when an offset makes the graph useless. */
+import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { makeColumn, makeField } from '../../../../../test/support/vector/arbitrary-rows.ts'
+import { createUsearchIndexes } from '../../../../env-node/vector-index/usearch-index.ts'
+import { VectorArena } from '../../../../vector/distance/vector-arena.ts'
+import { DataType } from '../../../../vector/schema.ts'
+import { ShardView } from '../../../../vector/view/shard-view.ts'
+import { RecallCheck } from './recall-check.ts'
+
+const COUNT = 1_000
+const DIMENSION = 16
+const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
+const FIELD = makeField(101, 'vector', DataType.floatVector, { dimension: DIMENSION })
+const ROWS = Uint32Array.from({ length: COUNT }, (_, row) => row)
+
+for (const [offset, expected] of [
+  [0, 1],
+  [100, null],
+] as const)
+  test(`vectors of ${offset} ± 1 are searched ${expected === null ? 'by a scan' : 'by the index'}`, (context) => {
+    const folder = mkdtempSync(join(tmpdir(), 'holdfast-offset-'))
+    context.after(() => rmSync(folder, { recursive: true }))
+    let state = 1
+    const vectors = Float32Array.from({ length: COUNT * DIMENSION }, () => {
+      state = (state * 48_271) % 2_147_483_647
+      return offset + state / 2 ** 30 - 1
+    })
+    const bytesOf = (row: number) => [...new Uint8Array(vectors.buffer, row * DIMENSION * 4, DIMENSION * 4)]
+    const columns = new Map([
+      [KEY.id, makeColumn(KEY, Array.from(ROWS, BigInt))],
+      [FIELD.id, makeColumn(FIELD, Array.from(ROWS, bytesOf))],
+    ])
+    const view = new ShardView({ fields: [KEY, FIELD] }, new VectorArena())
+    view.apply({
+      sequence: 1,
+      time: 1n,
+      piece: { kind: 'rows', partition: 1, rows: { count: COUNT, columns } },
+    })
+
+    const indexes = createUsearchIndexes()
+    const file = join(folder, 'index')
+    const shape = { metric: 'IP', dimension: DIMENSION, count: COUNT } as const
+    const { selfRecall } = indexes.build(file, shape, [{ rows: ROWS, vectors }])
+    assert.equal(selfRecall, 1)
+    const index = indexes.open(file, shape)
+    const segment = view.segments[0] ?? assert.fail()
+    const check = new RecallCheck(index, segment, { field: FIELD, metric: 'IP' }, COUNT, selfRecall)
+    while (!check.isDone) check.step()
+    index.close()
+    assert.equal(check.expansionFactor, expected)
+  })

@@ -1,0 +1,113 @@
+/**
+ * The `field_ops` of an upsert: append items to a stored array, or remove every occurrence of them. The gateway computes the new
+ * arrays and writes them under the conflict check of a partial upsert, so concurrent operations on one row are all applied.
+ */
+import assert from 'node:assert/strict'
+import { MilvusError } from '../../../milvus/status.ts'
+import { setBits } from '../../../vector/bitmap.ts'
+import { type Column, hasValue, type Rows } from '../../../vector/column.ts'
+import { gatherColumn } from '../../../vector/gather-rows.ts'
+import { joinRows } from '../../../vector/join-rows.ts'
+import { DataType, type Field, fieldNamed, primaryKeyOf, type Schema } from '../../../vector/schema.ts'
+import { groupName } from '../../../vector/view/group-hits.ts'
+import { createKeyIndex } from '../../../vector/view/key-index.ts'
+
+export type FieldOperationMessage = { readonly field_name: string; readonly op: number }
+export type ArrayOperation = 'append' | 'remove'
+/** By field id. */
+export type ArrayOperations = ReadonlyMap<number, ArrayOperation>
+
+export const REPLACE = 0
+const OPERATIONS: Readonly<Record<number, ArrayOperation>> = { 1: 'append', 2: 'remove' }
+
+export function decodeOperations(
+  schema: Schema,
+  messages: readonly FieldOperationMessage[],
+  rows: Rows,
+): ArrayOperations {
+  const operations = new Map<number, ArrayOperation>()
+  const named = new Set<string>()
+  for (const { field_name: name, op } of messages) {
+    const field = fieldNamed(schema, name)
+    if (field === null) throw invalid(name, 'the collection has no such field')
+    if (named.has(name)) throw invalid(name, 'a field takes one operation')
+    named.add(name)
+    if (op === REPLACE) continue
+    const operation = OPERATIONS[op]
+    if (operation === undefined)
+      throw new MilvusError(
+        'unimplemented',
+        `field_ops of '${name}': only REPLACE, ARRAY_APPEND and ARRAY_REMOVE are supported`,
+      )
+    if (field.type !== DataType.array)
+      throw invalid(name, 'ARRAY_APPEND and ARRAY_REMOVE need an Array field')
+    if (!rows.columns.has(field.id)) throw invalid(name, 'the rows have no values for the field')
+    operations.set(field.id, operation)
+  }
+  if (operations.size > 0) refuseRepeatedKeys(schema, rows)
+  return operations
+}
+
+/** Only the last row with a key is stored, which would lose the operations of the others. */
+function refuseRepeatedKeys(schema: Schema, rows: Rows): void {
+  const keys = rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('rows have their keys')
+  const seen = createKeyIndex(keys.kind)
+  for (let row = 0; row < rows.count; row++) {
+    seen.set(keys, row, row)
+    if (seen.size <= row)
+      throw new MilvusError(
+        'parameterInvalid',
+        `row ${row} repeats a primary key; an upsert with field_ops names each row once`,
+      )
+  }
+}
+
+/** A null operand leaves the array unchanged. `positions` are the rows' indexes in the request. */
+export function applyOperation(
+  field: Field,
+  operation: ArrayOperation,
+  { stored, given }: { readonly stored: Column; readonly given: Column },
+  positions: Uint32Array,
+): Column {
+  assert(stored.kind === 'lists' && given.kind === 'lists')
+  const { length } = given
+  const parts = [stored, given].map(({ items }) => ({ count: items.length, columns: new Map([[0, items]]) }))
+  const items = joinRows(parts).columns.get(0) as Column
+  const offsets = new Int32Array(length + 1)
+  const validity = new Uint8Array(Math.ceil(length / 8))
+  const kept: number[] = []
+  for (let row = 0; row < length; row++) {
+    const before = itemsOf(stored, row, 0)
+    const operand = itemsOf(given, row, stored.items.length)
+    const after = operation === 'append' ? [...before, ...operand] : without(items, before, operand)
+    if (after.length > field.maxCapacity)
+      throw new MilvusError(
+        'parameterInvalid',
+        `field '${field.name}', row ${positions[row]}: the array would have ${after.length} items, more than max_capacity ${field.maxCapacity}`,
+      )
+    offsets[row + 1] = kept.push(...after)
+    const isAppended = operation === 'append' && hasValue(given.validity, row)
+    if (isAppended || hasValue(stored.validity, row)) setBits(validity, row, row + 1)
+  }
+  const result = { length, offsets, items: gatherColumn(items, Uint32Array.from(kept)) }
+  return { kind: 'lists', validity: field.isNullable ? validity : null, ...result }
+}
+
+function itemsOf(
+  { offsets, validity }: Column & { readonly kind: 'lists' },
+  row: number,
+  shift: number,
+): number[] {
+  const start = offsets[row] as number
+  const length = hasValue(validity, row) ? (offsets[row + 1] as number) - start : 0
+  return Array.from({ length }, (_, at) => shift + start + at)
+}
+
+function without(items: Column, before: readonly number[], removed: readonly number[]): readonly number[] {
+  const values = new Set(removed.map((item) => groupName(items, item)))
+  return before.filter((item) => !values.has(groupName(items, item)))
+}
+
+function invalid(name: string, what: string): MilvusError {
+  return new MilvusError('parameterInvalid', `field_ops of '${name}': ${what}`)
+}

@@ -1,0 +1,155 @@
+/** What the methods of Milvus' service work with: one call, and the node's part for collections. */
+import type { Access, Origin, Principal } from '../../../auth/access.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { Logger } from '../../../env/logger.ts'
+import type { Random } from '../../../env/random.ts'
+import { type Rights, rightsOf } from '../../../milvus/rbac/rights.ts'
+import { MilvusError, statusOf } from '../../../milvus/status.ts'
+import type { CollectionsChange } from '../../../vector/catalog/change.ts'
+import {
+  type Collection,
+  type Collections,
+  collectionNamed,
+  type Database,
+  databaseNamed,
+  type Partition,
+  partitionNamed,
+} from '../../../vector/catalog/collections.ts'
+import { hybridTime } from '../../../vector/hybrid-time.ts'
+import type { CollectionCatalog } from '../collections/collection-catalog.ts'
+import type { CollectionViews } from '../collections/collection-views.ts'
+import type { CollectionWriter } from '../collections/collection-writer.ts'
+import type { ShardFeeds } from '../collections/shard-feeds.ts'
+import type { ShardReader } from '../collections/shard-reader.ts'
+import type { ShardRouter } from '../collections/shard-router.ts'
+import type { SnapshotApi } from '../collections/snapshots/snapshot-api.ts'
+import type { EarlySequences } from './early-sequences.ts'
+
+export type CollectionParts = {
+  readonly clock: Clock
+  readonly random: Random
+  readonly logger: Logger
+  readonly catalog: CollectionCatalog
+  readonly writer: CollectionWriter
+  readonly reader: ShardReader
+  readonly router: ShardRouter
+  readonly feeds: ShardFeeds
+  readonly views: CollectionViews
+  readonly snapshots: SnapshotApi
+  readonly clusterVersion: () => number
+}
+
+/** Returns a header of the call. */
+export type Metadata = (name: string) => string | undefined
+
+export type CallContext = {
+  /** The client's IP address. Absent for calls from within the process. */
+  readonly address?: string | undefined
+  /** Aborts when the caller stops waiting. Reads are cancelled; a write that was already proposed may still be applied. */
+  readonly signal?: AbortSignal | undefined
+  /** The gRPC stream of the call. Absent for calls from within the process. */
+  readonly stream?:
+    | {
+        /** Unique among the connections of all nodes. */
+        readonly connection: string
+        /** Whether the client closed its side of the stream soon after its request. */
+        readonly isHalfClosed: () => Promise<boolean>
+      }
+    | undefined
+}
+
+export type Call = Omit<CollectionParts, 'catalog'> &
+  CallContext & {
+    /** Unless the user is an administrator, each catalog that this returns has passed the privilege check (rbac/authorize.ts). */
+    readonly catalog: Pick<CollectionCatalog, 'known' | 'read' | 'change' | 'allocateIds'>
+    readonly access: Access
+    readonly principal: Principal
+    readonly origin: Origin
+    /** The database that a request without a name is about. */
+    readonly database: string
+    readonly metadata: Metadata
+    readonly earlySequences: EarlySequences
+    /** For a method that passes its collection's name on: the collection on which it was authorized, or null if there was none. */
+    readonly authorizedId?: number | null
+  }
+
+/** Names are those of the protocol; a method reads those of its own request. */
+export type Method<Request> = (call: Call, request: Request) => Promise<object>
+
+export type OfDatabase = { readonly db_name: string }
+export type OfCollection = OfDatabase & { readonly collection_name: string }
+
+export const OK = statusOf(null)
+
+/** For filtering a listing. */
+export function callerRights({ principal }: Call): Rights {
+  return rightsOf(principal.permissions)
+}
+
+export function databaseOf({ database }: Pick<Call, 'database'>, { db_name }: OfDatabase): string {
+  return db_name === '' ? database : db_name
+}
+
+/**
+ * As the control group has it now. The name may have been given to another collection a moment ago, through another node: what
+ * is written into the one that had it before is lost with that (docs/internals/design/0019-names-of-collections.md).
+ */
+export async function describedCollection(call: Call, request: OfCollection): Promise<Collection> {
+  return findCollection(await call.catalog.read(), call, request)
+}
+
+export function findCollection(
+  collections: Collections,
+  call: Pick<Call, 'database'>,
+  request: OfCollection,
+): Collection {
+  const database = databaseOf(call, request)
+  const { collection_name: name } = request
+  requireDatabase(collections, database)
+  const found = collectionNamed(collections, database, name)
+  // Clients look for the beginning of this text.
+  if (found === null)
+    throw new MilvusError(
+      'collectionNotFound',
+      `can't find collection[database=${database}][collection=${name}]`,
+    )
+  return found
+}
+
+export function requireDatabase(collections: Collections, name: string): Database {
+  const found = databaseNamed(collections, name)
+  if (found === null) throw new MilvusError('databaseNotFound', `database not found[database=${name}]`)
+  return found
+}
+
+/** What clients are told of when a collection was changed, and send with the rows that they made for it. */
+export function schemaTimestamp({ updatedMs }: Collection): string {
+  return String(hybridTime(updatedMs))
+}
+
+/** For features that nodes before release 0.3 would ignore, and so answer differently. */
+export function requireVersion3({ clusterVersion }: Call, feature: string): void {
+  if (clusterVersion() < 3)
+    throw new MilvusError(
+      'unimplemented',
+      `${feature} requires cluster version 3; finish the rolling upgrade first`,
+    )
+}
+
+export function partitionOf(collection: Collection, name: string): Partition {
+  const found = partitionNamed(collection, name)
+  if (found === null) throw new MilvusError('partitionNotFound', `partition not found[partition=${name}]`)
+  return found
+}
+
+export async function change(call: Call, wanted: CollectionsChange): Promise<object> {
+  await call.catalog.change(wanted)
+  return OK
+}
+
+export function nameOf(
+  call: Call,
+  request: OfCollection,
+): { readonly database: string; readonly collection: string } {
+  return { database: databaseOf(call, request), collection: request.collection_name }
+}

@@ -1,0 +1,349 @@
+/** Databases, collections, partitions and aliases: asked about, made and changed. */
+
+import { Buffer } from 'node:buffer'
+import { sha256Hex } from '../../../base/checksum.ts'
+import { randomHex } from '../../../env/random.ts'
+import { checkName, decodeField, decodeFieldChange, withDefaultInZone } from '../../../milvus/field-codec.ts'
+import type { CollectionSchemaMessage, FieldSchemaMessage, KeyValue } from '../../../milvus/messages.ts'
+import { isEnabled, timeZoneOf } from '../../../milvus/properties.ts'
+import { decodeSchema, encodeSchema, makeDynamicField } from '../../../milvus/schema-codec.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import { PARTITIONS_MAX } from '../../../vector/catalog/change-partitions.ts'
+import {
+  type Collection,
+  type Collections,
+  collectionNamed,
+  collectionWithId,
+  databaseNamed,
+  type Properties,
+  SHARDS_MAX,
+} from '../../../vector/catalog/collections.ts'
+import { hybridTime } from '../../../vector/hybrid-time.ts'
+import {
+  type Call,
+  callerRights,
+  change,
+  databaseOf,
+  describedCollection,
+  findCollection,
+  type Method,
+  nameOf,
+  type OfCollection,
+  type OfDatabase,
+  OK,
+  requireDatabase,
+  schemaTimestamp,
+} from './call.ts'
+import {
+  type Altered,
+  checkSchemaProperties,
+  consistencyLevelOf,
+  DYNAMIC_FIELD_PROPERTY,
+  decodeProperties,
+  storableField,
+} from './collection-settings.ts'
+import { loadedShare } from './load-methods.ts'
+
+const PARTITIONS_BY_KEY = 16
+const REQUEST_ID_BYTES = 16
+
+export const createCollection: Method<
+  OfCollection & {
+    readonly schema: CollectionSchemaMessage | null
+    readonly shards_num: number
+    readonly consistency_level: number
+    readonly properties: readonly KeyValue[]
+    readonly num_partitions: string
+  }
+> = async (call, request) => {
+  if (request.schema === null) throw new MilvusError('parameterMissing', 'a collection needs a schema')
+  const given = decodeProperties(call, [...request.schema.properties, ...request.properties])
+  const { timezone } = requireDatabase(await call.catalog.read(), databaseOf(call, request)).properties
+  const properties = timezone === undefined ? given : { timezone, ...given }
+  const { description, schema } = decodeSchema({
+    ...request.schema,
+    fields: request.schema.fields.map((field) => withDefaultInZone(field, timeZoneOf(properties))),
+    enable_dynamic_field:
+      request.schema.enable_dynamic_field || isEnabled(properties, DYNAMIC_FIELD_PROPERTY),
+  })
+  checkSchemaProperties(call, schema, properties)
+  checkName('collection', request.collection_name, 'parameterInvalid')
+  await call.catalog.change({
+    kind: 'createCollection',
+    database: databaseOf(call, request),
+    collection: request.collection_name,
+    description,
+    fields: schema.fields.map((field) => storableField(call, field)),
+    shardCount: countOf('shards', request.shards_num, 1, SHARDS_MAX),
+    consistencyLevel: consistencyLevelOf(request.consistency_level),
+    properties,
+    partitionCount: countOf('partitions', Number(request.num_partitions), PARTITIONS_BY_KEY, PARTITIONS_MAX),
+    request: requestId(call, request),
+  })
+  return OK
+}
+
+/** 0 is what clients send when they leave it to the server. */
+function countOf(parts: string, given: number, usual: number, max: number): number {
+  if (given === 0) return usual
+  if (given > 0 && given <= max) return given
+  throw new MilvusError('parameterInvalid', `a collection has 1 to ${max} ${parts}, not ${given}`)
+}
+
+export const dropCollection: Method<OfCollection> = (call, request) =>
+  change(call, { kind: 'dropCollection', ...nameOf(call, request) })
+
+export const hasCollection: Method<OfCollection> = async (call, request) => {
+  const collections = await call.catalog.read()
+  const { database, collection } = nameOf(call, request)
+  return {
+    status: OK,
+    value: collectionNamed(collections, database, collection) !== null,
+  }
+}
+
+export const describeCollection: Method<OfCollection & { readonly collectionID: string }> = async (
+  call,
+  request,
+) => {
+  const collections = await call.catalog.read()
+  const byId = collections.collections.find(({ id }) => String(id) === request.collectionID)
+  const found =
+    request.collection_name === '' && byId !== undefined ? byId : await describedCollection(call, request)
+  return describe(collections, found)
+}
+
+export const batchDescribeCollection: Method<
+  OfDatabase & { readonly collection_name: readonly string[]; readonly collectionID: readonly string[] }
+> = async (call, { db_name, collection_name: names, collectionID: ids }) => {
+  if (names.length + ids.length === 0)
+    throw new MilvusError('parameterInvalid', 'BatchDescribeCollection needs at least one collection name')
+  const wanted =
+    names.length > 0
+      ? names.map((name) => ({ db_name, collection_name: name, collectionID: '0' }))
+      : ids.map((id) => ({ db_name, collection_name: '', collectionID: id }))
+  return { status: OK, responses: await Promise.all(wanted.map((one) => describeCollection(call, one))) }
+}
+
+/** Milvus' name for where the writes of a shard go. */
+export function channelOf(collection: number, shard: number): string {
+  return `holdfast_${collection}v${shard}`
+}
+
+function describe(collections: Collections, collection: Collection): object {
+  const { id, name, database, shardCount, createdMs } = collection
+  const channels = Array.from({ length: shardCount }, (_, shard) => channelOf(id, shard))
+  return {
+    status: OK,
+    schema: encodeSchema(collection),
+    collectionID: String(id),
+    virtual_channel_names: channels,
+    physical_channel_names: channels,
+    created_timestamp: String(hybridTime(createdMs)),
+    created_utc_timestamp: String(createdMs),
+    shards_num: shardCount,
+    aliases: collections.aliases.filter((alias) => alias.collection === id).map((alias) => alias.name),
+    consistency_level: collection.consistencyLevel,
+    collection_name: name,
+    properties: pairsOf(collection.properties),
+    db_name: database,
+    num_partitions: String(collection.partitions.length),
+    db_id: String(databaseNamed(collections, database)?.id ?? 0),
+    update_timestamp: schemaTimestamp(collection),
+    update_timestamp_str: schemaTimestamp(collection),
+  }
+}
+
+export const showCollections: Method<
+  OfDatabase & { readonly type: number; readonly collection_names: readonly string[] }
+> = async (call, request) => {
+  const collections = await call.catalog.read()
+  const database = databaseOf(call, request)
+  const rights = callerRights(call)
+  if (rights.canSeeDatabase(database)) requireDatabase(collections, database)
+  const wanted = request.collection_names.map((name) =>
+    findCollection(collections, call, { ...request, collection_name: name }),
+  )
+  const shown = collections.collections.filter(
+    (one) =>
+      one.database === database &&
+      rights.canSeeCollection(database, one.name) &&
+      (wanted.length === 0 || wanted.includes(one)) &&
+      (request.type === 0 || one.loaded !== null),
+  )
+  return {
+    status: OK,
+    collection_names: shown.map(({ name }) => name),
+    collection_ids: shown.map(({ id }) => String(id)),
+    created_timestamps: shown.map(({ createdMs }) => String(hybridTime(createdMs))),
+    created_utc_timestamps: shown.map(({ createdMs }) => String(createdMs)),
+    inMemory_percentages: shown.map((one) => String(loadedShare(call, one))),
+    query_service_available: shown.map(({ loaded }) => loaded !== null),
+    shards_num: shown.map(({ shardCount }) => shardCount),
+  }
+}
+
+export const alterCollectionField: Method<OfCollection & Altered & { readonly field_name: string }> = async (
+  call,
+  request,
+) => {
+  const { field_name: field, properties, delete_keys: remove } = request
+  const { hints, ...others } = decodeFieldChange(field, properties, remove)
+  // Hints have no effect, so they are dropped while earlier releases may be running, as in `storableField`.
+  const stored = hints !== undefined && call.clusterVersion() >= 3 ? { hints } : {}
+  return change(call, { kind: 'alterField', ...nameOf(call, request), field, ...others, ...stored })
+}
+
+export const addCollectionField: Method<
+  OfCollection & { readonly schema: FieldSchemaMessage | null }
+> = async (call, request) => {
+  if (request.schema === null) throw new MilvusError('parameterMissing', 'the request has no field schema')
+  const zone = timeZoneOf((await describedCollection(call, request)).properties)
+  if (request.schema.is_function_output)
+    throw new MilvusError('unimplemented', 'a function output cannot be added to an existing collection')
+  // The collection gives it its number.
+  const field = request.schema.is_dynamic
+    ? makeDynamicField(0)
+    : storableField(call, decodeField(withDefaultInZone(request.schema, zone), 0))
+  if (field.isPartitionKey)
+    throw new MilvusError(
+      'parameterInvalid',
+      `field '${field.name}' cannot be the partition key: existing rows are already partitioned`,
+    )
+  if (!field.isNullable && field.defaultValue === null)
+    throw new MilvusError(
+      'parameterInvalid',
+      `field '${field.name}' must be nullable: existing rows have no value`,
+    )
+  return change(call, { kind: 'addField', ...nameOf(call, request), field })
+}
+
+/** Clients that read this answer add the field with AddCollectionField, which Milvus had before; they look for the words. */
+export const alterCollectionSchema: Method<object> = async () => {
+  throw new MilvusError(
+    'parameterInvalid',
+    'alter collection schema operation is not supported for external collection, nor for any other here: fields can be added with AddCollectionField, and not dropped',
+  )
+}
+
+export const renameCollection: Method<
+  OfDatabase & { readonly oldName: string; readonly newName: string; readonly newDBName: string }
+> = async (call, request) => {
+  const database = databaseOf(call, request)
+  checkName('collection', request.newName, 'parameterInvalid')
+  return change(call, {
+    kind: 'renameCollection',
+    database,
+    collection: request.oldName,
+    toDatabase: request.newDBName || database,
+    to: request.newName,
+  })
+}
+
+export const createAlias: Method<OfCollection & { readonly alias: string }> = async (call, request) => {
+  checkName('collection alias', request.alias, 'parameterInvalid')
+  return change(call, { kind: 'createAlias', ...nameOf(call, request), alias: request.alias })
+}
+
+export const alterAlias: Method<OfCollection & { readonly alias: string }> = (call, request) =>
+  change(call, { kind: 'alterAlias', ...nameOf(call, request), alias: request.alias })
+
+export const dropAlias: Method<OfDatabase & { readonly alias: string }> = async (call, request) => {
+  // Checks the privilege on the collection that the alias means now.
+  await call.catalog.read()
+  return change(call, { kind: 'dropAlias', database: databaseOf(call, request), alias: request.alias })
+}
+
+export const describeAlias: Method<OfDatabase & { readonly alias: string }> = async (call, request) => {
+  const collections = await call.catalog.read()
+  const database = databaseOf(call, request)
+  const alias = collections.aliases.find((one) => one.database === database && one.name === request.alias)
+  const collection = collections.collections.find(({ id }) => id === alias?.collection)
+  if (collection === undefined)
+    throw new MilvusError('aliasNotFound', `alias not found[alias=${request.alias}]`)
+  return { status: OK, db_name: database, alias: request.alias, collection: collection.name }
+}
+
+export const listAliases: Method<OfCollection> = async (call, request) => {
+  const collections = await call.catalog.read()
+  const database = databaseOf(call, request)
+  const { collection_name: name } = request
+  const wanted = name === '' ? null : (await describedCollection(call, request)).id
+  const isShown = (id: number): boolean =>
+    wanted === null
+      ? callerRights(call).allows('ListAliases', database, collectionWithId(collections, id)?.name)
+      : id === wanted
+  const aliases = collections.aliases.filter(
+    (alias) => alias.database === database && isShown(alias.collection),
+  )
+  return { status: OK, db_name: database, collection_name: name, aliases: aliases.map((alias) => alias.name) }
+}
+
+export const createDatabase: Method<OfDatabase & { readonly properties: readonly KeyValue[] }> = (
+  call,
+  request,
+) => {
+  const { db_name: database } = request
+  if (!/^[A-Za-z_]\w{0,254}$/.test(database))
+    throw new MilvusError(
+      'databaseNameInvalid',
+      `'${database}' is not a valid database name: use letters, digits and _, and do not start with a digit`,
+    )
+  return change(call, {
+    kind: 'createDatabase',
+    database,
+    properties: decodeProperties(call, request.properties),
+    request: requestId(call, request),
+  })
+}
+
+export const dropDatabase: Method<OfDatabase> = (call, { db_name: database }) =>
+  change(call, { kind: 'dropDatabase', database })
+
+export const alterDatabase: Method<OfDatabase & Altered> = (call, request) =>
+  change(call, {
+    kind: 'alterDatabase',
+    database: databaseOf(call, request),
+    set: decodeProperties(call, request.properties),
+    remove: request.delete_keys,
+  })
+
+export const listDatabases: Method<object> = async (call) => {
+  const databases = (await call.catalog.read()).databases.filter(({ name }) =>
+    callerRights(call).canSeeDatabase(name),
+  )
+  return {
+    status: OK,
+    db_names: databases.map(({ name }) => name),
+    created_timestamp: databases.map(({ createdMs }) => String(hybridTime(createdMs))),
+    db_ids: databases.map(({ id }) => String(id)),
+  }
+}
+
+export const describeDatabase: Method<OfDatabase> = async (call, request) => {
+  const name = databaseOf(call, request)
+  const { id, createdMs, properties } = requireDatabase(await call.catalog.read(), name)
+  return {
+    status: OK,
+    db_name: name,
+    dbID: String(id),
+    created_timestamp: String(hybridTime(createdMs)),
+    properties: pairsOf(properties),
+  }
+}
+
+export function propertiesOf(pairs: readonly KeyValue[]): Properties {
+  return Object.fromEntries(pairs.map(({ key, value }) => [key, value]))
+}
+
+export function pairsOf(properties: Properties): readonly KeyValue[] {
+  return Object.entries(properties).map(([key, value]) => ({ key, value }))
+}
+
+/** So that a repeat, by the client or on the way to the control group, is known for what it is. */
+function requestId({ random, metadata }: Call, request: object): string {
+  const [client, time] = [metadata('identifier'), metadata('client-request-unixmsec')]
+  if (client !== undefined && time !== undefined)
+    return sha256Hex(Buffer.from(`${client} ${time} ${JSON.stringify(request)}`))
+  return randomHex(random, REQUEST_ID_BYTES)
+}

@@ -1,0 +1,84 @@
+/**
+ * Milvus' compaction: here each shard merges its records by itself (docs/internals/formats/collections.md, "Compaction"), and may be asked to go through all
+ * of them now. The number of a compaction is that of its collection, so that every node knows how far it is.
+ */
+import { MilvusError } from '../../../milvus/status.ts'
+import { type Collection, collectionWithId } from '../../../vector/catalog/collections.ts'
+import { parseMergesReply, ShardStep } from '../../../vector/shard/execute-shard.ts'
+import { shardId } from '../../../vector/shard/shard-records.ts'
+import {
+  type Call,
+  describedCollection,
+  type Method,
+  type OfCollection,
+  OK,
+  requireVersion3,
+} from './call.ts'
+
+const State = { executing: 1, completed: 2 } as const
+
+type ManualCompactionRequest = OfCollection & { readonly collectionID: string }
+type CompactionRequest = { readonly compactionID: string }
+
+export const manualCompaction: Method<ManualCompactionRequest> = async (call, request) => {
+  const byId = collectionWithId(await call.catalog.read(), Number(request.collectionID))
+  const collection =
+    request.collection_name === '' && byId !== null ? byId : await describedCollection(call, request)
+  if (collection.loaded === null) requireVersion3(call, 'compaction of a released collection')
+  await askShards(call, collection, ShardStep.want)
+  return { status: OK, compactionID: String(collection.id), compactionPlanCount: collection.shardCount }
+}
+
+export const getCompactionState: Method<CompactionRequest> = async (call, request) => {
+  const { executing, completed } = await plansOf(call, request)
+  return {
+    status: OK,
+    state: executing === 0 ? State.completed : State.executing,
+    executingPlanNo: String(executing),
+    timeoutPlanNo: '0',
+    completedPlanNo: String(completed),
+  }
+}
+
+/** Shards are not made of segments that others could name: there is nothing to say of each. */
+export const getCompactionStateWithPlans: Method<
+  CompactionRequest & Partial<OfCollection> & { readonly collection_id?: string }
+> = async (call, request) => {
+  const { db_name = '', collection_name = '', collection_id = '0' } = request
+  const id =
+    collection_name === ''
+      ? Number(collection_id)
+      : (await describedCollection(call, { db_name, collection_name })).id
+  const { executing } = await plansOf(call, id === 0 ? request : { compactionID: String(id) })
+  return { status: OK, state: executing === 0 ? State.completed : State.executing, mergeInfos: [] }
+}
+
+/** One for each shard. */
+async function plansOf(
+  call: Call,
+  { compactionID }: CompactionRequest,
+): Promise<{ readonly executing: number; readonly completed: number }> {
+  const collection = collectionWithId(await call.catalog.read(), Number(compactionID))
+  if (collection === null)
+    throw new MilvusError(
+      'parameterInvalid',
+      `there is no compaction ${compactionID}, or its collection is gone`,
+    )
+  const merges = await askShards(call, collection, ShardStep.merges)
+  const executing = merges.filter((one) => one !== null && one.wanted > one.swept).length
+  return { executing, completed: merges.length - executing }
+}
+
+function askShards(
+  { router }: Call,
+  { id, shardCount }: Collection,
+  step: 'want' | 'merges',
+): Promise<readonly ReturnType<typeof parseMergesReply>[]> {
+  return Promise.all(
+    Array.from({ length: shardCount }, async (_, number) =>
+      parseMergesReply(
+        await router.ask(shardId({ collection: id, number }), [step], step === ShardStep.want),
+      ),
+    ),
+  )
+}

@@ -1,0 +1,133 @@
+/**
+ * Partial upserts: fields that the request omits are taken from the stored row, and dynamic fields are merged key by key. A new row
+ * takes defaults. A stored row stays in its partition unless the request names one.
+ */
+import assert from 'node:assert/strict'
+import { checkJson } from '../../../milvus/json-values.ts'
+import { isOptional, makeFiller } from '../../../milvus/spread-column.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import { joinBytes, splitBytes } from '../../../milvus/texts.ts'
+import type { Collection } from '../../../vector/catalog/collections.ts'
+import type { Column, Rows } from '../../../vector/column.ts'
+import { ColumnBuffer } from '../../../vector/column-buffer.ts'
+import { gatherColumn, gatherRows } from '../../../vector/gather-rows.ts'
+import { joinObject, splitObject } from '../../../vector/json-object.ts'
+import { type Field, primaryKeyOf } from '../../../vector/schema.ts'
+import { NO_ROW } from '../../../vector/view/key-index.ts'
+import { PARTITION_FIELD } from '../collections/view-messages.ts'
+import { type ArrayOperations, applyOperation } from './array-operations.ts'
+import type { Call } from './call.ts'
+import { placesOfKeys, readForUpdate } from './read-rows.ts'
+
+/** The fields for which a partial upsert needs the stored rows. */
+export function storedFields({ schema }: Collection, rows: Rows): readonly Field[] {
+  return schema.fields.filter(
+    ({ id, isDynamic, bm25 }) => isDynamic || (!rows.columns.has(id) && bm25 === undefined),
+  )
+}
+
+export type PartialUpdate = {
+  readonly rows: Rows
+  readonly operations: ArrayOperations
+  /** For new rows, and for all rows unless `keepsPartitions`. */
+  readonly partition: number
+  readonly keepsPartitions: boolean
+}
+
+/** Completes the rows of one shard. `positions` are their indexes in the request. */
+export async function completeRows(
+  call: Call,
+  collection: Collection,
+  { rows: all, operations, partition, keepsPartitions }: PartialUpdate,
+  { number, positions }: { readonly number: number; readonly positions: Uint32Array },
+): Promise<{
+  readonly rows: Rows
+  readonly partition: number | readonly number[]
+  readonly readSequence: number
+}> {
+  const { schema } = collection
+  const open = storedFields(collection, all)
+  const rows = positions.length === all.count ? all : gatherRows(all, positions)
+  const keys = rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('rows have their keys')
+  const fields = [
+    ...open.map(({ id }) => id),
+    ...operations.keys(),
+    ...(keepsPartitions ? [PARTITION_FIELD] : []),
+  ]
+  const { rows: present, readSequence } = await readForUpdate(call, collection, number, {
+    kind: 'keys',
+    keys,
+    fields,
+  })
+  const places = placesOfKeys(collection, present, keys)
+  refuseIncomplete(open, places, positions)
+  const columns = new Map(rows.columns)
+  for (const field of open) {
+    const before = valuesAt(field, present.columns.get(field.id) as Column, places)
+    const given = rows.columns.get(field.id)
+    columns.set(field.id, given === undefined ? before : mergeObjects(field, before, given, positions))
+  }
+  for (const field of schema.fields) {
+    const operation = operations.get(field.id)
+    if (operation === undefined) continue
+    const stored = valuesAt(field, present.columns.get(field.id) as Column, places)
+    columns.set(
+      field.id,
+      applyOperation(field, operation, { stored, given: columns.get(field.id) as Column }, positions),
+    )
+  }
+  const partitions = storedPartitions(collection, present, places, partition)
+  return { rows: { count: rows.count, columns }, partition: partitions, readSequence }
+}
+
+/** `fallback` is for new rows and for those left in a dropped partition. */
+function storedPartitions(
+  { partitions }: Collection,
+  present: Rows,
+  places: Uint32Array,
+  fallback: number,
+): number | readonly number[] {
+  const column = present.columns.get(PARTITION_FIELD)
+  if (column?.kind !== 'numbers') return fallback
+  const existing = new Set<number | undefined>(partitions.map(({ id }) => id))
+  return Array.from(places, (place) =>
+    existing.has(column.values[place]) ? (column.values[place] as number) : fallback,
+  )
+}
+
+function refuseIncomplete(open: readonly Field[], places: Uint32Array, positions: Uint32Array): void {
+  const required = open.filter((field) => !isOptional(field))
+  const absent = places.indexOf(NO_ROW)
+  if (absent < 0 || required.length === 0) return
+  throw new MilvusError(
+    'parameterInvalid',
+    `row ${positions[absent]} is not in the collection yet, and lacks ${required.map(({ name }) => name).join(', ')}: send all fields`,
+  )
+}
+
+/** Rows that are not there have what they would have without the field. */
+function valuesAt(field: Field, column: Column, places: Uint32Array): Column {
+  if (!places.includes(NO_ROW)) return gatherColumn(column, places)
+  const values = new ColumnBuffer(field)
+  values.append(column)
+  values.append(makeFiller(field, 1))
+  return gatherColumn(
+    values.column,
+    places.map((place) => (place === NO_ROW ? column.length : place)),
+  )
+}
+
+function mergeObjects(field: Field, before: Column, given: Column, positions: Uint32Array): Column {
+  assert(before.kind === 'texts' && given.kind === 'texts')
+  const old = splitBytes(before)
+  const merged = splitBytes(given).map((bytes, row) => {
+    const members = splitObject(bytes)
+    if (members.size === 0) return old[row] as Uint8Array
+    const object = joinObject(new Map([...splitObject(old[row] as Uint8Array), ...members]))
+    checkJson(field, object, (what) => {
+      throw new MilvusError('parameterInvalid', `row ${positions[row]}, with what it had before: ${what}`)
+    })
+    return object
+  })
+  return { ...given, ...joinBytes(merged) }
+}

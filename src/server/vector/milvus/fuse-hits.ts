@@ -1,0 +1,133 @@
+/**
+ * One list of hits from several searches of the same rows: by their ranks (RRF), by their weighted scores, or by their
+ * scores and a decay curve, as Milvus' rankers do.
+ */
+import assert from 'node:assert/strict'
+import type { DecayCurve, Ranker } from '../../../milvus/ranker.ts'
+import { type Column, hasValue, type Rows } from '../../../vector/column.ts'
+import { isLargerCloser, type Metric } from '../../../vector/distance/metric.ts'
+import { gatherRows } from '../../../vector/gather-rows.ts'
+import { joinRows } from '../../../vector/join-rows.ts'
+import { primaryKeyOf, type Schema } from '../../../vector/schema.ts'
+import { createKeyIndex, NO_ROW } from '../../../vector/view/key-index.ts'
+import { compareKeysOf } from '../../../vector/view/key-order.ts'
+import type { Hits } from '../collections/view-messages.ts'
+import { combineScores } from './reorder-hits.ts'
+
+type Fused = { readonly row: number; readonly score: number }
+/** A row, and its worth in each list that has it. */
+type Found = { readonly row: number; readonly worths: number[] }
+
+/** All have hits for the same queries, with the same fields. */
+export function fuse(
+  schema: Schema,
+  lists: readonly Hits[],
+  metrics: readonly Metric[],
+  ranker: Ranker,
+  limit: number,
+): Hits {
+  const all = joinRows(lists.map(({ rows }) => rows))
+  const keys = all.columns.get(primaryKeyOf(schema).id) ?? assert.fail('hits come with their keys')
+  const begins = lists.map(() => 0)
+  let offset = 0
+  for (const [at, { rows }] of lists.entries()) {
+    begins[at] = offset
+    offset += rows.count
+  }
+  const isTurned = isLargerFused(ranker, metrics)
+  const sign = isTurned ? 1 : -1
+  const wanted: Fused[] = []
+  const counts = (lists[0]?.counts ?? []).map((_, query) => {
+    const fused = fuseQuery(lists, query, begins, keys, (list, rank, score) =>
+      worth(ranker, list, rank, score, metrics[list] as Metric, isTurned),
+    )
+    const best = fused
+      .map(({ row, worths }) => ({ row, score: scoreOf(ranker, worths, all, row) }))
+      .toSorted(
+        (left, right) => sign * (right.score - left.score) || compareKeysOf(keys, left.row, keys, right.row),
+      )
+      .slice(0, limit)
+    for (const hit of best) wanted.push(hit)
+    return best.length
+  })
+  return {
+    counts,
+    scores: Float32Array.from(wanted, ({ score }) => score),
+    rows: gatherRows(
+      all,
+      Uint32Array.from(wanted, ({ row }) => row),
+    ),
+  }
+}
+
+/** Weighted distances stay distances, and the least is best. Every other ranker turns distances into similarities. */
+export function isLargerFused(ranker: Ranker, metrics: readonly Metric[]): boolean {
+  return ranker.kind !== 'weighted' || ranker.isNormalized || metrics.some(isLargerCloser)
+}
+
+/** A row without a value in the decay field scores 0. */
+function scoreOf(ranker: Ranker, worths: readonly number[], { columns }: Rows, row: number): number {
+  if (ranker.kind !== 'decay') return combineScores(worths, 'sum')
+  const column = columns.get(ranker.field)
+  assert(column?.kind === 'numbers' || column?.kind === 'longs', 'hits come with the field of the decay')
+  if (!hasValue(column.validity, row)) return 0
+  return combineScores(worths, ranker.scoreMode) * decayAt(ranker.curve, Number(column.values[row]))
+}
+
+/** As in the Milvus server, the linear curve stays at `decay` beyond `scale`. */
+function decayAt({ shape, origin, scale, offset, decay }: DecayCurve, value: number): number {
+  const distance = Math.max(0, Math.abs(value - origin) - offset) / scale
+  if (shape === 'linear') return Math.max(decay, 1 - (1 - decay) * distance)
+  return decay ** (shape === 'gauss' ? distance ** 2 : distance)
+}
+
+/** Moves `begins` on to the next query. */
+function fuseQuery(
+  lists: readonly Hits[],
+  query: number,
+  begins: number[],
+  keys: Column,
+  worthOf: (list: number, rank: number, score: number) => number,
+): readonly Found[] {
+  const fused: Found[] = []
+  const index = createKeyIndex(keys.kind)
+  let passed = 0
+  for (const [list, { counts, scores, rows }] of lists.entries()) {
+    const begin = begins[list] as number
+    const count = counts[query] as number
+    for (let rank = 0; rank < count; rank++) {
+      const row = begin + rank
+      const score = worthOf(list, rank, scores[row - passed] as number)
+      const known = index.get(keys, row)
+      if (known === NO_ROW) {
+        index.set(keys, row, fused.length)
+        fused.push({ row, worths: [score] })
+      } else (fused[known] as Found).worths.push(score)
+    }
+    begins[list] = begin + count
+    passed += rows.count
+  }
+  return fused
+}
+
+function worth(
+  ranker: Ranker,
+  list: number,
+  rank: number,
+  score: number,
+  metric: Metric,
+  isTurned: boolean,
+): number {
+  if (ranker.kind === 'rrf') return 1 / (ranker.k + rank + 1)
+  const isChanged = ranker.isNormalized || (isTurned && !isLargerCloser(metric))
+  const weight = ranker.kind === 'weighted' ? (ranker.weights[list] as number) : 1
+  return weight * (isChanged ? normalized(metric, score) : score)
+}
+
+/** 1 is best. */
+function normalized(metric: Metric, score: number): number {
+  if (metric === 'COSINE') return (1 + score) / 2
+  const share = Math.atan(score) / Math.PI
+  if (metric === 'BM25') return 2 * share
+  return metric === 'IP' ? 0.5 + share : 1 - 2 * share
+}

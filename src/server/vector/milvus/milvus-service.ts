@@ -1,0 +1,235 @@
+/**
+ * Milvus' service: every method by its name, and what a client is told when one fails.
+ *
+ * Failure model: an invalid request is reported in the reply, as Milvus' clients expect. If the cluster is unavailable and nothing
+ * was written, the call itself fails, which makes clients retry. Clients retry nearly every failed call, so a write that may have
+ * been applied always reports its error in the reply.
+ */
+import type { Access, Login, Origin, Principal } from '../../../auth/access.ts'
+import { AccessRefused } from '../../../auth/edits.ts'
+import { StorageError, storageError } from '../../../base/errors/errors.ts'
+import { refuseFields } from '../../../milvus/request-fields.ts'
+import { type FailureKind, failedReply, MilvusError, PermissionDenied } from '../../../milvus/status.ts'
+import type { RefusalKind } from '../../../vector/catalog/change.ts'
+import { DEFAULT_DATABASE } from '../../../vector/catalog/collections.ts'
+import type { Schema } from '../../../vector/schema.ts'
+import { ChangeRefused } from '../collections/collection-catalog.ts'
+import {
+  type Call,
+  type CallContext,
+  type CollectionParts,
+  findCollection,
+  type Metadata,
+  type Method,
+} from './call.ts'
+import { EarlySequences } from './early-sequences.ts'
+import { METHODS } from './method-table.ts'
+import { auditCall } from './rbac/audit-calls.ts'
+import { authorized, logIn } from './rbac/authorize.ts'
+import { EXTENSION_METHODS } from './row-ids.ts'
+
+export interface MilvusService {
+  /** Authenticates and authorizes the caller. Rejects with `PermissionDenied`, or, if cancelled, with the reason of the signal. */
+  call(method: string, request: unknown, metadata: Metadata, context?: CallContext): Promise<unknown>
+  /** As `call`, for callers in the process, who act as root: rejects with the error itself instead of encoding it in the reply. */
+  execute(method: string, request: unknown, metadata?: Metadata, context?: CallContext): Promise<unknown>
+  /** For callers in the process: the schema of a collection in the default database, by a linearizable read. */
+  schemaOf(collection: string): Promise<Schema>
+  /** The reply to a call that shutdown interrupts; null: the call may fail in a way that clients retry. */
+  interrupt(method: string): object | null
+  /** Authenticates a client before its request is read. The reply for wrong credentials, or null. */
+  refuse(metadata: Metadata, address: string): object | null | Promise<object | null>
+}
+
+/** Is told of each call when it starts. */
+export type CallObserver = (method: string, outcome: Promise<unknown>, signal?: AbortSignal) => void
+
+const NOT_AUTHENTICATED = new MilvusError(
+  'notAuthenticated',
+  'auth check failure: wrong user name or password; the user root has the password of the node',
+)
+
+const ROW_WRITES: ReadonlySet<string> = new Set(['Insert', 'Upsert', 'Delete', 'TruncateCollection'])
+
+const REFUSALS: Readonly<Record<RefusalKind, FailureKind>> = {
+  databaseNotFound: 'databaseNotFound',
+  databaseExists: 'parameterInvalid',
+  databaseNotEmpty: 'parameterInvalid',
+  collectionNotFound: 'collectionNotFound',
+  collectionExists: 'parameterInvalid',
+  partitionNotFound: 'partitionNotFound',
+  aliasNotFound: 'aliasNotFound',
+  aliasExists: 'aliasExists',
+  aliasIsCollection: 'aliasIsCollection',
+  indexNotFound: 'indexNotFound',
+  indexExists: 'indexDuplicate',
+  collectionLoaded: 'parameterInvalid',
+  snapshotNotFound: 'snapshotNotFound',
+  snapshotPinned: 'snapshotPinned',
+  limitExceeded: 'tooManyCollections',
+  invalid: 'parameterInvalid',
+}
+
+/** `parts`: null until the node serves. */
+export function createMilvusService(
+  parts: () => CollectionParts | null,
+  access: Access,
+  observe: CallObserver = () => {},
+): MilvusService {
+  const readyParts = (): CollectionParts => {
+    const ready = parts()
+    if (ready === null) throw storageError('groupUnavailable', { message: 'the node is starting' })
+    return ready
+  }
+  const executeAs = (
+    principal: Principal,
+    name: string,
+    request: unknown,
+    metadata: Metadata,
+    context: CallContext,
+  ): Promise<object> => {
+    const method = (METHODS.get(name) ?? EXTENSION_METHODS.get(name)) as Method<unknown> | undefined
+    if (method === undefined)
+      throw new MilvusError(
+        'unimplemented',
+        `${name} is not supported by this server; see docs/reference/milvus.md`,
+      )
+    refuseFields(`${name}Request`, request)
+    context.signal?.throwIfAborted()
+    const call = createCall(readyParts(), access, principal, metadata, context)
+    const outcome = callTwiceIfBehind(
+      principal.permissions.isAdmin ? method : authorized(name, method),
+      call,
+      request,
+    )
+    observe(name, outcome, context.signal)
+    auditCall(call, name, request, outcome)
+    return outcome
+  }
+  return {
+    execute: async (name, request, metadata = () => undefined, context = {}) =>
+      executeAs(access.system, name, request, metadata, context),
+    schemaOf: async (collection_name) => {
+      const collections = await readyParts().catalog.read()
+      return findCollection(collections, { database: DEFAULT_DATABASE }, { db_name: '', collection_name })
+        .schema
+    },
+    refuse: (metadata, address) => {
+      const login = logIn(access, metadata('authorization'), originOf(address))
+      return login instanceof Promise ? login.then(refusalOf) : refusalOf(login)
+    },
+    interrupt: (name) => (ROW_WRITES.has(name) ? unknownOutcome('the node is shutting down') : null),
+    call: async (name, request, metadata, context = {}) => {
+      try {
+        const login = logIn(access, metadata('authorization'), originOf(context.address))
+        const principal = principalOf(login instanceof Promise ? await login : login)
+        if (principal instanceof MilvusError) throw principal
+        return await executeAs(principal, name, request, metadata, context)
+      } catch (error) {
+        if (context.signal?.aborted === true && error === context.signal.reason) throw error
+        if (!ROW_WRITES.has(name) || isExpected(error)) return answerTo(error)
+        parts()?.logger.error('a write failed unexpectedly', { method: name, error })
+        return unknownOutcome('an internal error occurred, which the node has logged')
+      }
+    },
+  }
+}
+
+/** Lists every field, because adding fields to a spread object takes V8's slow path. */
+function createCall(
+  parts: CollectionParts,
+  access: Access,
+  principal: Principal,
+  metadata: Metadata,
+  { address, signal, stream }: CallContext,
+): Call {
+  return {
+    clock: parts.clock,
+    random: parts.random,
+    logger: parts.logger,
+    catalog: parts.catalog,
+    writer: parts.writer,
+    reader: parts.reader,
+    router: parts.router,
+    feeds: parts.feeds,
+    views: parts.views,
+    snapshots: parts.snapshots,
+    clusterVersion: parts.clusterVersion,
+    database: metadata('dbname') || DEFAULT_DATABASE,
+    metadata,
+    access,
+    principal,
+    origin: originOf(address),
+    address,
+    signal,
+    stream,
+    earlySequences: new EarlySequences(),
+  }
+}
+
+function originOf(address = ''): Origin {
+  return { protocol: 'milvus', address }
+}
+
+/** The error is for the reply. Throws a temporary error if the node cannot check credentials now. */
+function principalOf(login: Login): Principal | MilvusError {
+  if (login.kind === 'denied') return NOT_AUTHENTICATED
+  if (login.kind === 'unavailable') {
+    const { error } = login
+    if (error.type === 'temporary') throw error
+    const kind = error.name === 'tooManyLogins' ? 'rateLimit' : 'internal'
+    return new MilvusError(kind, `${error.code} ${error.name}: ${error.message}. ${error.hint}`)
+  }
+  if (login.principal.status === 'suspended') throw storageError('usersUnavailable')
+  return login.principal.status === 'active' ? login.principal : NOT_AUTHENTICATED
+}
+
+function refusalOf(login: Login): object | null {
+  const principal = principalOf(login)
+  return principal instanceof MilvusError ? failedReply(principal) : null
+}
+
+/** What this node may only have missed: another one may have answered the change a moment ago. Nothing was written yet. */
+const MISSED: ReadonlySet<FailureKind> = new Set([
+  'collectionNotLoaded',
+  'partitionNotFound',
+  'partitionNotLoaded',
+])
+
+async function callTwiceIfBehind(method: Method<unknown>, call: Call, request: unknown): Promise<object> {
+  const { catalog } = call
+  const { version } = catalog.known
+  try {
+    return await method(call, request)
+  } catch (error) {
+    if (!(error instanceof MilvusError) || !MISSED.has(error.kind)) throw error
+    const now = await catalog.read()
+    if (now.version === version) throw error
+    return method(call, request)
+  }
+}
+
+function isExpected(error: unknown): boolean {
+  return [MilvusError, ChangeRefused, StorageError, PermissionDenied].some((type) => error instanceof type)
+}
+
+function unknownOutcome(reason: string): object {
+  return answerTo(
+    storageError('outcomeUnknown', { message: `the write may or may not have been applied: ${reason}.` }),
+  )
+}
+
+function answerTo(error: unknown): object {
+  if (error instanceof MilvusError) return failedReply(error)
+  if (error instanceof ChangeRefused) return failedReply(new MilvusError(REFUSALS[error.kind], error.message))
+  if (error instanceof AccessRefused)
+    return failedReply(
+      new MilvusError(error.kind === 'builtIn' ? 'notPermitted' : 'parameterInvalid', error.message),
+    )
+  // The transport reports denials, logs unexpected errors, and reports temporary ones as UNAVAILABLE.
+  if (!(error instanceof StorageError)) throw error
+  if (error.type === 'temporary' && error.name !== 'partlyWritten') throw error
+  return failedReply(
+    new MilvusError('internal', `${error.code} ${error.name}: ${error.message} ${error.hint}`),
+  )
+}

@@ -1,0 +1,169 @@
+/**
+ * Authenticates a call and enforces `METHOD_PRIVILEGES`.
+ *
+ * Failure model: a denial does not depend on whether the object exists. Every catalog that a method reads is checked first,
+ * so an alias that moves during the call cannot lead it to another user's collection. A node learns of the catalog and of
+ * the grants separately, and never checks one against a copy of the other in which a name means another object.
+ */
+import assert from 'node:assert/strict'
+import { Buffer } from 'node:buffer'
+import type { Access, Login, Origin } from '../../../../auth/access.ts'
+import { BOUND_GRANTS_VERSION } from '../../../../auth/model.ts'
+import { storageError } from '../../../../base/errors/errors.ts'
+import { levelOf } from '../../../../milvus/rbac/privileges.ts'
+import { rightsOf } from '../../../../milvus/rbac/rights.ts'
+import { PermissionDenied } from '../../../../milvus/status.ts'
+import type { CollectionsChange } from '../../../../vector/catalog/change.ts'
+import { type Collections, collectionNamed } from '../../../../vector/catalog/collections.ts'
+import { type Call, databaseOf, type Method, type OfCollection } from '../call.ts'
+import { objectOf } from './audit-calls.ts'
+import { ADMIN, METHOD_PRIVILEGES, type Requirement } from './method-privileges.ts'
+
+const READS_MAX = 16
+
+/** `authorization` is base64 of `user:password`. */
+export function logIn(
+  access: Access,
+  authorization: string | undefined,
+  origin: Origin,
+): Login | Promise<Login> {
+  if (!authorization) {
+    const principal = access.anonymous
+    return principal === null ? { kind: 'denied' } : { kind: 'accepted', principal }
+  }
+  const token = Buffer.from(authorization, 'base64').toString('latin1')
+  const colon = token.indexOf(':')
+  // A token without a colon is an API key, which must not reach the audit log as a user name.
+  return access.authenticate(token.slice(0, Math.max(colon, 0)), token.slice(colon + 1), origin)
+}
+
+export function authorized(name: string, method: Method<unknown>): Method<unknown> {
+  return (call, request) => callAuthorized(name, method, call, request)
+}
+
+async function callAuthorized(
+  name: string,
+  method: Method<unknown>,
+  call: Call,
+  request: unknown,
+): Promise<object> {
+  const { principal, catalog, database } = call
+  const requirement = METHOD_PRIVILEGES.get(name) ?? ADMIN
+  const isMet = (collections: Collections): boolean =>
+    principal.status !== 'revoked' &&
+    requirement.isMet(
+      { principal, rights: rightsOf(principal.permissions), collections, database },
+      request as never,
+    )
+  const requireMet = (collections: Collections): void => {
+    if (!isMet(collections)) throw denial(call, name, requirement, request)
+  }
+  const checked = new CheckedCatalog(call, requireMet)
+  const { known } = catalog
+  if (agreesWithGrants(call, known) && isMet(known)) checked.accept(known)
+  // The grant or the alias may have been created a moment ago, through another node.
+  else await checked.reread()
+  if (!requirement.forwardsName) return method({ ...call, catalog: checked }, request)
+  const named = request as OfCollection
+  const found = collectionNamed(await checked.read(), databaseOf(call, named), named.collection_name)
+  if (found !== null && call.clusterVersion() >= BOUND_GRANTS_VERSION) checked.restrictChangesTo(found.id)
+  return method(
+    { ...call, catalog: checked, authorizedId: found?.id ?? null },
+    found === null ? named : { ...named, collection_name: found.name },
+  )
+}
+
+/** Whether a name means the same object in this catalog and in this node's copy of the grants. */
+function agreesWithGrants(
+  { access: { state } }: Call,
+  { version, accessRevision = 0 }: Collections,
+): boolean {
+  return state.revision >= accessRevision && version >= (state.catalogVersion ?? 0)
+}
+
+/** Returns only catalogs on which the call is authorized. */
+class CheckedCatalog {
+  readonly #call: Call
+  /** Throws the denial. */
+  readonly #requireMet: (collections: Collections) => void
+  #checked: Collections | null = null
+  #collectionId: number | undefined
+
+  constructor(call: Call, requireMet: (collections: Collections) => void) {
+    this.#call = call
+    this.#requireMet = requireMet
+  }
+
+  /** Falls back to the last catalog that passed, while the newest cannot be checked. */
+  get known(): Collections {
+    this.#check(this.#call.catalog.known)
+    return this.#checked ?? assert.fail('the call was not authorized')
+  }
+
+  async read(): Promise<Collections> {
+    const collections = await this.#call.catalog.read()
+    return this.#check(collections) ? collections : this.reread()
+  }
+
+  /** Reads both the catalog and the grants linearizably. They disagree only if a change commits between the two reads. */
+  async reread(): Promise<Collections> {
+    const { catalog, access } = this.#call
+    for (let reads = 0; reads < READS_MAX; reads++) {
+      const [collections] = await Promise.all([catalog.read(), access.read()])
+      if (this.#check(collections)) return collections
+    }
+    throw storageError('overloaded', {
+      message: 'collections and grants keep changing, so the privileges could not be checked',
+    })
+  }
+
+  accept(collections: Collections): void {
+    this.#checked = collections
+  }
+
+  restrictChangesTo(collectionId: number): void {
+    this.#collectionId = collectionId
+  }
+
+  change(change: CollectionsChange): Promise<Collections> {
+    return this.#call.catalog.change(change, this.#collectionId)
+  }
+
+  allocateIds(count: number, minRowId?: number): Promise<number> {
+    return this.#call.catalog.allocateIds(count, minRowId)
+  }
+
+  /** False if the catalog and the grants disagree. */
+  #check(collections: Collections): boolean {
+    if (collections === this.#checked) return true
+    if (!agreesWithGrants(this.#call, collections)) return false
+    this.#requireMet(collections)
+    this.accept(collections)
+    return true
+  }
+}
+
+/** Applications match on the beginning of Milvus' message. */
+function denial(
+  call: Call,
+  action: string,
+  { privilege, note }: Requirement,
+  request: unknown,
+): PermissionDenied {
+  const { access, principal, origin } = call
+  const { database, target } = objectOf(call, request)
+  access.audit({ user: principal.name, origin, action, target, outcome: 'denied' })
+  if (privilege === 'admin')
+    return new PermissionDenied(
+      `Privilege${action}: permission deny to ${principal.name}; it requires the admin role`,
+    )
+  const missing = privilege === 'login' ? action : privilege
+  const scope =
+    privilege !== 'login' && levelOf(privilege) === 'Cluster'
+      ? '; it must be granted on all databases (*)'
+      : ''
+  const advice = note === undefined ? scope : `; see ${action} in docs/reference/privileges.md`
+  return new PermissionDenied(
+    `Privilege${missing}: permission deny to ${principal.name} in the \`${database}\` database${advice}`,
+  )
+}

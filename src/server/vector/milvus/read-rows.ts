@@ -1,0 +1,199 @@
+/** Resolves the collection for a read, sends the read to all its shards, and merges their replies. */
+
+import assert from 'node:assert/strict'
+import { ConsistencyLevel, type ConsistencyMessage, decodeConsistency } from '../../../milvus/consistency.ts'
+import type { Filter } from '../../../milvus/filter.ts'
+import type { KeyValue } from '../../../milvus/messages.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import { type Collection, collectionNamed, partitionNamed } from '../../../vector/catalog/collections.ts'
+import type { Column, Rows } from '../../../vector/column.ts'
+import { TIME_ZONE_TEMPLATE } from '../../../vector/filter/parse-syntax.ts'
+import { primaryKeyOf } from '../../../vector/schema.ts'
+import { shardId } from '../../../vector/shard/shard-records.ts'
+import { createKeyIndex } from '../../../vector/view/key-index.ts'
+import { mergeHits, mergeRows } from '../collections/merge-replies.ts'
+import type { Hits, RowChoice, ViewReply, ViewRequest } from '../collections/view-messages.ts'
+import {
+  type Call,
+  databaseOf,
+  describedCollection,
+  findCollection,
+  type OfCollection,
+  partitionOf,
+  requireVersion3,
+} from './call.ts'
+import { withStatistics } from './sparse-search.ts'
+import { withinGroups } from './within-groups.ts'
+
+type RowsRequest = Extract<ViewRequest, { readonly kind: 'query' | 'keys' }>
+type SearchRequest = Extract<ViewRequest, { readonly kind: 'search' }>
+
+/** A stale read uses this node's copy of the catalog. A strong read confirms it, and requests the shards' sequence numbers meanwhile. */
+export async function collectionToRead(
+  call: Call,
+  request: OfCollection & ConsistencyMessage,
+): Promise<Collection> {
+  const { catalog, reader, earlySequences } = call
+  const copy = catalog.known
+  const known = collectionNamed(copy, databaseOf(call, request), request.collection_name)
+  earlySequences.discard()
+  if (known !== null && !mustBeFresh(known, decodeConsistency(request))) return known
+  if (known !== null && known.loaded !== null) earlySequences.request(reader, known)
+  const current = await catalog.read()
+  // Comparing collection ids is not enough: an alias may have pointed elsewhere when the shards answered.
+  if (current.version !== copy.version) earlySequences.discard()
+  return findCollection(current, call, request)
+}
+
+/** Iterators send the id of the collection that they started on, because its name or alias may move to another. */
+export async function iteratedCollection(
+  call: Call,
+  request: OfCollection & ConsistencyMessage,
+  parameters: readonly KeyValue[],
+): Promise<Collection> {
+  const id = parameters.find(({ key }) => key === 'collection_id')?.value || '0'
+  const known = await collectionToRead(call, request)
+  if (id === '0' || id === String(known.id)) return known
+  const current = await describedCollection(call, request)
+  if (id === String(current.id)) return current
+  throw new MilvusError(
+    'parameterInvalid',
+    `collection_id ${id} is not the id of '${request.collection_name}': the name or alias now means another collection; start a new iterator`,
+  )
+}
+
+export function choiceOf(
+  call: Call,
+  collection: Collection,
+  { expression, values }: Filter,
+  partitions: readonly string[],
+): RowChoice {
+  if (values.has(TIME_ZONE_TEMPLATE)) requireVersion3(call, 'a filter with a timezone')
+  // The view checks the values when it compiles the expression.
+  return { expression, values: values as never, partitions: partitionIdsOf(collection, partitions) }
+}
+
+/** With a partition key, only the generated partition names exist. Milvus' legacy code for another name differs by method. */
+export function refuseOwnPartitions(
+  collection: Collection,
+  names: readonly string[],
+  kind: 'parameterInvalid' | 'requestInvalid',
+): void {
+  if (collection.hasPartitionKey && names.some((name) => partitionNamed(collection, name) === null))
+    throw new MilvusError(
+      kind,
+      `collection ${collection.name} has a partition key, so a partition name is not allowed`,
+    )
+}
+
+export async function askForRows(
+  call: Call,
+  collection: Collection,
+  request: RowsRequest,
+  isFresh: boolean,
+): Promise<Rows> {
+  const replies = await askAll(call, collection, request, isFresh)
+  const parts = replies.map((reply) => (reply as Extract<ViewReply, { readonly kind: 'rows' }>).rows)
+  return mergeRows(
+    collection.schema,
+    parts,
+    request.kind === 'query' ? request.limit : Number.MAX_SAFE_INTEGER,
+    request.kind === 'query' ? request.orderBy : undefined,
+  )
+}
+
+/** A strong read of one shard for a read-modify-write. It sees at least every piece below `readSequence`. */
+export async function readForUpdate(
+  { reader, signal }: Call,
+  { id }: Collection,
+  number: number,
+  request: RowsRequest,
+): Promise<{ readonly rows: Rows; readonly readSequence: number }> {
+  const shard = shardId({ collection: id, number })
+  const readSequence = await reader.nextSequence(shard)
+  const reply = await reader.askAt(shard, request, readSequence, signal)
+  if (reply.kind === 'refused') throw new MilvusError('parameterInvalid', reply.message)
+  assert(reply.kind === 'rows')
+  return { rows: reply.rows, readSequence }
+}
+
+/** Of each of `keys` the row among `rows`; `NO_ROW`: there is none. */
+export function placesOfKeys({ schema }: Collection, rows: Rows, keys: Column): Uint32Array {
+  const index = createKeyIndex(keys.kind)
+  const own = rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('rows come with their keys')
+  for (let row = 0; row < rows.count; row++) index.set(own, row, row)
+  return Uint32Array.from({ length: keys.length }, (_, row) => index.get(keys, row))
+}
+
+export async function askForHits(
+  call: Call,
+  collection: Collection,
+  search: SearchRequest,
+  isFresh: boolean,
+): Promise<Hits> {
+  const { schema, shardCount } = collection
+  const request =
+    shardCount === 1 ? search : await withStatistics(search, (one) => askAll(call, collection, one, isFresh))
+  const ask = async (asked: SearchRequest): Promise<Hits> => {
+    const replies = await askAll(call, collection, asked, isFresh)
+    return mergeHits(schema, replies as readonly (ViewReply & Hits)[], request)
+  }
+  const hits = await ask(request)
+  const { groupBy } = request
+  const group = schema.fields.find(({ id }) => id === groupBy?.field)
+  const isWhole =
+    shardCount === 1 || groupBy?.isStrict !== true || groupBy.size === 1 || hits.rows.count === 0
+  return isWhole || group === undefined ? hits : ask(withinGroups(request, group, hits.rows))
+}
+
+async function askAll(
+  { reader, signal, earlySequences }: Call,
+  { id, shardCount }: Collection,
+  request: ViewRequest,
+  isFresh: boolean,
+): Promise<readonly ViewReply[]> {
+  const ask = (number: number): Promise<ViewReply> =>
+    reader.ask(shardId({ collection: id, number }), request, isFresh, signal, earlySequences.of(id, number))
+  const replies =
+    shardCount === 1
+      ? [await ask(0)]
+      : await Promise.all(Array.from({ length: shardCount }, (_, number) => ask(number)))
+  // A later read of this call may go to another replica, and must not see an older state than this one.
+  earlySequences.discard()
+  for (const reply of replies)
+    if (reply.kind === 'refused') throw new MilvusError('parameterInvalid', reply.message)
+  return replies
+}
+
+export function requireLoaded({ name, loaded }: Collection): void {
+  if (loaded === null)
+    throw new MilvusError(
+      'collectionNotLoaded',
+      `collection not loaded[collection=${name}]; load it before you search or query it, or delete by anything but its keys`,
+    )
+}
+
+/** Null: all rows there are, which are found fastest. Otherwise those of partitions that are named, or loaded. */
+export function partitionIdsOf(collection: Collection, names: readonly string[]): readonly number[] | null {
+  const { loaded, partitions, hasDroppedPartitions = false } = collection
+  if (names.length === 0)
+    return loaded === null || (loaded.length === partitions.length && !hasDroppedPartitions) ? null : loaded
+  return names.map((name) => {
+    const { id } = partitionOf(collection, name)
+    if (loaded?.includes(id) === false)
+      throw new MilvusError(
+        'partitionNotLoaded',
+        `partition not loaded[partition=${name}]; load it before you search it`,
+      )
+    return id
+  })
+}
+
+/**
+ * Whether a read must see all that was acknowledged before it. Clients that promise themselves to see their own writes, or a
+ * moment, get that too.
+ */
+export function mustBeFresh({ consistencyLevel }: Collection, asked: ConsistencyLevel | null): boolean {
+  const wanted = asked ?? consistencyLevel
+  return wanted !== ConsistencyLevel.bounded && wanted !== ConsistencyLevel.eventually
+}

@@ -1,0 +1,79 @@
+/**
+ * Derives the tag by which shards recognise the retry of a write (docs/write-retries.md).
+ *
+ * A request id from the client identifies a request exactly. Without one, only the Node SDK's retries are recognisable: they repeat
+ * the client's `identifier` and `client-request-unixmsec`, and, unlike originals, never half-close their stream. pymilvus stamps
+ * every attempt with a new time. A plain `client-request-id` is a trace id, which applications reuse for different requests.
+ */
+import { Buffer } from 'node:buffer'
+import { sha256Hex } from '../../../base/checksum.ts'
+import { toWideJson } from '../../../base/wide-json.ts'
+import { sleep } from '../../../env/clock.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import type { Rows } from '../../../vector/column.ts'
+import { sliceRows } from '../../../vector/gather-rows.ts'
+import { encodeRows, rowsBytes } from '../../../vector/rows-codec.ts'
+import type { RequestTag } from '../../../vector/shard/request-receipts.ts'
+import type { Call } from './call.ts'
+
+export const REQUEST_ID_HEADER = 'holdfast-request-id'
+/** Marks a `client-request-id` as a request id, because the SDKs can set no other header on a single call. */
+const REQUEST_ID_PREFIX = 'once:'
+const ID_CHARS = 32
+const CONNECTION_CHARS = 12
+/** Hashed in one turn of the event loop. */
+const SLICE_BYTES = 4 * 1024 * 1024
+
+/** The tag covers the content, so an id that is reused for other content never discards a write. */
+export type RequestContent = { readonly parameters: readonly unknown[]; readonly rows: Rows | null }
+
+/** Null: the client sent no request id. */
+export async function explicitTag(call: Call, content: RequestContent): Promise<RequestTag | null> {
+  const traceId = call.metadata('client-request-id') ?? ''
+  const id =
+    call.metadata(REQUEST_ID_HEADER) ||
+    (traceId.startsWith(REQUEST_ID_PREFIX) ? traceId.slice(REQUEST_ID_PREFIX.length) : '')
+  if (id === '') return null
+  if (!call.writer.supportsGuards)
+    throw new MilvusError(
+      'unimplemented',
+      'request ids require cluster version 2; finish the upgrade of the cluster, or send the write without one',
+    )
+  return { id: await digest(call, [id], content), delivery: null }
+}
+
+/** Null: a retry of this request cannot be told from a new request. */
+export async function inferredTag(call: Call, content: RequestContent): Promise<RequestTag | null> {
+  const { metadata, stream, writer, signal } = call
+  const [client, time] = [metadata('identifier'), metadata('client-request-unixmsec')]
+  if (stream === undefined || client === undefined || time === undefined || !writer.supportsGuards)
+    return null
+  if (metadata('user-agent')?.includes('grpc-node-js') !== true) return null
+  // Retries under a gRPC retry policy half-close as originals do, but carry this header.
+  const isRetry = metadata('grpc-previous-rpc-attempts') !== undefined || !(await stream.isHalfClosed())
+  // A stream that broke may have been of either kind.
+  signal?.throwIfAborted()
+  const connection = hashText(stream.connection).slice(0, CONNECTION_CHARS)
+  const sender = [client, time, metadata('client-request-id') ?? '']
+  return { id: await digest(call, sender, content), delivery: { connection, isRetry } }
+}
+
+async function digest(
+  { clock }: Call,
+  sender: readonly string[],
+  { parameters, rows }: RequestContent,
+): Promise<string> {
+  const hashes: string[] = []
+  if (rows !== null) {
+    const sliceCount = Math.ceil(rows.count / Math.ceil(rowsBytes(rows) / SLICE_BYTES))
+    for (let from = 0; from < rows.count; from += sliceCount) {
+      if (from > 0) await sleep(clock, 0)
+      hashes.push(sha256Hex(encodeRows(sliceRows(rows, from, Math.min(sliceCount, rows.count - from)))))
+    }
+  }
+  return hashText(toWideJson([sender, parameters, hashes])).slice(0, ID_CHARS)
+}
+
+function hashText(text: string): string {
+  return sha256Hex(Buffer.from(text))
+}

@@ -1,0 +1,35 @@
+/** Row counts. A strong count is exact whether or not the collection is loaded. */
+import { MilvusError } from '../../../milvus/status.ts'
+import type { Collection } from '../../../vector/catalog/collections.ts'
+import { parseHeadReply, ShardStep } from '../../../vector/shard/execute-shard.ts'
+import { shardId } from '../../../vector/shard/shard-records.ts'
+import type { RowChoice, ViewRequest } from '../collections/view-messages.ts'
+import type { Call } from './call.ts'
+
+type Sources = Pick<Call, 'reader' | 'router' | 'signal' | 'clusterVersion'> &
+  Partial<Pick<Call, 'earlySequences'>>
+
+const ALL_ROWS: RowChoice = { expression: '', values: new Map(), partitions: null }
+
+/** A stale count of a released collection is the number of rows ever inserted, as is any such count below cluster version 3. */
+export async function countRows(
+  { reader, router, signal, clusterVersion, earlySequences }: Sources,
+  { id, shardCount, loaded, partitions, hasDroppedPartitions }: Collection,
+  choice: RowChoice = hasDroppedPartitions
+    ? { ...ALL_ROWS, partitions: partitions.map((one) => one.id) }
+    : ALL_ROWS,
+  isFresh = true,
+): Promise<number> {
+  const request: ViewRequest = { kind: 'count', choice, ...(loaded === null && { isStored: true }) }
+  const isEstimate = loaded === null && (!isFresh || clusterVersion() < 3)
+  const counts = await Promise.all(
+    Array.from({ length: shardCount }, async (_, number) => {
+      const shard = shardId({ collection: id, number })
+      if (isEstimate) return parseHeadReply(await router.ask(shard, [ShardStep.head], false))?.rows ?? 0
+      const reply = await reader.ask(shard, request, isFresh, signal, earlySequences?.of(id, number))
+      if (reply.kind === 'refused') throw new MilvusError('parameterInvalid', reply.message)
+      return reply.kind === 'count' ? reply.count : 0
+    }),
+  )
+  return counts.reduce((sum, count) => sum + count, 0)
+}

@@ -1,0 +1,52 @@
+/**
+ * Runs a search with many query vectors in batches. The gateway merges hits on its event loop, so a batch bounds how long that
+ * blocks; and the first batch shows whether the whole result can fit the size limit.
+ */
+import { MilvusError } from '../../../milvus/status.ts'
+import { rowsBytes } from '../../../vector/rows-codec.ts'
+import { refusalOf } from '../../../vector/view/answer-room.ts'
+import { joinHits } from '../collections/merge-replies.ts'
+import type { Hits } from '../collections/view-messages.ts'
+
+/** Hits from all shards in one batch. */
+const BATCH_HITS = 32_768
+const GROWTH_MAX = 4
+/** The size of fewer hits is mostly column headers, and predicts nothing. */
+const PREDICTING_HITS_MIN = 1_024
+
+export type SearchSize = {
+  readonly queryCount: number
+  readonly shardCount: number
+  /** The most that one shard returns for one query vector. */
+  readonly hitsPerQuery: number
+  /** Every query vector gets the same number of hits, which is not so in a range search. */
+  readonly isUniform: boolean
+}
+
+/** `examined` counts hits before an offset or a ranker removed any. */
+export type Batch = { readonly hits: Hits; readonly examined: number }
+
+export async function searchInBatches(
+  { queryCount, shardCount, hitsPerQuery, isUniform }: SearchSize,
+  run: (from: number, count: number) => Promise<Batch>,
+): Promise<Hits> {
+  const fitting = (hits: number): number => Math.ceil(BATCH_HITS / (shardCount * hits))
+  let size = fitting(hitsPerQuery)
+  if (size >= queryCount) return (await run(0, queryCount)).hits
+  const parts: Hits[] = []
+  let [hitCount, bytes] = [0, 0]
+  for (let done = 0; done < queryCount; ) {
+    const count = Math.min(size, queryCount - done)
+    const { hits, examined } = await run(done, count)
+    parts.push(hits)
+    done += count
+    hitCount += hits.rows.count
+    bytes += rowsBytes(hits.rows)
+    const scale = isUniform && hitCount >= PREDICTING_HITS_MIN ? queryCount / done : 1
+    const refusal = refusalOf(Math.round(hitCount * scale), bytes * scale)
+    if (refusal !== null) throw new MilvusError('parameterInvalid', refusal)
+    // A small collection or a narrow filter returns far fewer hits than the limit.
+    size = Math.min(size * GROWTH_MAX, fitting(examined / count))
+  }
+  return joinHits(parts)
+}

@@ -1,0 +1,66 @@
+/**
+ * Search iterators: page after page of the hits of one query. A page begins behind the score at which the one before ended, and
+ * never ends between equal scores, so nothing is left out and nothing comes twice. However many there are of these: clients send back no more
+ * than the score. All pages are exact: a row that an index overlooks on one would be nearer than all that the next may have.
+ */
+import type { SearchIterator, VectorSearch } from '../../../milvus/search-request.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import { isLargerCloser, type Metric } from '../../../vector/distance/metric.ts'
+import { gatherRows } from '../../../vector/gather-rows.ts'
+import type { Hits } from '../collections/view-messages.ts'
+
+/** All state is in the score; clients only want some name. */
+const TOKEN = 'holdfast'
+
+export type Page = {
+  readonly hits: Hits
+  readonly iterator: { readonly token: string; readonly lastBound: number }
+}
+
+export async function nextPage(
+  search: VectorSearch,
+  metric: Metric,
+  ask: (search: VectorSearch) => Promise<Hits>,
+): Promise<Page> {
+  const { batchSize, lastBound } = search.iterator as SearchIterator
+  if (search.queries.column.length !== 1)
+    throw new MilvusError('parameterInvalid', 'an iterator searches for one vector')
+  for (let limit = batchSize + 1; ; limit *= 2) {
+    const rangeFilter = lastBound === null ? search.rangeFilter : nextScore(lastBound, isLargerCloser(metric))
+    const hits = await ask({ ...search, limit, offset: 0, rangeFilter })
+    const count = endOfPage(hits.scores, batchSize, limit)
+    if (count === null) continue
+    const page = firstOf(hits, count)
+    const bound = count === 0 ? (lastBound ?? 0) : (hits.scores[count - 1] as number)
+    return { hits: page, iterator: { token: TOKEN, lastBound: bound } }
+  }
+}
+
+/** Null: more hits with the same score may follow. */
+function endOfPage(scores: Float32Array, batchSize: number, limit: number): number | null {
+  if (scores.length <= batchSize) return scores.length
+  let end = batchSize
+  while (end > 0 && scores[end - 1] === scores[end]) end -= 1
+  if (end > 0) return end
+  // All of the page are equal: they come together.
+  end = batchSize
+  while (end < scores.length && scores[end] === scores[0]) end += 1
+  return end < scores.length || scores.length < limit ? end : null
+}
+
+const bits = new Int32Array(1)
+const score = new Float32Array(bits.buffer)
+const SMALLEST_NEGATIVE = -0x7fff_ffff
+
+/** The next f32 on the far side. Those of one sign are in the order of their bits. */
+function nextScore(from: number, isDescending: boolean): number {
+  score[0] = from
+  if (from === 0) bits[0] = isDescending ? SMALLEST_NEGATIVE : 1
+  else bits[0] = (bits[0] as number) + (from > 0 === isDescending ? -1 : 1)
+  return score[0] as number
+}
+
+function firstOf(hits: Hits, count: number): Hits {
+  const rows = Uint32Array.from({ length: count }, (_, row) => row)
+  return { counts: [count], scores: hits.scores.slice(0, count), rows: gatherRows(hits.rows, rows) }
+}

@@ -1,0 +1,131 @@
+/**
+ * What dashboards and scripts ask about a running Milvus, answered with what there is here in its place. Milvus numbers its
+ * nodes; the one that a client is connected to has number 1.
+ */
+
+import { HOLDFAST_VERSION } from '../../../base/version.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import { type Collection, collectionWithId, fieldWithId } from '../../../vector/catalog/collections.ts'
+import { isVector } from '../../../vector/schema.ts'
+import { parseHeadReply, ShardStep } from '../../../vector/shard/execute-shard.ts'
+import { parseShardId, type ShardName, shardId } from '../../../vector/shard/shard-records.ts'
+import { describedCollection, type Method, type OfCollection, OK } from './call.ts'
+import { channelOf } from './collection-methods.ts'
+import { RESOURCE_GROUP } from './load-methods.ts'
+
+const THIS_NODE = '1'
+const SegmentState = { sealed: 3, flushed: 4 } as const
+const HEALTHY = 1
+const SEGMENTS_MAX = 2 ** 16
+
+type OfSegments = { readonly dbName: string; readonly collectionName: string }
+
+/** JSON in, JSON out, as Milvus has it. */
+export const getMetrics: Method<{ readonly request: string }> = async ({ views }, { request }) => {
+  if (!/"metric_type"\s*:\s*"system_info"/.test(request))
+    throw new MilvusError('parameterInvalid', 'the only metric_type is system_info; /metrics has all others')
+  const shards = await views.status()
+  const infos = {
+    has_error: false,
+    error_reason: '',
+    name: 'holdfast',
+    type: 'standalone',
+    id: Number(THIS_NODE),
+    hardware_infos: { memory_usage: shards.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0) },
+    system_info: {
+      system_version: HOLDFAST_VERSION,
+      build_version: HOLDFAST_VERSION,
+      deploy_mode: 'STANDALONE',
+    },
+  }
+  const response = { nodes_info: [{ identifier: Number(THIS_NODE), connected: [], infos }] }
+  return { status: OK, response: JSON.stringify(response), component_name: infos.name }
+}
+
+/** A node that answers is healthy; what it lacks to serve is in CheckHealth. */
+export const getComponentStates: Method<object> = async () => {
+  const state = { nodeID: THIS_NODE, role: 'holdfast', state_code: HEALTHY, extra_info: [] }
+  return { status: OK, state, subcomponent_states: [state] }
+}
+
+/** Rows in the log of the cluster: those of a shard are one segment, with all that were ever inserted. */
+export const getPersistentSegmentInfo: Method<OfSegments & { readonly states?: readonly number[] }> = async (
+  call,
+  request,
+) => {
+  const { id, shardCount } = await describedCollection(call, nameOf(request))
+  const { states = [] } = request
+  if (states.length > 0 && !states.includes(SegmentState.flushed)) return { status: OK, infos: [] }
+  const infos = await Promise.all(
+    Array.from({ length: shardCount }, async (_, number) => {
+      const shard = { collection: id, number }
+      const head = parseHeadReply(await call.router.ask(shardId(shard), [ShardStep.head], false))
+      const rows = String(head?.rows ?? 0)
+      return { ...segment(shard, 0), num_rows: rows, state: SegmentState.flushed }
+    }),
+  )
+  return { status: OK, infos: infos.filter(({ num_rows }) => num_rows !== '0') }
+}
+
+/** Rows in the memory of this node. */
+export const getQuerySegmentInfo: Method<OfSegments> = async (call, request) => {
+  const collection = await describedCollection(call, nameOf(request))
+  const index = collection.indexes.find((one) => {
+    const field = fieldWithId(collection, one.field)
+    return field !== null && isVector(field.type)
+  })
+  const shards = (await call.views.status()).map((one) => ({ ...one, name: parseShardId(one.shard) }))
+  const infos = shards
+    .filter(({ name }) => name.collection === collection.id)
+    .flatMap(({ name, segments }) =>
+      segments.map(({ aliveCount, memoryBytes }, at) => ({
+        ...segment(name, at),
+        mem_size: String(memoryBytes),
+        num_rows: String(aliveCount),
+        index_name: index?.name ?? '',
+        indexID: String(index?.id ?? 0),
+        nodeID: THIS_NODE,
+        nodeIds: [THIS_NODE],
+        state: SegmentState.sealed,
+      })),
+    )
+  return { status: OK, infos }
+}
+
+export const getReplicas: Method<
+  OfCollection & { readonly collectionID: string; readonly with_shard_nodes: boolean }
+> = async (call, request) => {
+  const byId = collectionWithId(await call.catalog.read(), Number(request.collectionID))
+  const collection =
+    request.collection_name === '' && byId !== null ? byId : await describedCollection(call, request)
+  return {
+    status: OK,
+    replicas:
+      collection.loaded === null ? [] : [replica(collection, collection.loaded, request.with_shard_nodes)],
+  }
+}
+
+function replica({ id, shardCount }: Collection, partitions: readonly number[], withNodes: boolean): object {
+  return {
+    replicaID: String(id),
+    collectionID: String(id),
+    partition_ids: partitions.map(String),
+    shard_replicas: Array.from({ length: shardCount }, (_, shard) => ({
+      leaderID: THIS_NODE,
+      dm_channel_name: channelOf(id, shard),
+      node_ids: withNodes ? [THIS_NODE] : [],
+    })),
+    node_ids: [THIS_NODE],
+    resource_group_name: RESOURCE_GROUP,
+  }
+}
+
+function segment({ collection, number }: ShardName, at: number): object {
+  const id = (BigInt(collection) * BigInt(SEGMENTS_MAX) + BigInt(number)) * BigInt(SEGMENTS_MAX) + BigInt(at)
+  return { segmentID: String(id), collectionID: String(collection), partitionID: '0', level: 2 }
+}
+
+/** These two requests have their own spelling. */
+function nameOf({ dbName, collectionName }: OfSegments): OfCollection {
+  return { db_name: dbName, collection_name: collectionName }
+}

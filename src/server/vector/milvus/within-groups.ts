@@ -1,0 +1,38 @@
+/**
+ * Groups of several hits over several shards: each shard answers with the groups that are nearest there, and may have members of others that
+ * belong to the answer. So once it is known which groups those are, all shards are asked for just them.
+ */
+import { Buffer } from 'node:buffer'
+import { type Column, hasValue, type Rows } from '../../../vector/column.ts'
+import type { Field, ScalarValue } from '../../../vector/schema.ts'
+import type { RowChoice, ViewRequest } from '../collections/view-messages.ts'
+
+type SearchRequest = Extract<ViewRequest, { readonly kind: 'search' }>
+
+/** No name that a client may give to a value. */
+const GROUPS = '$groups'
+
+/** `found`: hits of all groups that are wanted. */
+export function withinGroups(request: SearchRequest, { id, name }: Field, found: Rows): SearchRequest {
+  const column = found.columns.get(id) as Column
+  const values = new Set<ScalarValue>()
+  let hasNull = false
+  for (let row = 0; row < found.count; row++)
+    if (hasValue(column.validity, row)) values.add(valueAt(column, row))
+    else hasNull = true
+  const isOne = `${name} in {${GROUPS}}${hasNull ? ` or ${name} is null` : ''}`
+  const { expression } = request.choice
+  const choice: RowChoice = {
+    ...request.choice,
+    expression: expression === '' ? isOne : `(${expression}) and (${isOne})`,
+    values: new Map([...request.choice.values, [GROUPS, [...values]]]),
+  }
+  return { ...request, choice, limit: values.size + Number(hasNull) }
+}
+
+function valueAt(column: Column, row: number): ScalarValue {
+  if (column.kind === 'texts')
+    return Buffer.from(column.values.subarray(column.offsets[row], column.offsets[row + 1])).toString()
+  if (column.kind === 'booleans') return column.values[row] === 1
+  return (column as Extract<Column, { readonly kind: 'numbers' | 'longs' }>).values[row] as number | bigint
+}

@@ -1,0 +1,242 @@
+/**
+ * Insert, Upsert and Delete. A delete by filter and a partial upsert read rows first; the shard applies their write only if those
+ * rows have not changed since, and otherwise they read again.
+ */
+import assert from 'node:assert/strict'
+import { decodeFilter, withTimeZone } from '../../../milvus/filter.ts'
+import { encodeIds } from '../../../milvus/ids.ts'
+import type { FieldDataMessage, TemplateValueMessage } from '../../../milvus/messages.ts'
+import { isEnabled, timeZoneOf } from '../../../milvus/properties.ts'
+import { decodeRows } from '../../../milvus/rows-decoder.ts'
+import { MilvusError } from '../../../milvus/status.ts'
+import { joinBytes } from '../../../milvus/texts.ts'
+import { type Collection, DEFAULT_PARTITION } from '../../../vector/catalog/collections.ts'
+import type { Column, Rows } from '../../../vector/column.ts'
+import { FilterError } from '../../../vector/filter/filter-error.ts'
+import { keysNamedBy } from '../../../vector/filter/named-keys.ts'
+import type { FilterTemplates } from '../../../vector/filter/parse-filter.ts'
+import type { HybridTime } from '../../../vector/hybrid-time.ts'
+import { DataType, type Field, primaryKeyOf, type ScalarValue } from '../../../vector/schema.ts'
+import type { RequestTag } from '../../../vector/shard/request-receipts.ts'
+import { spreadRows } from '../../../vector/spread.ts'
+import type { ShardPlan } from '../collections/collection-writer.ts'
+import { decodeOperations, type FieldOperationMessage, REPLACE } from './array-operations.ts'
+import {
+  type Call,
+  describedCollection,
+  type Method,
+  type OfCollection,
+  OK,
+  partitionOf,
+  requireVersion3,
+  schemaTimestamp,
+} from './call.ts'
+import { completeRows, type PartialUpdate, storedFields } from './complete-rows.ts'
+import { choiceOf, readForUpdate, requireLoaded } from './read-rows.ts'
+import { explicitTag, inferredTag } from './request-tags.ts'
+import { allocateRowIds } from './row-ids.ts'
+
+type WriteRequest = OfCollection & {
+  readonly partition_name: string
+  readonly fields_data: readonly FieldDataMessage[]
+  readonly num_rows: number
+  /** What the client was told when it asked for the schema; '0': it did not. */
+  readonly schema_timestamp: string
+}
+
+export const insert: Method<WriteRequest> = async (call, request) => {
+  const collection = await writtenCollection(call, request)
+  const autoId = isEnabled(collection.properties, 'allow_insert_auto_id') ? 'allowed' : 'refused'
+  const rows = decodeRows(collection.schema, request, {
+    autoId,
+    isPartial: false,
+    timeZone: timeZoneOf(collection.properties),
+  })
+  const partition = writtenPartition(collection, request.partition_name)
+  const content = { parameters: ['Insert', partition], rows }
+  const explicit = await explicitTag(call, content)
+  const reply = (time: HybridTime | null, keys: Column): object => ({
+    ...mutation(time, keys),
+    insert_cnt: String(rows.count),
+  })
+  const key = primaryKeyOf(collection.schema)
+  if (rows.columns.has(key.id))
+    return reply(await call.writer.insert(collection, rows, partition, explicit), keysOf(collection, rows))
+  const tag = explicit ?? (await inferredTag(call, content))
+  const firstKey = await allocateRowIds(call, collection, rows.count)
+  const keyed = withGeneratedKeys(key, rows, firstKey)
+  // A client that has disconnected is about to retry elsewhere.
+  call.signal?.throwIfAborted()
+  if (tag === null)
+    return reply(await call.writer.insert(collection, keyed, partition), keysOf(collection, keyed))
+  const withKeys = (first: number): Rows => (first === firstKey ? keyed : withGeneratedKeys(key, rows, first))
+  const written = await call.writer.insertOnce(collection, { firstKey, withKeys }, partition, tag)
+  return reply(written.time, keysOf(collection, withKeys(written.firstKey)))
+}
+
+export const upsert: Method<
+  WriteRequest & {
+    readonly partial_update: boolean
+    readonly field_ops: readonly FieldOperationMessage[]
+  }
+> = async (call, request) => {
+  const collection = await writtenCollection(call, request)
+  const { schema, properties, partitions, hasPartitionKey } = collection
+  const isPartial = request.partial_update || request.field_ops.some(({ op }) => op !== REPLACE)
+  const rows = decodeRows(schema, request, {
+    autoId: 'required',
+    isPartial,
+    timeZone: timeZoneOf(properties),
+  })
+  const operations = decodeOperations(schema, request.field_ops, rows)
+  if (operations.size > 0) requireVersion3(call, 'an upsert with field_ops')
+  const partition = writtenPartition(collection, request.partition_name)
+  const keepsPartitions = request.partition_name === '' && !hasPartitionKey && partitions.length > 1
+  const content = { parameters: ['Upsert', partition, isPartial, ...operations], rows }
+  // Unlike other upserts, a repeated append changes the row again.
+  const tag =
+    (await explicitTag(call, content)) ?? (operations.size > 0 ? await inferredTag(call, content) : null)
+  const time =
+    isPartial && (keepsPartitions || operations.size > 0 || storedFields(collection, rows).length > 0)
+      ? await upsertPartial(call, collection, { rows, operations, partition, keepsPartitions }, tag)
+      : await call.writer.insert(collection, rows, partition, tag)
+  const count = String(rows.count)
+  return {
+    ...mutation(time, keysOf(collection, rows)),
+    upsert_cnt: count,
+    insert_cnt: count,
+    delete_cnt: count,
+  }
+}
+
+async function upsertPartial(
+  call: Call,
+  collection: Collection,
+  update: PartialUpdate,
+  tag: RequestTag | null,
+): Promise<HybridTime | null> {
+  requireLoaded(collection)
+  const byShard = spreadRows(keysOf(collection, update.rows), collection.shardCount)
+  const numbers = byShard.flatMap(({ length }, number) => (length === 0 ? [] : [number]))
+  const plan: ShardPlan = async (number) => {
+    const positions = byShard[number] as Uint32Array
+    return { kind: 'upsert', ...(await completeRows(call, collection, update, { number, positions })) }
+  }
+  return (await call.writer.modify(collection, numbers, plan, tag)).time
+}
+
+export const deleteRows: Method<
+  OfCollection & {
+    readonly partition_name: string
+    readonly expr: string
+    readonly expr_template_values: Readonly<Record<string, TemplateValueMessage>>
+  }
+> = async (call, request) => {
+  const collection = await describedCollection(call, request)
+  if (request.expr.trim() === '')
+    throw new MilvusError('parameterMissing', 'a delete requires a filter expression')
+  const filter = withTimeZone(
+    decodeFilter(request.expr, request.expr_template_values),
+    timeZoneOf(collection.properties),
+  )
+  const { expression, values } = filter
+  const named = request.partition_name === '' ? namedKeys(collection, expression, values as never) : null
+  const parameters = ['Delete', request.partition_name, expression, [...values]]
+  const tag = await explicitTag(call, { parameters, rows: null })
+  // Named keys count even if they have no row.
+  if (named !== null) return deletion(await call.writer.delete(collection, named, tag), named.length)
+  requireLoaded(collection)
+  const names = request.partition_name === '' ? [] : [request.partition_name]
+  const choice = choiceOf(call, collection, filter, names)
+  const matching = { kind: 'query', choice, fields: [], limit: Number.MAX_SAFE_INTEGER } as const
+  const plan: ShardPlan = async (number) => ({
+    kind: 'delete',
+    ...(await readForUpdate(call, collection, number, matching)),
+  })
+  const numbers = Array.from({ length: collection.shardCount }, (_, number) => number)
+  const { time, count } = await call.writer.modify(collection, numbers, plan, tag)
+  return deletion(time, count)
+}
+
+/** Lists no keys, because clients take a reply with keys for that of an old server. */
+function deletion(time: HybridTime | null, count: number): object {
+  return { ...mutation(time, null), delete_cnt: String(count) }
+}
+
+/** Null: only the rows tell which are meant. */
+function namedKeys({ schema }: Collection, expression: string, values: FilterTemplates): Column | null {
+  try {
+    const keys = keysNamedBy(expression, schema, values)
+    return keys === null ? null : keyColumn(primaryKeyOf(schema), keys)
+  } catch (error) {
+    if (!(error instanceof FilterError)) throw error
+    throw new MilvusError('parameterInvalid', `cannot parse expression: ${error.message}`)
+  }
+}
+
+export const truncateCollection: Method<OfCollection> = async (call, request) => {
+  const collection = await describedCollection(call, request)
+  const partitions = collection.partitions.map(({ id }) => id)
+  await call.writer.emptyPartitions(collection, partitions)
+  return { status: OK }
+}
+
+/**
+ * A client that made its rows for an older schema is told so: it asks for the new one and sends them again by itself. They may
+ * fit by chance, as when a field was added whose values an older client takes for dynamic ones.
+ */
+async function writtenCollection(call: Call, request: WriteRequest): Promise<Collection> {
+  const { schema_timestamp: seen } = request
+  const collection = await describedCollection(call, request)
+  if (seen === '0' || seen === schemaTimestamp(collection)) return collection
+  throw new MilvusError(
+    'schemaMismatch',
+    `collection schema mismatch[collection=${collection.name}]: it was changed since it was described; describe it again`,
+  )
+}
+
+function writtenPartition(collection: Collection, partitionName: string): number {
+  if (collection.hasPartitionKey && partitionName !== '')
+    throw new MilvusError(
+      'parameterInvalid',
+      'the collection has a partition key, so a partition name is not allowed',
+    )
+  return collection.hasPartitionKey
+    ? 0
+    : partitionOf(collection, partitionName === '' ? DEFAULT_PARTITION : partitionName).id
+}
+
+/** Keys that the collection makes count up, and are never used again. */
+function withGeneratedKeys(key: Field, rows: Rows, first: number): Rows {
+  const numbers = Array.from({ length: rows.count }, (_, row) => first + row)
+  const columns = new Map(rows.columns)
+  columns.set(key.id, keyColumn(key, numbers))
+  return { count: rows.count, columns }
+}
+
+function keyColumn({ type }: Field, keys: readonly ScalarValue[]): Column {
+  const base = { length: keys.length, validity: null }
+  if (type === DataType.int64) return { ...base, kind: 'longs', values: BigInt64Array.from(keys, BigInt) }
+  return { ...base, kind: 'texts', ...joinBytes(keys.map((key) => Buffer.from(String(key)))) }
+}
+
+function keysOf({ schema }: Collection, rows: Rows): Column {
+  return rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('rows have their keys')
+}
+
+/** `keys`: of the rows that were written, in the order of the request. */
+function mutation(time: HybridTime | null, keys: Column | null): object {
+  if (time === null)
+    throw new MilvusError('collectionNotFound', 'the collection was dropped while it was written to')
+  return {
+    status: OK,
+    IDs: keys === null ? {} : encodeIds(keys),
+    succ_index: Array.from({ length: keys?.length ?? 0 }, (_, row) => row),
+    err_index: [],
+    acknowledged: true,
+    insert_cnt: '0',
+    delete_cnt: '0',
+    upsert_cnt: '0',
+    timestamp: String(time),
+  }
+}

@@ -1,0 +1,201 @@
+/**
+ * A `RedisConnection` without a server or socket: facts are made up, turns end when the test says
+ * so, and what is written is collected.
+ */
+
+import { Buffer } from 'node:buffer'
+import { createMemoryAccess } from '../../../sim/access/memory-access.ts'
+import type { ByteString } from '../../../src/base/bytes.ts'
+import { OperationLatencies } from '../../../src/base/operation-latencies.ts'
+import { matchesGlob } from '../../../src/kv/glob.ts'
+import { NIL_ARRAY, type Reply } from '../../../src/kv/reply.ts'
+import { AclLog } from '../../../src/redis/acl/acl-log.ts'
+import { isEmptyReply } from '../../../src/redis/blocking-request.ts'
+import { ClientPause } from '../../../src/redis/client-pause.ts'
+import { CommandStatistics } from '../../../src/redis/command-statistics.ts'
+import type { CommandTable, TableEntry } from '../../../src/redis/command-table.ts'
+import type { RedisConnection, RedisConnectionOptions } from '../../../src/redis/connection-contract.ts'
+import type { ParsedCommand, ParsedTransaction } from '../../../src/redis/data-request.ts'
+import { createRedisConfiguration } from '../../../src/redis/redis-configuration.ts'
+import { createRedisConnection } from '../../../src/redis/redis-connection.ts'
+import { createRedisSession, type RedisSession } from '../../../src/redis/redis-session.ts'
+import { createRedisCounters, type ServerFacts } from '../../../src/redis/server-facts.ts'
+import { Subscriptions } from '../../../src/redis/subscriptions.ts'
+
+export type LooseServer = ServerFacts & {
+  readonly open: Map<number, RedisSession>
+  readonly closedIds: number[]
+  nowMs: number
+}
+
+const IDENTITY: ServerFacts['identity'] = {
+  holdfastVersion: '0.1.0',
+  nodeId: 'n1',
+  runId: 'a'.repeat(40),
+  processId: 1234,
+  redisPort: 6379,
+  operatingSystem: 'Linux',
+  startedAtMonotonicMs: 1000,
+}
+
+function localPubSub(subscriptions: Subscriptions): ServerFacts['pubsub'] {
+  return {
+    startListening: () => null,
+    names: (kind, glob) =>
+      Promise.resolve(subscriptions.names(kind).filter((name) => matchesGlob(glob, name))),
+    counts: (kind, names) => Promise.resolve(names.map((name) => subscriptions.count(kind, name))),
+    shareNotificationFlags: () => {},
+  }
+}
+
+export function createLooseServer(table: CommandTable, password: ByteString = ''): LooseServer {
+  const open = new Map<number, RedisSession>()
+  const closedIds: number[] = []
+  const subscriptions = new Subscriptions()
+  const configuration = createRedisConfiguration({
+    host: '127.0.0.1',
+    port: () => 6379,
+    dataDirectory: '/data',
+    password,
+  })
+  return {
+    open,
+    closedIds,
+    nowMs: 5000,
+    commands: table,
+    configuration,
+    access: createMemoryAccess({ password: () => configuration.password }),
+    aclLog: new AclLog(() => 1_700_000_000_123),
+    secretHex: (bytes) => 'ab'.repeat(bytes),
+    identity: IDENTITY,
+    counters: createRedisCounters(),
+    statistics: new CommandStatistics(
+      () => ({ slowerThanUs: 10_000, entriesMax: 128 }),
+      () => 1_700_000_000_123,
+      new OperationLatencies(),
+    ),
+    clientPause: new ClientPause(),
+    wallMs: () => 1_700_000_000_123,
+    monotonicMs() {
+      return this.nowMs
+    },
+    role: () => 'master',
+    isLoading: () => false,
+    keyspace: () => [{ keys: 3, expiring: 1, expirySumMs: 1_700_000_000_123 }],
+    subscriptions,
+    pubsub: localPubSub(subscriptions),
+    usedMemoryBytes: () => 3 * 1024 * 1024,
+    residentMemoryBytes: () => 5 * 1024 * 1024,
+    peakMemoryBytes: () => 4 * 1024 * 1024,
+    connectedReplicas: () => 2,
+    certainReplicas: () => 0,
+    pauseClients(durationMs, mode) {
+      this.clientPause.begin(this.nowMs, this.nowMs + durationMs, mode)
+    },
+    unpauseClients() {
+      this.clientPause.end()
+    },
+    sessions: () => open.values(),
+    closeSession: (id) => {
+      closedIds.push(id)
+      open.delete(id)
+    },
+    resumeStorage: () => Promise.resolve(null),
+    killScripts: () => false,
+    scrubStorage: () => Promise.resolve(null),
+    cluster: () => null,
+    snapshots: () => Promise.resolve(null),
+    diagnose: () => Promise.resolve(null),
+    upgrade: () => Promise.resolve(null),
+    placement: { change: () => Promise.resolve(null), show: () => Promise.resolve(null) },
+    holdfastFacts: () => [['groups', 2]],
+    backups: { begin: (url, isFull) => (url === null ? 1 : isFull ? 3 : 2), status: () => '{}' },
+  }
+}
+
+export type Executor = (command: ParsedCommand, respond: (reply: Reply) => void) => void
+export type TransactionExecutor = (transaction: ParsedTransaction, respond: (reply: Reply) => void) => void
+
+type LooseOptions = Pick<RedisConnectionOptions, 'maxPipelined' | 'maxOutputBytes' | 'immediateReads'> & {
+  readonly transact?: TransactionExecutor
+}
+
+export type LooseConnection = {
+  readonly connection: RedisConnection
+  /** Each call of `write`. */
+  readonly writes: ByteString[]
+  /** `pause`, `resume`, `end`, `destroy`, in order. */
+  readonly events: string[]
+  /** What the socket still holds back. */
+  bufferedBytes: number
+  receive(bytes: ByteString): void
+  endTurn(): void
+  /** Ends turns until no reply is owed. For commands that wait for promises, such as AUTH. */
+  settle(): Promise<void>
+  /** Whether anything waits for the end of a turn, or for a later one. */
+  readonly isWaiting: boolean
+  /** Everything written since the last call. */
+  take(): ByteString
+}
+
+export function connectLoosely(
+  server: LooseServer,
+  execute: Executor,
+  { transact, ...limits }: LooseOptions = {},
+): LooseConnection {
+  const id = server.open.size + server.closedIds.length + 1
+  const session = createRedisSession<TableEntry>({
+    id,
+    remoteAddress: `127.0.0.1:${40_000 + id}`,
+    localAddress: '127.0.0.1:6379',
+    nowMs: server.monotonicMs(),
+    principal: server.access.anonymous,
+  })
+  server.open.set(id, session)
+  let turnEnds: (() => void)[] = []
+  const loose: Omit<LooseConnection, 'connection'> = {
+    writes: [],
+    events: [],
+    bufferedBytes: 0,
+    receive: (bytes) => connection.receive(Buffer.from(bytes, 'latin1')),
+    endTurn: () => {
+      const due = turnEnds
+      turnEnds = []
+      for (const run of due) run()
+    },
+    settle: async () => {
+      while (connection.owedReplies > 0 || loose.isWaiting) {
+        await Promise.resolve()
+        loose.endTurn()
+      }
+    },
+    get isWaiting() {
+      return turnEnds.length > 0
+    },
+    take: () => loose.writes.splice(0).join(''),
+  }
+  const connection = createRedisConnection({
+    session,
+    server,
+    table: server.commands as CommandTable,
+    execute: (request, respond) => {
+      if (request.kind === 'command') execute(request, respond)
+      else if (transact !== undefined) transact(request, respond)
+      else throw new Error('this test has no transactions')
+    },
+    // One attempt, as if the timeout then passed.
+    block: ({ command }, respond) => {
+      execute(command, (reply) => turnEnds.push(() => respond(isEmptyReply(reply) ? NIL_ARRAY : reply)))
+      return { interrupt: () => {} }
+    },
+    write: (bytes) => loose.writes.push(bytes),
+    bufferedBytes: () => loose.bufferedBytes,
+    endOfTurn: (run) => turnEnds.push(run),
+    laterTurn: (run) => turnEnds.push(run),
+    pauseChanged: (isPaused) => loose.events.push(isPaused ? 'pause' : 'resume'),
+    end: () => loose.events.push('end'),
+    destroy: () => loose.events.push('destroy'),
+    ...limits,
+  })
+  return Object.assign(loose, { connection })
+}

@@ -1,0 +1,180 @@
+/** What a real server's troubles must look like from here: the right error, within the deadline. */
+import assert from 'node:assert/strict'
+import { Buffer } from 'node:buffer'
+import { readdirSync, readFileSync } from 'node:fs'
+import { test } from 'node:test'
+import type { ErrorName } from '../../../src/base/errors/error-catalogue.ts'
+import { StorageError } from '../../../src/base/errors/errors.ts'
+import type { ObjectStore } from '../../../src/env/object-store.ts'
+import type { GuardEvent } from '../../../src/env-node/object-store/endpoint-guard.ts'
+import { named } from '../../support/conformance/object-store-suite.ts'
+import { openForTest } from './open-for-test.ts'
+
+export type ServiceUnderTest = {
+  /** Of a bucket that exists. */
+  readonly url: string
+  readonly urlOfMissingBucket: string
+  /** The same bucket behind another port. */
+  readonly urlAt: (endpoint: string) => string
+  readonly processId: number
+  readonly errorOfWrongSecret: ErrorName
+  /** Runs `body` with credentials that are wrong. */
+  readonly withWrongSecret: (body: () => Promise<void>) => Promise<void>
+}
+
+const DEADLINE = { attemptsMax: 3, deadlineMs: 3_000, firstPauseMs: 100 }
+/** For what is around the calls, on a machine that others slow down. */
+const SLACK_MS = 2_000
+
+export function describeServiceFaults(service: () => ServiceUnderTest): void {
+  describeRefusals(service)
+  describeOutages(service)
+}
+
+function describeRefusals(service: () => ServiceUnderTest): void {
+  test('a wrong secret is no reason to try again, and is not repeated in the message', async () => {
+    await service().withWrongSecret(async () => {
+      const store = await openForTest(service().url, DEADLINE)
+      await rejectsWithin(500, store.put('a', Buffer.from('a')), (error) => {
+        assert.equal(error.name, service().errorOfWrongSecret, error.message)
+        assert.doesNotMatch(
+          JSON.stringify([error.message, error.context, String(error.cause)]),
+          /wrongsecret/i,
+        )
+      })
+      await store.close()
+    })
+  })
+
+  test('a missing bucket is told from a missing object', async () => {
+    const store = await openForTest(service().urlOfMissingBucket, DEADLINE)
+    const missing = named('bucketMissing')
+    await assert.rejects(store.head('a'), missing)
+    await assert.rejects(store.get('a'), missing)
+    await assert.rejects(store.put('a', Buffer.from('a')), missing)
+    await assert.rejects(store.put('a', Buffer.from('a'), { kind: 'ifAbsent' }), missing)
+    await assert.rejects(store.list(''), missing)
+    await store.close()
+  })
+}
+
+function describeOutages(service: () => ServiceUnderTest): void {
+  test('where nobody listens, it is tried again, then said so', async () => {
+    const events: GuardEvent[] = []
+    const store = await openForTest(service().urlAt('http://127.0.0.1:9'), DEADLINE, (event) =>
+      events.push(event),
+    )
+    await rejectsWithin(DEADLINE.deadlineMs, store.get('a'), (error) => {
+      assert.deepEqual([error.name, error.type], ['retriesExhausted', 'network'], error.message)
+      assert.equal((error.cause as StorageError).name, 'connectionRefused')
+    })
+    assert.deepEqual(
+      events.map(({ kind }) => kind),
+      ['retry', 'retry', 'call'],
+    )
+    await store.close()
+  })
+
+  test('a server that hangs is given up at the deadline, and used again once it answers', async () => {
+    const store = await openForTest(service().url, DEADLINE)
+    await store.put('hang/before', Buffer.from('before'))
+    await whileFrozen(service().processId, async () => {
+      await rejectsWithin(DEADLINE.deadlineMs, store.get('hang/before'), (error) => {
+        assert.deepEqual([error.name, error.type], ['retriesExhausted', 'network'], error.message)
+      })
+      const condition = { kind: 'ifAbsent' } as const
+      await rejectsWithin(
+        DEADLINE.deadlineMs,
+        store.put('hang/new', Buffer.from('x'), condition),
+        (error) => {
+          assert.equal(error.name, 'outcomeUnknown', error.message)
+        },
+      )
+    })
+    assert.equal((await store.get('hang/before')).toString(), 'before')
+    await store.delete(['hang/before', 'hang/new'])
+    await store.close()
+  })
+
+  test('a creation whose answer came too late is recognised as our own', async () => {
+    const retries: GuardEvent[] = []
+    const settings = { attemptsMax: 6, deadlineMs: 20_000, firstPauseMs: 50 }
+    const store = await openForTest(service().url, settings, (event) => {
+      if (event.kind === 'retry') retries.push(event)
+    })
+    await store.head('warm')
+    const created = await whileFrozen(service().processId, async () => {
+      const creating = store.put('late/a', Buffer.from('mine'), { kind: 'ifAbsent' })
+      creating.catch(() => undefined)
+      while (retries.length === 0) await new Promise((resolve) => setTimeout(resolve, 20))
+      return { creating }
+    })
+    const info = await created.creating
+    assert.equal((await store.head('late/a'))?.version, info.version)
+    const again = store.put('late/a', Buffer.from('another'), { kind: 'ifAbsent' })
+    await assert.rejects(again, named('objectExists'))
+    await store.delete(['late/a'])
+    await store.close()
+  })
+
+  test('close ends a call that hangs at once', async () => {
+    const store = await openForTest(service().url)
+    await store.head('warm')
+    await whileFrozen(service().processId, async () => {
+      const hanging = rejectsWithin(300, store.get('a'), (error) => assert.equal(error.name, 'cancelled'))
+      setTimeout(() => void store.close(), 200)
+      await hanging
+    })
+  })
+}
+
+async function rejectsWithin(
+  limitMs: number,
+  promise: Promise<unknown>,
+  check: (error: StorageError) => void,
+): Promise<void> {
+  const startedMs = performance.now()
+  await assert.rejects(promise, (error: unknown) => {
+    assert(error instanceof StorageError, `not a StorageError: ${String(error)}`)
+    check(error)
+    return true
+  })
+  const tookMs = performance.now() - startedMs
+  assert(tookMs < limitMs + SLACK_MS, `took ${Math.round(tookMs)} ms of ${limitMs}`)
+}
+
+async function whileFrozen<Result>(processId: number, body: () => Promise<Result>): Promise<Result> {
+  process.kill(processId, 'SIGSTOP')
+  try {
+    while (!isStopped(processId)) await new Promise((resolve) => setTimeout(resolve, 5))
+    return await body()
+  } finally {
+    process.kill(processId, 'SIGCONT')
+  }
+}
+
+/** Its threads stop one after the other, and one is enough to answer. */
+function isStopped(processId: number): boolean {
+  return readdirSync(`/proc/${processId}/task`).every((thread) =>
+    /^State:\s+T/m.test(readFileSync(`/proc/${processId}/task/${thread}/status`, 'utf8')),
+  )
+}
+
+/** A prefix of its own for each test, and two clients of it. */
+export async function openPair(url: string): Promise<{
+  readonly store: ObjectStore
+  readonly other: ObjectStore
+  readonly dispose: () => Promise<void>
+}> {
+  const [store, other] = await Promise.all([openForTest(url), openForTest(url)])
+  return {
+    store,
+    other,
+    dispose: async () => {
+      await store.close()
+      const left = await other.list('')
+      await other.delete(left.map(({ name }) => name))
+      await other.close()
+    },
+  }
+}

@@ -1,0 +1,240 @@
+/** `holdfast import redis` from real Redis, Valkey and Kvrocks servers into a real node. Run setup.sh first. */
+import assert from 'node:assert/strict'
+import { execFile, execFileSync } from 'node:child_process'
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after, before, type TestContext, test } from 'node:test'
+import { type RunningNodes, startNodes } from '../differential/node-endpoint.ts'
+import { type Endpoint, freePort } from '../differential/redis-server.ts'
+import { connectRespClient, type RespClient } from '../differential/resp-client.ts'
+import { isError } from '../differential/resp-reply.ts'
+import { type PeerName, startPeer } from './peer-servers.ts'
+
+const MAIN = join(import.meta.dirname, '../../../src/cli/main.js')
+/** Adds Valkey, Kvrocks (an installation of almost 1 GB) and a key of 140 MiB. Needs `setup.sh all`. */
+const FULL = { skip: process.env['IMPORT_FULL'] === '1' ? false : 'set IMPORT_FULL=1' }
+const PASSWORD = 'p@ss word'
+const FAR_MS = '4102444800000'
+const LIBRARY = "#!lua name=lib\nredis.register_function('one', function() return 1 end)"
+
+const words = (line: string): string[] => line.split(' ')
+const numbers = (count: number): string[] => Array.from({ length: count }, (_, at) => String(at))
+
+const DATA: readonly string[][] = [
+  ['set', 'binary\0\xff', '\r\n\0\xfe'],
+  ['set', 'large', 'x'.repeat(300_000)],
+  ['rpush', 'long list', ...numbers(1_200)],
+  ['sadd', 'large set', ...numbers(1_200)],
+  ['hset', 'large hash', ...numbers(2_400)],
+  ['zadd', 'large zset', ...numbers(2_400)],
+  ...numbers(600).map((number) => words(`xadd events ${number}-1 n ${number}`)),
+  ...[
+    'rpush list a b a',
+    'sadd set a',
+    'hset hash f v',
+    'zadd zset 0.1 a -inf b 1e100 c',
+    'setbit bits 100 1',
+  ].map(words),
+  ...[
+    `pexpireat list ${FAR_MS}`,
+    'xadd empty 5-5 a b',
+    'xdel empty 5-5',
+    'xgroup create events workers 0',
+  ].map(words),
+  words('xreadgroup group workers alice count 2 streams events >'),
+]
+
+const CHECKS: readonly string[][] = [
+  ['get', 'binary\0\xff'],
+  ['get', 'large'],
+  ['lrange', 'long list', '0', '-1'],
+  ['smismember', 'large set', ...numbers(1_201)],
+  ['hmget', 'large hash', ...numbers(2_400)],
+  ['zrange', 'large zset', '0', '-1', 'withscores'],
+  ...[
+    'lrange list 0 -1',
+    'smembers set',
+    'hgetall hash',
+    'zrangebyscore zset -inf 0.1',
+    'getbit bits 100',
+    'ttl set',
+  ].map(words),
+  ...[
+    'xrange events - +',
+    'xpending events workers',
+    'xreadgroup group workers bob count 1 streams events >',
+  ].map(words),
+  words('xadd empty 5-6 a b'),
+]
+
+let nodes: RunningNodes
+let node: Endpoint
+let target: RespClient
+before(async () => {
+  nodes = await startNodes(1)
+  node = nodes.endpoints[0] as Endpoint
+  target = await connectRespClient(node)
+})
+after(async () => {
+  target.close()
+  await nodes.stop()
+})
+
+async function texts(...lines: string[]): Promise<unknown[]> {
+  return (await target.pipeline(lines.map(words))).map((reply) => 'text' in reply && reply.text)
+}
+
+type Result = { readonly code: unknown; readonly stdout: string; readonly stderr: string }
+
+function runImport(
+  from: string,
+  flags: readonly string[] = [],
+  to: Endpoint = node,
+  variables: NodeJS.ProcessEnv = {},
+): Promise<Result> {
+  const args = [MAIN, 'import', 'redis', '--from', from, '--redis', `${to.host}:${to.port}`, ...flags]
+  return new Promise((resolve) =>
+    execFile(process.execPath, args, { env: { ...process.env, ...variables } }, (error, stdout, stderr) =>
+      resolve({ code: error?.code ?? 0, stdout, stderr }),
+    ),
+  )
+}
+
+async function openSource(
+  t: TestContext,
+  name: PeerName,
+  data: readonly string[][],
+  settings: Readonly<Record<string, string>> = {},
+): Promise<{ source: RespClient; url: string }> {
+  const server = await startPeer(name, {
+    requirepass: PASSWORD,
+    ...settings,
+    ...(name === 'kvrocks' ? {} : { databases: '32' }),
+  })
+  const source = await connectRespClient(server.endpoint)
+  t.after(async () => {
+    source.close()
+    await server.stop()
+  })
+  assert.deepEqual((await source.pipeline([['auth', PASSWORD], ...data])).filter(isError), [])
+  await target.pipeline([['select', '0'], ['flushall'], ['function', 'flush']])
+  return { source, url: `redis://:${encodeURIComponent(PASSWORD)}@127.0.0.1:${server.endpoint.port}` }
+}
+
+for (const name of ['redis-6.2', 'redis-7.2', 'redis-8', 'valkey', 'kvrocks'] as const) {
+  test(`${name}: every type arrives with its expiry`, name.startsWith('redis') ? {} : FULL, async (t) => {
+    const { source, url } = await openSource(t, name, DATA)
+    const result = await runImport(url)
+    assert.equal(result.code, 0, result.stderr)
+    assert.match(result.stdout, new RegExp(`from ${name.split('-')[0]}.*\\nCopied and verified 13 keys`, 'i'))
+    assert.deepEqual(await target.pipeline(CHECKS), await source.pipeline(CHECKS))
+    const expiry = await target.call('pexpiretime', 'list')
+    assert.ok(
+      'text' in expiry &&
+        Math.abs(Number(expiry.text) - Number(FAR_MS)) <= (name === 'redis-6.2' ? 5_000 : 0),
+    )
+  })
+}
+
+test('databases and functions are copied, and the rest is named', async (t) => {
+  const { url } = await openSource(t, 'redis-8', [
+    ['function', 'load', LIBRARY],
+    ...[
+      'pfadd visitors a b c',
+      'hset session f v',
+      'hexpire session 1000 fields 1 f',
+      'set taken theirs',
+    ].map(words),
+    ...['vadd vectors values 2 1 0 a', 'select 3', 'set three 3', 'select 20', 'set twenty 20'].map(words),
+  ])
+  await target.call('set', 'taken', 'ours')
+  const first = await runImport(url)
+  assert.equal(first.code, 1)
+  assert.match(first.stderr, /key "session" in database 0: copied without the expiries of its fields/)
+  assert.match(first.stderr, /key "vectors" in database 0: the type vectorset cannot be imported/)
+  assert.match(first.stderr, /key "taken" in database 0: .* use --replace/)
+  assert.match(first.stderr, /database 20: .* skipped 1 key/)
+  const found = await texts(
+    'get taken',
+    'pfcount visitors',
+    'fcall one 0',
+    'select 3',
+    'get three',
+    'select 0',
+  )
+  assert.deepEqual(found, ['ours', '3', '1', 'OK', '3', 'OK'])
+  const second = await runImport(`${url}/0`, ['--replace', '--match', '[tv][ai]*'])
+  assert.equal(second.code, 0, second.stderr)
+  assert.match(second.stdout, /verified 1 key .*\nAlready present and equal: 1 key/)
+  assert.deepEqual(await texts('get taken'), ['theirs'])
+})
+
+test('a list whose items exceed the size of one transaction arrives whole', FULL, async (t) => {
+  const fill = "for n = 1, 140 do redis.call('rpush', KEYS[1], string.rep('x', 2^20) .. n) end"
+  const { source, url } = await openSource(t, 'valkey', [['eval', fill, '1', 'wide']])
+  const result = await runImport(url)
+  assert.equal(result.code, 0, result.stderr)
+  const checks = ['llen wide', 'lindex wide 0', 'lindex wide -1'].map(words)
+  assert.deepEqual(await target.pipeline(checks), await source.pipeline(checks))
+})
+
+test('oversize values and a denied command are named, and the other keys arrive', async (t) => {
+  const { url } = await openSource(t, 'redis-7.2', [
+    ['rpush', 'list', 'a', 'x'.repeat(2_000_000)],
+    ...['setrange huge 2000000 x', 'set small 1'].map(words),
+    words('acl setuser reader on >secret ~* +@read +@connection +info'),
+  ])
+  await target.pipeline(['config set proto-max-bulk-len 1mb', 'set huge old'].map(words))
+  const result = await runImport(url.replace(/\/\/.*@/, '//reader:secret@'), ['--replace'])
+  await target.call(...words('config set proto-max-bulk-len 64mb'))
+  assert.equal(result.code, 1)
+  assert.match(result.stderr, /key "huge" in database 0: a value of 2000001 bytes exceeds max-value-size/)
+  assert.match(result.stderr, /key "list" in database 0: a value of 2000000 bytes exceeds/)
+  assert.match(result.stderr, /function libraries: NOPERM/)
+  assert.deepEqual(await texts('get huge', 'get small', 'exists list'), ['old', '1', '0'])
+})
+
+test('rediss:// verifies the certificate', async (t) => {
+  const directory = await mkdtemp(join(tmpdir(), 'holdfast-tls-'))
+  t.after(() => rm(directory, { recursive: true }))
+  const file = (name: string): string => join(directory, name)
+  const request = 'req -x509 -newkey ed25519 -nodes -subj /CN=source -addext subjectAltName=IP:127.0.0.1'
+  execFileSync('openssl', words(`${request} -keyout tls.key -out tls.crt`), { cwd: directory, stdio: 'pipe' })
+  const port = await freePort()
+  await openSource(t, 'redis-7.2', [words('set secure 1')], {
+    'tls-port': String(port),
+    'tls-cert-file': file('tls.crt'),
+    'tls-key-file': file('tls.key'),
+    'tls-auth-clients': 'no',
+  })
+  const run = (variables: NodeJS.ProcessEnv): Promise<Result> =>
+    runImport(`rediss://127.0.0.1:${port}`, [], node, { REDISCLI_AUTH: PASSWORD, ...variables })
+  assert.match((await run({})).stderr, /certificate/)
+  const trusted = await run({ NODE_EXTRA_CA_CERTS: file('tls.crt') })
+  assert.equal(trusted.code, 0, trusted.stderr)
+  assert.deepEqual(await texts('get secure'), ['1'])
+})
+
+test('a wrong URL, password or target is refused', async (t) => {
+  const { url } = await openSource(t, 'redis-7.2', [])
+  const other = await startPeer('redis-7.2')
+  t.after(() => other.stop())
+  const results = await Promise.all([
+    runImport('http://:secret@127.0.0.1:1'),
+    runImport(url.replace('word', 'wrong')),
+    runImport(url, [], other.endpoint),
+    runImport(`redis://127.0.0.1:${node.port}`),
+  ])
+  const expected = [
+    /is not a Redis URL/,
+    /the source rejected the password/,
+    /not a Holdfast node/,
+    /the same cluster/,
+  ]
+  for (const [at, { code, stderr }] of results.entries()) {
+    assert.equal(code, 1)
+    assert.match(stderr, expected[at] as RegExp)
+    assert.doesNotMatch(stderr, /secret|wrong/)
+  }
+})

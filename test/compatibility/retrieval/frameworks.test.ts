@@ -1,0 +1,75 @@
+/** Unmodified retrieval frameworks against a real node. Embeddings come from a table, so every ranking is known. */
+import assert from 'node:assert/strict'
+import { createRequire } from 'node:module'
+import { before, type TestContext, test } from 'node:test'
+import type { MilvusClient } from '@zilliz/milvus2-sdk-node'
+import { startMilvusNode } from '../../integration/milvus-client.ts'
+import { runPython } from './python.ts'
+
+/** The part of LangChain.js that is used here. The package is not installed when the project is type-checked. */
+type Store = {
+  readonly client: MilvusClient
+  addDocuments(documents: readonly object[]): Promise<void>
+  similaritySearch(query: string, k: number, filter?: string): Promise<{ metadata: { name: string } }[]>
+  delete(rows: { filter: string }): Promise<void>
+}
+type StoreClass = new (embeddings: object, options: object) => Store
+
+const question = 'electing leaders'
+/** `both` is second in the dense and in the lexical ranking, and therefore first after fusion. */
+const documents = [
+  { id: 'lexical', text: 'Raft elects a leader', year: 2014, vector: [0, 1] },
+  { id: 'dense', text: 'Voting chooses a coordinator', year: 2021, vector: [1, 0] },
+  { id: 'both', text: 'The leader sends heartbeats', year: 2022, vector: [0.96, 0.28] },
+  { id: 'near', text: 'Quorums overlap', year: 2015, vector: [0.8, 0.6] },
+  { id: 'far', text: 'Compaction reclaims space', year: 2016, vector: [0.6, 0.8] },
+]
+const vectors = Object.fromEntries([
+  [question, [1, 0]],
+  ...documents.map(({ text, vector }) => [text, vector]),
+]) as Record<string, number[]>
+
+let address: string
+
+before(async (t) => {
+  address = (await startMilvusNode(t as TestContext)).address
+})
+
+for (const framework of ['langchain', 'llamaindex'])
+  test(`${framework} for Python in hybrid mode`, async () => {
+    const task = { uri: `http://${address}`, documents, question, vectors }
+    const { fused, ...found } = await runPython<Record<string, string[]>>(
+      framework,
+      `${framework}_hybrid.py`,
+      task,
+    )
+    assert.equal(fused?.[0], 'both')
+    assert.deepEqual(found, {
+      dense: ['dense', 'both'],
+      lexical: ['lexical', 'both'],
+      filtered: ['both', 'dense'],
+      afterDelete: ['dense', 'lexical'],
+    })
+  })
+
+test('LangChain.js', async (t) => {
+  const { Milvus } = createRequire(import.meta.url)('@langchain/community/vectorstores/milvus') as {
+    Milvus: StoreClass
+  }
+  const embeddings = {
+    embedDocuments: async (texts: readonly string[]) => texts.map((text) => vectors[text]),
+    embedQuery: async (text: string) => vectors[text],
+  }
+  const store = new Milvus(embeddings, { url: address, collectionName: 'langchain_js' })
+  t.after(() => store.client.closeConnection())
+  await store.addDocuments(
+    documents.map(({ id, text, year }) => ({ pageContent: text, metadata: { name: id, year } })),
+  )
+  const search = async (filter?: string): Promise<readonly string[]> =>
+    (await store.similaritySearch(question, 2, filter)).map(({ metadata }) => metadata.name)
+  assert.deepEqual(await search(), ['dense', 'both'])
+  assert.deepEqual(await search('year < 2020'), ['near', 'far'])
+  await store.delete({ filter: 'name == "both"' })
+  await store.client.flushSync({ collection_names: ['langchain_js'] })
+  assert.deepEqual(await search(), ['dense', 'near'])
+})

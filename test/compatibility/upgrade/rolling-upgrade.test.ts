@@ -1,0 +1,182 @@
+/** The procedures of docs/upgrades.md, with real nodes of each earlier release (tools/previous-release.ts). */
+import assert from 'node:assert/strict'
+import { type TestContext, test } from 'node:test'
+import { CLUSTER_VERSION_MAX as NEWEST } from '../../../src/base/format-versions.ts'
+import { PREVIOUS_RELEASES, type PreviousRelease, RELEASE_0_1 } from '../../../tools/previous-release.ts'
+import { withClients } from '../fixtures/clients.ts'
+import { createNodes, type Release, type UpgradeNode, until } from './upgrade-cluster.ts'
+import { createCollection, exerciseVersion1, UpgradeLoad } from './upgrade-load.ts'
+
+const AT_NEWEST = new RegExp(`^cluster version ${NEWEST}$`, 'm')
+const SMALL_LIMIT = '--max-value-size=1MiB'
+const LARGE_VALUE = 'x'.repeat(2_000_000)
+
+type LoadedCluster = {
+  readonly nodes: readonly [UpgradeNode, UpgradeNode, UpgradeNode]
+  /** Not started. */
+  readonly spare: UpgradeNode
+  readonly join: string
+  /** Returns once all three nodes acknowledge writes again. */
+  restart(node: UpgradeNode, signal: NodeJS.Signals, release: Release, ...flags: string[]): Promise<void>
+  /** Waits for the newest version, stops the load, and reads every acknowledged write through every node. */
+  finish(): Promise<void>
+}
+
+async function startLoadedCluster(t: TestContext, previous: PreviousRelease): Promise<LoadedCluster> {
+  const [n1, n2, n3, spare] = await createNodes(t, previous, 4)
+  assert(n1 && n2 && n3 && spare)
+  const nodes = [n1, n2, n3] as const
+  const join = `--join=127.0.0.1:${n1.ports.peer}`
+  await n1.start('previous', '--groups=2')
+  await Promise.all([n2, n3].map((node) => node.start('previous', join)))
+  await until('every group has three voters', async () =>
+    (await n1.status()).groups.every(
+      ({ replicas }) => replicas.filter(({ role }) => role === 'voter').length === 3,
+    ),
+  )
+  await withClients(n1.directory, (_redis, milvus) => createCollection(milvus))
+  const loads = nodes.map((node) => new UpgradeLoad(node, previous.clusterVersion >= 3))
+  const stop = (): Promise<unknown> => Promise.all(loads.map((load) => load.stop()))
+  const progress = (): Promise<unknown> => Promise.all(loads.map((load) => load.progress()))
+  t.after(stop)
+  await progress()
+  return {
+    nodes,
+    spare,
+    join,
+    restart: async (node, signal, release, ...flags) => {
+      await node.stop(signal)
+      await node.start(release, ...flags)
+      await progress()
+    },
+    finish: async () => {
+      for (const node of nodes)
+        await until('the version rises', async () => (await versionOf(node)) === NEWEST)
+      await progress()
+      await stop()
+      for (const node of nodes) {
+        for (const load of loads)
+          await withClients(node.directory, (redis, milvus) => load.verify(redis, milvus))
+        assert.doesNotMatch(
+          node.log,
+          /replicas differ|diverge|replica stopped|unknown (notice|command code)/i,
+        )
+      }
+      for (const { keys, scripts, rows, failures } of loads)
+        t.diagnostic(
+          `${keys.length} keys, ${scripts.length} scripts and ${rows.length} rows acknowledged and read back; ${failures} attempts failed`,
+        )
+    },
+  }
+}
+
+async function versionOf(node: UpgradeNode): Promise<number | undefined> {
+  return (await node.status()).upgrade?.clusterVersion
+}
+
+function untilBlockedBy(node: UpgradeNode, reason: string): Promise<void> {
+  return until(reason, async () => (await node.status()).upgrade?.blockers.join() === reason)
+}
+
+async function upgradeInTurn(t: TestContext, previous: PreviousRelease): Promise<void> {
+  const { clusterVersion } = previous
+  const cluster = await startLoadedCluster(t, previous)
+  const [n1, n2, n3] = cluster.nodes
+  await cluster.restart(n1, 'SIGTERM', 'current', `--snapshot-store=${n1.directory}-snapshots`)
+  if (clusterVersion === 1) await withClients(n1.directory, (_redis, milvus) => exerciseVersion1(milvus))
+  await n1.cli('cluster', 'move', '0-2000', '2', '--wait')
+  await until(
+    'slots move in the mixed cluster',
+    async () => (await n2.status()).groups[2]?.slots[0]?.[0] === 0,
+  )
+  assert.match(await n3.cli('cluster', 'can-stop', 'n2', '--wait'), /^n2 can be stopped/)
+  await cluster.restart(n2, 'SIGKILL', 'current')
+  await untilBlockedBy(n1, 'n3 runs an older release')
+  assert.match(
+    await n1.cli('doctor'),
+    new RegExp(`version ${clusterVersion} cannot rise to ${NEWEST}: n3 runs an older release`),
+  )
+  // Release 0.1 has no stored holds.
+  if (clusterVersion === 1) assert.match(await n3.cli('upgrade', 'hold'), /--hold-cluster-version/)
+  assert.match(await n1.cli('cluster', 'can-stop', 'n3', '--wait'), /^n3 can be stopped/)
+  await cluster.restart(n3, 'SIGTERM', 'current')
+  await cluster.finish()
+  assert.match(await n1.cli('status'), AT_NEWEST)
+
+  await cluster.spare.assertStartFails(
+    'previous',
+    [cluster.join],
+    new RegExp(`n4 supports only cluster versions up to ${clusterVersion}`),
+  )
+  await n3.stop('SIGTERM')
+  await n3.assertStartFails('previous', [], /newerFormat/)
+  await n3.start('current')
+  assert.equal(await versionOf(n3), NEWEST)
+}
+
+async function upgradeAndRollBack(t: TestContext, previous: PreviousRelease): Promise<void> {
+  const hold = `--hold-cluster-version=${previous.clusterVersion}`
+  const cluster = await startLoadedCluster(t, previous)
+  const [n1, n2, n3] = cluster.nodes
+  await cluster.restart(n1, 'SIGTERM', 'current')
+  assert.match(await n1.cli('upgrade', 'hold'), /n1 has a hold/)
+  for (const node of [n2, n3]) await cluster.restart(node, 'SIGTERM', 'current')
+  // Release 0.1 has no stored holds.
+  const holders = previous.clusterVersion === 1 ? [n1] : cluster.nodes
+  await untilBlockedBy(n3, holders.map(({ id }) => `${id} has a hold`).join())
+  await cluster.restart(n1, 'SIGKILL', 'previous')
+  for (const node of [n2, n3]) await cluster.restart(node, 'SIGTERM', 'previous')
+
+  for (const node of [n1, n2, n3]) await cluster.restart(node, 'SIGTERM', 'current', hold)
+  assert.equal(await versionOf(n1), previous.clusterVersion)
+  assert.match(await n2.cli('upgrade', 'release'), AT_NEWEST)
+  await cluster.finish()
+}
+
+for (const previous of PREVIOUS_RELEASES) {
+  test(`from ${previous.name}: three nodes are upgraded one at a time under load: nothing is lost, and the version rises at the end`, (t) =>
+    upgradeInTurn(t, previous))
+
+  test(`from ${previous.name}: with a hold, all three nodes are upgraded and rolled back under load; a release finishes the upgrade`, (t) =>
+    upgradeAndRollBack(t, previous))
+}
+
+async function writeLarge({ directory }: UpgradeNode, key: string): Promise<void> {
+  await withClients(directory, async (redis) => assert.equal(await redis.set(key, LARGE_VALUE), 'OK'))
+}
+
+async function assertLarge({ directory }: UpgradeNode, ...keys: readonly string[]): Promise<void> {
+  await withClients(directory, async (redis) => {
+    for (const key of keys) assert((await redis.get(key)) === LARGE_VALUE, `${key} is lost`)
+  })
+}
+
+test('a write acknowledged under a large max-value-size survives kill -9 and a restart with a small one', async (t) => {
+  const [node] = (await createNodes(t, RELEASE_0_1, 1)) as [UpgradeNode]
+  await node.start('current')
+  await writeLarge(node, 'accepted')
+  await node.stop('SIGKILL')
+  await node.start('current', SMALL_LIMIT)
+  await assertLarge(node, 'accepted')
+  await assert.rejects(writeLarge(node, 'refused'), /exceeds maximum allowed size/)
+  await node.stop('SIGKILL')
+  await node.start('current')
+  await withClients(node.directory, async (redis) => assert.deepEqual(await redis.keys('*'), ['accepted']))
+})
+
+test("a single node keeps the previous release's large writes, and can be rolled back if held from its first start", async (t) => {
+  const [node] = (await createNodes(t, RELEASE_0_1, 1)) as [UpgradeNode]
+  await node.start('previous')
+  await writeLarge(node, 'before')
+  await node.stop('SIGKILL')
+  await node.assertStartFails('current', [SMALL_LIMIT], /--legacy-max-value-size/)
+  await node.start('current', '--hold-cluster-version=1', SMALL_LIMIT, '--legacy-max-value-size=64MiB')
+  await writeLarge(node, 'held')
+  await node.stop('SIGKILL')
+  await node.start('previous')
+  await assertLarge(node, 'before', 'held')
+  await node.stop('SIGKILL')
+  await node.start('current', SMALL_LIMIT)
+  assert.equal(await versionOf(node), NEWEST)
+  await assertLarge(node, 'before', 'held')
+})

@@ -1,0 +1,87 @@
+/** `holdfast/client` on three real nodes, one of which is killed, frozen or slow. */
+import assert from 'node:assert/strict'
+import { after, before, type TestContext, test } from 'node:test'
+import { connectMilvus, connectRedis, type HostState } from '../../../src/client/index.ts'
+import { milvusAddress } from '../../integration/milvus-client.ts'
+import type { NodeProcess } from '../nemesis/node-process.ts'
+import { type RealCluster, startCluster } from '../nemesis/real-cluster.ts'
+import { assertEachRowOnce, counterSteps, createNumbers, startLoad, vectorStep } from './counting-load.ts'
+import { type SlowProxy, startSlowProxy } from './slow-proxy.ts'
+
+type Victim = { readonly node: NodeProcess; readonly proxies: readonly SlowProxy[] }
+type Fault = { readonly inject: (victim: Victim) => unknown; readonly repair: (victim: Victim) => unknown }
+
+const TEST = { timeout: 120_000 }
+let cluster: RealCluster
+before(async () => {
+  cluster = await startCluster({ nodes: 3, fixedMilvusPorts: true })
+})
+after(() => cluster?.destroy())
+
+test('a killed host causes no failed call and no doubled write, and is readmitted', TEST, (t) =>
+  rideThrough(t, 'killed', { inject: ({ node }) => node.kill(), repair: ({ node }) => node.start() }),
+)
+
+test('a frozen host causes no failed call and no doubled write, and is readmitted', TEST, (t) =>
+  rideThrough(t, 'frozen', {
+    inject: ({ node }) => node.signal('SIGSTOP'),
+    repair: ({ node }) => node.signal('SIGCONT'),
+  }),
+)
+
+// The slow host applies each write at once, so every retry on another host is a duplicate.
+test('a slow host causes no failed call and no doubled write, and is readmitted', TEST, (t) =>
+  rideThrough(t, 'slow', {
+    inject: ({ proxies }) => proxies.map((proxy) => proxy.setDelay(3_000)),
+    repair: ({ proxies }) => proxies.map((proxy) => proxy.setDelay(0)),
+  }),
+)
+
+/** The victim is the leader of the data, so the cluster fails over at the same time as the client. */
+async function rideThrough(t: TestContext, name: string, fault: Fault): Promise<void> {
+  await cluster.untilSettled()
+  const node = await cluster.leader()
+  const others = cluster.nodes.filter((other) => other !== node)
+  const redisProxy = await startSlowProxy(t, node.redis.port)
+  const milvusProxy = await startSlowProxy(t, Number((await milvusAddress(node.directory)).split(':')[1]))
+  const policy = { ejectMaxMs: 2_000 }
+  const redisHosts = [redisProxy.address, ...others.map(({ redis }) => `${redis.host}:${redis.port}`)]
+  const redis = await connectRedis({ hosts: redisHosts, ...policy })
+  t.after(() => redis.disconnect())
+  const milvusHosts = [
+    milvusProxy.address,
+    ...(await Promise.all(others.map((one) => milvusAddress(one.directory)))),
+  ]
+  const milvus = await connectMilvus({ hosts: milvusHosts, ...policy })
+  t.after(() => milvus.closeConnection())
+  const events: string[] = []
+  for (const event of ['eject', 'readmit', 'retry', 'hedge'] as const) {
+    redis.on(event, ({ host }) => events.push(`${event} ${host}`))
+    milvus.on(event, ({ host }: { readonly host: string }) => events.push(`${event} ${host}`))
+  }
+  await createNumbers(milvus, name)
+
+  const load = startLoad([vectorStep(milvus, name), ...counterSteps(redis, name)])
+  const victimStates = (): (HostState | undefined)[] => [redis.hosts()[0], milvus.hosts()[0]]
+  const victim = { node, proxies: [redisProxy, milvusProxy] }
+  await load.advance(10)
+  await fault.inject(victim)
+  while (!victimStates().every((state) => state?.isEjected)) await load.advance(1)
+  await load.advance(10)
+  await fault.repair(victim)
+  while (victimStates().some((state) => state?.isEjected)) await load.advance(1)
+  await load.advance(10)
+  const [rows = 0, increments = 0, transactions = 0] = await load.stop()
+
+  await assertEachRowOnce(milvus, name, rows)
+  assert.equal(await redis.get(`${name}:n`), String(increments))
+  assert.equal(await redis.get(`{${name}}:left`), String(transactions))
+  for (const { address } of victim.proxies)
+    for (const event of ['eject', 'readmit'])
+      assert(events.includes(`${event} ${address}`), `${event} ${address}`)
+  const count = (event: string): number => events.filter((line) => line.startsWith(event)).length
+  const calls = 2 * rows + 2 * increments + transactions
+  t.diagnostic(
+    `${calls} calls, ${count('retry')} retries, ${count('hedge')} hedges, ${count('eject')} ejections`,
+  )
+}

@@ -1,0 +1,126 @@
+/**
+ * Runs a container specification as a plain process, with the entry point and environment of the Dockerfile.
+ *
+ * Three things stand in for a container engine: the sources replace the image, each container binds its own loopback
+ * address instead of 0.0.0.0, and a volume's mount path is replaced by a temporary directory. Host names resolve through
+ * an /etc/hosts in a private mount namespace.
+ */
+import assert from 'node:assert/strict'
+import { execFile, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import type { TestContext } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { promisify } from 'node:util'
+import { PROJECT_ROOT } from '../../../tools/source-files.ts'
+import { temporaryDirectory } from '../../integration/holdfast-process.ts'
+
+export type ContainerSpec = {
+  readonly hostName: string
+  /** Replaces the entry point and its arguments. */
+  readonly command?: readonly string[]
+  readonly args?: readonly string[]
+  readonly environment: Readonly<Record<string, string>>
+  /** By mount path: the files that the volume starts with. */
+  readonly volumes: Readonly<Record<string, Readonly<Record<string, string>>>>
+}
+
+export type Container = {
+  readonly address: string
+  start(): void
+  /** Of all its processes so far. */
+  output(): string
+  /** Resolves with the exit code. Signal 0 only waits. */
+  stop(signal: NodeJS.Signals | 0): Promise<number | null>
+  /** As `docker exec`; resolves with the standard output. */
+  exec(words: readonly string[]): Promise<string>
+  /** Polls until `check` is true. Fails with the container's output if it exits first. */
+  until(check: () => Promise<boolean>): Promise<void>
+}
+
+const DOCKERFILE = readFileSync(join(PROJECT_ROOT, 'deploy/docker/Dockerfile'), 'utf8')
+const IMAGE_ENVIRONMENT = Object.fromEntries(
+  [...DOCKERFILE.matchAll(/^ENV (\w+)=(.*)$/gm)].map(([, name, value]) => [name, value]),
+) as Record<string, string>
+
+export function imageCommand(instruction: 'ENTRYPOINT' | 'CMD' | 'HEALTHCHECK'): readonly string[] {
+  const found = new RegExp(`^${instruction} [^[]*(\\[.*\\])$`, 'm').exec(DOCKERFILE)
+  return JSON.parse(found?.[1] ?? assert.fail(`the Dockerfile has no ${instruction}`)) as string[]
+}
+
+export async function createContainers(
+  t: TestContext,
+  specs: readonly ContainerSpec[],
+): Promise<Container[]> {
+  const containers: Container[] = []
+  t.after(() => Promise.all(containers.map((container) => container.stop('SIGKILL'))))
+  const root = await temporaryDirectory(t)
+  const addressOf = (index: number): string => `127.0.7.${index + 1}`
+  writeFileSync(
+    join(root, 'hosts'),
+    specs.map(({ hostName }, index) => `${addressOf(index)} ${hostName}\n`).join(''),
+  )
+  const program = `#!/bin/sh\nexec '${process.execPath}' '${join(PROJECT_ROOT, 'src/cli/main.js')}' "$@"\n`
+  writeFileSync(join(root, 'holdfast'), program, { mode: 0o755 })
+  containers.push(...specs.map((spec, index) => createContainer(root, spec, addressOf(index))))
+  return containers
+}
+
+function createContainer(root: string, spec: ContainerSpec, address: string): Container {
+  const home = join(root, address)
+  for (const [mountPath, files] of Object.entries(spec.volumes)) {
+    mkdirSync(join(home, mountPath), { recursive: true })
+    for (const [name, text] of Object.entries(files))
+      writeFileSync(join(home, mountPath, name), text, { mode: 0o440 })
+  }
+  const env: Record<string, string> = { PATH: `${root}:${dirname(process.execPath)}:${process.env['PATH']}` }
+  const onHost = (value: string): string => {
+    const isMounted = Object.keys(spec.volumes).some((mountPath) => `${value}/`.startsWith(`${mountPath}/`))
+    assert(isMounted || !value.startsWith('/'), `${value} is outside every volume`)
+    return isMounted ? join(home, value) : value.replace(/^0\.0\.0\.0$/, address)
+  }
+  for (const [name, value] of Object.entries({ ...IMAGE_ENVIRONMENT, ...spec.environment }))
+    env[name] = onHost(value)
+  const inNamespace = (words: readonly string[]): string[] => [
+    ...[
+      '--map-root-user',
+      '--mount',
+      'sh',
+      '-c',
+      'mount --bind "$0" /etc/hosts && exec "$@"',
+      join(root, 'hosts'),
+    ],
+    ...words,
+  ]
+  let child: ReturnType<typeof spawn> | undefined
+  let exited: Promise<unknown> = Promise.resolve()
+  let output = ''
+  return {
+    address,
+    start: () => {
+      const words = spec.command?.map(onHost) ?? [
+        ...imageCommand('ENTRYPOINT'),
+        ...(spec.args ?? imageCommand('CMD')),
+      ]
+      child = spawn('unshare', inNamespace(words), { env, stdio: ['ignore', 'pipe', 'pipe'] })
+      exited = once(child, 'close')
+      for (const stream of [child.stdout, child.stderr])
+        stream?.on('data', (chunk) => (output += String(chunk)))
+    },
+    output: () => output,
+    stop: async (signal) => {
+      child?.kill(signal)
+      await exited
+      return child?.exitCode ?? null
+    },
+    exec: async (words) => (await promisify(execFile)('unshare', inNamespace(words), { env })).stdout,
+    until: async (check) => {
+      const endMs = performance.now() + 120_000
+      while (!(await check())) {
+        assert(child?.exitCode === null && performance.now() < endMs, `${spec.hostName}:\n${output}`)
+        await sleep(250)
+      }
+    },
+  }
+}

@@ -1,0 +1,202 @@
+/**
+ * Sends mutated frames with correct checksums to a simulated node, so that they reach its request handlers. The node may
+ * answer or close the connection, but must not throw. Cases share a node, which is replaced after a failure.
+ *
+ * Raft messages, control commands and whole snapshots are not sent: a node trusts what well-formed ones say.
+ */
+import assert from 'node:assert/strict'
+import { PEER_PORT } from '../../../sim/cluster/sim-node.ts'
+import { beginStory, type Story } from '../../../sim/cluster/story.ts'
+import { createSimClock } from '../../../sim/world/clock.ts'
+import type { SimRandom } from '../../../sim/world/random.ts'
+import type { ByteReader } from '../../../src/base/byte-reader.ts'
+import type { ByteWriter } from '../../../src/base/byte-writer.ts'
+import { type ByteString, bytesToBuffer } from '../../../src/base/bytes.ts'
+import { makeReplicaId } from '../../../src/base/ids.ts'
+import { makeTerm } from '../../../src/base/log-entry.ts'
+import { SHARD_ID_BYTES } from '../../../src/base/shard.ts'
+import { writeJson } from '../../../src/cluster/cluster-machine.ts'
+import type { Network } from '../../../src/env/network.ts'
+import { encodeCommand } from '../../../src/kv/command-codec.ts'
+import type { Reply } from '../../../src/kv/reply.ts'
+import { encodeReply } from '../../../src/kv/reply-codec.ts'
+import { NoticeKind, RequestKind } from '../../../src/replica/request-kinds.ts'
+import { writeBegin, writeChunk, writeEnd } from '../../../src/replica/snapshot/snapshot-codec.ts'
+import { FrameSplitter, FrameType, makeFrame } from '../../../src/replica/transport/frame.ts'
+import { PROTOCOL_VERSION } from '../../../src/replica/transport/peer-connection.ts'
+import { writeProposalHeader } from '../../../src/server/routing/proposal-codec.ts'
+import { writeRequest } from '../../../src/server/vector/collections/view-codec.ts'
+import { randomCall } from '../../compatibility/differential/random-commands.ts'
+import type { Format } from './fuzzer.ts'
+import type { Mutator } from './mutator.ts'
+import { GROUP, randomApplied, randomViewRequest, written } from './peer-corpus.ts'
+
+type Write = (writer: ByteWriter) => void
+
+const SENDER = makeReplicaId(9)
+const CASES_PER_NODE = 500
+const ROUND_TRIPS_MS = 10
+const GATEWAY_CALLS: readonly (readonly Reply[])[] = [
+  ['publish', ['channel', 'payload', 0]],
+  ['names', 'channel', '*'],
+  ['counts', 'channel', ['channel']],
+  ['flags', 'KEA'],
+  ['listen', [1], 'KEA'],
+  ['events', [1, 5, 0, 1_000, [['channel', 'payload', 0]]]],
+  ['enqueue', 1, 1_000, 5, 1, 'list', 0, ['key']],
+  ['leave', 1, 1],
+  ['wake', 1],
+]
+const GATEWAY_VALUES: readonly Reply[] = [null, '', -1, -(2 ** 40), Number.MAX_SAFE_INTEGER, [], [[]], [null]]
+const GROUP_IDS: readonly number[] = [2, 2 ** 32 - 1, 2 ** 32, Number.MAX_SAFE_INTEGER]
+const ENDPOINT = { host: 'joiner', port: 1 }
+const JOIN = {
+  nodeId: 'joiner',
+  joinToken: 'a'.repeat(32),
+  processId: 1,
+  peer: ENDPOINT,
+  redis: ENDPOINT,
+  http: null,
+}
+const BALANCE = {
+  status: { state: 'balanced', detail: null, mode: 'full', unreachable: [] },
+  balancesLeaders: true,
+  transfer: { group: 1, from: 1, to: 2 },
+}
+
+function varints(...values: readonly number[]): Write {
+  return (writer) => {
+    for (const value of values) writer.varint(value)
+  }
+}
+
+function requestBodies(
+  random: SimRandom,
+  mutate: Mutator,
+): Readonly<Record<keyof typeof RequestKind, Write>> {
+  const id = { group: GROUP, number: random.u32() }
+  const command = { kind: 'client', args: randomCall(random), session: null } as const
+  return {
+    snapshotBegin: (writer) => writeBegin(writer, { id, term: makeTerm(0), applied: randomApplied(random) }),
+    snapshotChunk: (writer) => writeChunk(writer, { id, ordinal: 0, records: [{ key: 'k', value: 'v' }] }),
+    snapshotEnd: (writer) => writeEnd(writer, { id, chunks: 1, digest: 'digest' }),
+    sendState: varints(GROUP),
+    forward: (writer) => {
+      // The flag stays set: a write that a peer declares to be a read fails an assertion, which the replica logs.
+      writer.varint(mutate.items<number>([GROUP], GROUP_IDS)[0] ?? GROUP)
+      varints(1, 0, 1)(writer)
+      writer.raw(bytesToBuffer(mutate.bytes(written((inner) => encodeCommand(command, inner)))))
+    },
+    propose: (writer) => {
+      writeProposalHeader(writer, {
+        group: GROUP,
+        id: { gateway: SENDER, incarnation: 1, term: 0, stream: 1 },
+        first: 1,
+        count: 1,
+      })
+      writer.u8(1)
+      encodeCommand(command, writer)
+    },
+    join: (writer) => writeJson(writer, mutate.json({ ...JOIN, versions: { min: 99, max: 99 } }) ?? null),
+    frozenState: varints(random.below(4), GROUP, 1, 0),
+    askShard: (writer) => {
+      writer.byteString('s'.repeat(SHARD_ID_BYTES))
+      writer.varint(1)
+      writeRequest(randomViewRequest(random), writer)
+    },
+    versions: varints(random.below(3), 3),
+    cancelShardRead: varints(1),
+    diskSpace: varints(0, GROUP, ...new Array<number>(10).fill(0)),
+    balance: (writer) => writeJson(writer, mutate.json(BALANCE) ?? null),
+    discover: varints(),
+    processes: varints(),
+    followerAhead: varints(GROUP, 0, 0),
+    gateway: (writer) => encodeReply(mutate.items(random.pick(GATEWAY_CALLS), GATEWAY_VALUES), writer),
+    report: varints(),
+  }
+}
+
+function hello(clusterId: string): ByteString {
+  return written((writer) => {
+    writer.u8(FrameType.hello)
+    writer.u8(PROTOCOL_VERSION)
+    writer.byteString(clusterId)
+    varints(SENDER, 1)(writer)
+    writer.byteString('sender')
+    writer.byteString('sender')
+    writer.u16(PEER_PORT)
+    writer.u64(0)
+  })
+}
+
+/** A frame's type and body. */
+function randomFrame(random: SimRandom, mutate: Mutator): ByteString {
+  const name = random.pick([...Object.keys(RequestKind), 'gateway', 'gateway', 'notice', 'ping', 'hello'])
+  if (name === 'hello') return mutate.bytes(hello(CLUSTER_ID))
+  if (name === 'ping') return mutate.bytes(written(varints(FrameType.ping, 1)))
+  if (name === 'notice')
+    return mutate.bytes(written(varints(FrameType.notice, NoticeKind.stateDigest, GROUP, 1, 0)))
+  const kind = name as keyof typeof RequestKind
+  const body = written(requestBodies(random, mutate)[kind])
+  const isMutated = ['join', 'balance', 'gateway', 'forward'].includes(kind)
+  return written(varints(FrameType.request, 1, RequestKind[kind])) + (isMutated ? body : mutate.bytes(body))
+}
+
+function seal(frame: ByteString): Uint8Array {
+  return makeFrame((frame.charCodeAt(0) || 0) as FrameType, (writer) =>
+    writer.raw(bytesToBuffer(frame.slice(1))),
+  )
+}
+
+type Peer = { readonly story: Story; readonly network: Network; cases: number }
+let peer: Peer | null = null
+
+async function startNode(): Promise<Peer> {
+  const story = await beginStory({ seed: 1, nodes: 1, remembersFrames: false })
+  const { network, scheduler } = story.cluster
+  return { story, network: network.attach('sender', createSimClock(scheduler)), cases: 0 }
+}
+
+/** Stands for the node's own cluster id. */
+const CLUSTER_ID = 'cluster'
+
+/** True if the connection is still open afterwards. */
+async function send({ story, network }: Peer, frame: ByteString): Promise<boolean> {
+  const connection = network.connect({ host: 'n1', port: PEER_PORT }, { timeoutMs: 1_000 })
+  const splitter = new FrameSplitter()
+  let [isGreeted, isOpen] = [false, true]
+  const greet = (body: ByteReader): void => {
+    body.u8()
+    const clusterId = body.byteString()
+    const field = (text: string): ByteString => written((writer) => writer.byteString(text))
+    const isHello = frame.charCodeAt(0) === FrameType.hello
+    if (!isHello) connection.write(seal(hello(clusterId)))
+    connection.write(seal(isHello ? frame.replace(field(CLUSTER_ID), field(clusterId)) : frame))
+    isGreeted = true
+  }
+  connection.handle({
+    onData: (chunk) => splitter.feed(chunk, ({ type, body }) => type === FrameType.hello && greet(body)),
+    onClose: () => {
+      isOpen = false
+    },
+  })
+  await story.cluster.runUntil('the node sends its hello', () => isGreeted, 1_000)
+  await story.cluster.run(ROUND_TRIPS_MS)
+  assert.equal(story.cluster.nodes[0]?.failure, null)
+  const wasOpen = isOpen
+  connection.destroy()
+  return wasOpen
+}
+
+export const NODE_REQUESTS: Format = {
+  name: 'requests to a node',
+  input: randomFrame,
+  async check(frame) {
+    const current = peer !== null && peer.cases < CASES_PER_NODE ? peer : await startNode()
+    peer = null
+    current.cases += 1
+    const isAccepted = await send(current, frame)
+    peer = current
+    return isAccepted
+  },
+}

@@ -1,0 +1,117 @@
+/**
+ * An application that embeds Holdfast and ends abruptly in the middle of its work. exits.ts runs it with a `Plan` as JSON.
+ * After each acknowledged batch it prints the database's number and how many rows that database holds.
+ */
+import { existsSync, readdirSync, writeSync } from 'node:fs'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { BroadcastChannel, isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
+import { type Collection, type Database, HoldfastError, open } from '../../../src/index.ts'
+import { createCollections } from '../../../src/library/collections.ts'
+import { NodeThread } from '../../../src/library/node-thread.ts'
+import { EXIT_CODE, FAULT_CHANNEL, LOADED_ROWS, type Plan, rowsFrom, vectorOf } from './plan.ts'
+
+type Opened = Pick<Database, 'collections' | 'close'>
+
+const BATCH_ROWS = 20
+const SEARCHERS = 8
+
+const plan = (isMainThread ? JSON.parse(process.argv[2] as string) : workerData) as Plan
+const failures: Promise<void>[] = []
+
+if (isMainThread && plan.thread !== 'main') {
+  // Without an error listener, the worker's uncaught exception becomes the main thread's.
+  const worker = new Worker(new URL(import.meta.url), { workerData: plan })
+  worker.on('message', () => void end([]))
+  worker.on('exit', (code) => {
+    process.exitCode = code
+  })
+} else {
+  const databases = await startWork()
+  await sleep(plan.delayMs)
+  if (plan.thread === 'mainAboveWorker') parentPort?.postMessage('end')
+  else void end(databases)
+}
+
+async function end(databases: readonly Opened[]): Promise<void> {
+  writeSync(1, `ending ${Date.now()}\n`)
+  const error = new Error('planned ending')
+  switch (plan.ending) {
+    case 'exit':
+      return process.exit(EXIT_CODE)
+    case 'rejection':
+      throw error
+    case 'exception':
+      return queueMicrotask(() => {
+        throw error
+      })
+    case 'fatal':
+      new BroadcastChannel(FAULT_CHANNEL).postMessage(null)
+      await Promise.all(failures)
+      await Promise.all(databases.map((db) => db.close()))
+      return process.exit(EXIT_CODE)
+  }
+}
+
+/** Resolves when the planned activity is under way. */
+async function startWork(): Promise<readonly Opened[]> {
+  const opening = Promise.all(
+    plan.dataDirs.map((dataDir) => (plan.ending === 'fatal' ? openFaulty(dataDir) : open({ dataDir }))),
+  )
+  if (plan.activity === 'open') {
+    await until(() => plan.dataDirs.some((dataDir) => existsSync(join(dataDir, '.lock-holder'))))
+    return []
+  }
+  const databases = await opening
+  await Promise.all(databases.map(work))
+  return databases
+}
+
+async function openFaulty(dataDir: string): Promise<Opened> {
+  const failure = Promise.withResolvers<void>()
+  failures.push(failure.promise)
+  const thread = new NodeThread(new URL('faulty-node.ts', import.meta.url), ({ message }) => {
+    if (message.includes('fatal error')) failure.resolve()
+  })
+  await thread.call('start', { dataDir })
+  return { collections: createCollections(thread), close: () => thread.close() }
+}
+
+async function work(db: Opened, number: number): Promise<void> {
+  const collection = db.collections.get('rows')
+  const insert = async (batch: number): Promise<void> => {
+    const first = LOADED_ROWS + batch * BATCH_ROWS
+    await collection.insert(rowsFrom(first, BATCH_ROWS))
+    writeSync(1, `acknowledged ${number} ${first + BATCH_ROWS}\n`)
+  }
+  await insert(0)
+  await search(collection, 0)
+  // For a build, exits.ts has removed the directory of the indexes. A build writes the empty index first and its own file last.
+  const indexes = join(plan.dataDirs[number] as string, 'indexes')
+  if (plan.activity === 'build') return until(() => readdirSync(indexes).length > 0)
+  if (plan.activity === 'check')
+    return until(() => readdirSync(indexes).some((name) => name.includes('.index')))
+  if (plan.activity === 'load') return repeat((round) => insert(round + 1))
+  for (let searcher = 0; searcher < SEARCHERS; searcher++) void repeat((round) => search(collection, round))
+  if (plan.activity === 'close') void db.close()
+}
+
+function search(collection: Collection, id: number): Promise<unknown> {
+  return collection.search(vectorOf(id), { limit: 10 })
+}
+
+/** Resolves after the first round, and continues until the database is closed or fails as planned. */
+async function repeat(step: (round: number) => Promise<unknown>): Promise<void> {
+  await step(0)
+  const continueRounds = async (): Promise<never> => {
+    for (let round = 1; ; round++) await step(round)
+  }
+  continueRounds().catch((error: unknown) => {
+    const isPlanned = error instanceof HoldfastError && /is closed|planted fault/.test(error.message)
+    if (!isPlanned) throw error
+  })
+}
+
+async function until(isDone: () => boolean): Promise<void> {
+  while (!isDone()) await sleep(5)
+}

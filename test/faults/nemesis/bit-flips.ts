@@ -1,0 +1,50 @@
+/**
+ * Rot under real nodes.
+ *
+ *   node test/faults/nemesis/bit-flips.ts [--flips 200] [--seed N] [--nodes 3] [--stopped] [--verbose]
+ *
+ * Again and again a random place in a random file of one node changes while the cluster serves. Keys that exist and
+ * keys that do not are read through that node, then it reads everything again (SCRUB). With `--stopped` the node is dead
+ * meanwhile and is started then. At the end all nodes are killed and started once more.
+ *
+ * Exit code 1 if any answer was wrong, if a node was not well again, or if damage that nobody noticed came to light.
+ */
+import { parseArgs } from 'node:util'
+import { numberOption } from '../../../tools/number-option.ts'
+import { renderFlips } from './disk/flip-report.ts'
+import { FlipRun } from './disk/flip-run.ts'
+import { startCluster } from './real-cluster.ts'
+
+const { values } = parseArgs({
+  options: {
+    flips: { type: 'string', default: '200' },
+    seed: { type: 'string', default: '1' },
+    nodes: { type: 'string', default: '3' },
+    stopped: { type: 'boolean', default: false },
+    verbose: { type: 'boolean', default: false },
+  },
+})
+const flips = numberOption('--flips', values.flips)
+const seed = numberOption('--seed', values.seed)
+const nodes = numberOption('--nodes', values.nodes)
+
+// Little memory, so that reads go to the files.
+const cluster = await startCluster({ nodes, flags: ['--max-memory=32MiB', '--max-value-size=1MiB'] })
+try {
+  const run = new FlipRun(cluster, { seed, isStopped: values.stopped })
+  await run.fill()
+  for (let at = 1; at <= flips; at++) {
+    const line = await run.strike()
+    if (values.verbose) console.log(`${at}: ${line}`)
+    else if (at % 25 === 0) console.log(`${at} of ${flips}`)
+  }
+  await run.startAllAgain()
+  const { text, isGood } = renderFlips(run.strikes, run.wrong)
+  console.log(`seed ${seed}, ${nodes} nodes, ${values.stopped ? 'stopped' : 'running'}\n${text}`)
+  if (!isGood) {
+    console.log(cluster.logs())
+    process.exitCode = 1
+  }
+} finally {
+  await cluster.destroy()
+}

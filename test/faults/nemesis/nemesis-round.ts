@@ -1,0 +1,116 @@
+/**
+ * One round: clients use fresh keys, harm is done and undone, the cluster must be whole again in
+ * time, every node is asked for every key, and all that was answered must have one explanation.
+ */
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Verdict } from '../../../sim/checkers/linearizability.ts'
+import type { KeyHistory } from '../../../sim/workloads/key-history.ts'
+import type { SimRandom } from '../../../sim/world/random.ts'
+import type { Fault } from './faults/fault.ts'
+import { HistoryClients } from './history-clients.ts'
+import type { NemesisWorld } from './nemesis-world.ts'
+import type { NodeProcess } from './node-process.ts'
+import type { PauseWatch } from './pause-watch.ts'
+
+export type RoundResult = {
+  readonly round: number
+  readonly faults: readonly string[]
+  readonly whom: string
+  readonly calls: number
+  readonly unknown: number
+  /** Without an acknowledged write of anybody, from just before the harm until all was well. */
+  readonly pauseMs: number
+  /** From the end of the harm until every node serves, and all agree on who leads. */
+  readonly healedMs: number
+  readonly verdict: Verdict
+  readonly findings: readonly string[]
+  readonly histories: readonly KeyHistory[]
+}
+
+const BEFORE_MS = 400
+const AFTER_MS = 400
+/** After this, whoever runs the cluster looks for nodes that say that they need it. */
+const SELF_HEALING_MS = 15_000
+const HEALING_MS_MAX = 30_000
+const POLL_MS = 20
+
+export type RoundOptions = {
+  readonly round: number
+  readonly faults: readonly Fault[]
+  readonly durationMs: number
+  readonly random: SimRandom
+  readonly pauses: PauseWatch
+}
+
+export async function runRound(world: NemesisWorld, options: RoundOptions): Promise<RoundResult> {
+  const { round, faults, durationMs, random, pauses } = options
+  const findings: string[] = []
+  const clients = new HistoryClients(round, world.cluster.endpoints, random.fork('clients'), findings)
+  const { histories } = clients
+  await sleep(BEFORE_MS)
+  pauses.start()
+  const whom = await Promise.all(
+    faults.map(async (fault, at) => {
+      // Not all at the same moment.
+      await sleep((at * random.next() * durationMs) / 2)
+      return fault.run(world, random.fork(`${fault.name}-${at}`), durationMs)
+    }),
+  )
+  const healedMs = await untilWhole(world, findings)
+  await sleep(AFTER_MS)
+  const pauseMs = pauses.stop()
+  await clients.stop()
+  for (const node of world.cluster.nodes)
+    if (!(await clients.askLast(node))) findings.push(`${node.id} did not answer after the harm`)
+  const verdict = clients.judge()
+  findings.push(...world.findings.splice(0))
+  world.trim()
+  return {
+    round,
+    faults: faults.map((fault) => fault.name),
+    whom: whom.join(' + '),
+    calls: clients.calls,
+    unknown: clients.unknown,
+    pauseMs,
+    healedMs,
+    verdict,
+    findings,
+    histories,
+  }
+}
+
+/** Resolves when everything that was harmed works again; how long that took. */
+async function untilWhole(world: NemesisWorld, findings: string[]): Promise<number> {
+  const startMs = performance.now()
+  const elapsedMs = (): number => performance.now() - startMs
+  world.heal()
+  await world.untilStarted()
+  let isOperated = false
+  for (;;) {
+    const trouble = await world.cluster.trouble()
+    if (trouble === null) return elapsedMs()
+    if (elapsedMs() > HEALING_MS_MAX) {
+      findings.push(`not whole ${HEALING_MS_MAX} ms after the harm: ${trouble}\n${world.cluster.logs()}`)
+      return elapsedMs()
+    }
+    if (elapsedMs() > SELF_HEALING_MS && !isOperated) {
+      isOperated = true
+      findings.push(`not whole by itself after ${SELF_HEALING_MS} ms: ${trouble}`)
+      world.heal()
+      for (const node of world.cluster.nodes) await operate(world, node, findings)
+    }
+    await sleep(POLL_MS)
+  }
+}
+
+/** What an operator would do with a node that says that it needs one. */
+async function operate(world: NemesisWorld, node: NodeProcess, findings: string[]): Promise<void> {
+  // `heal` has started it.
+  if (!node.isRunning) return
+  const status = await world.cluster.status(node)
+  if (!node.isRunning || status?.storage.state === 'healthy') return
+  findings.push(`${node.id} is started anew: ${status?.storage.reason ?? 'it does not answer'}\n${node.log}`)
+  await world.kill(node)
+  world.start(node)
+  await world.untilStarted()
+}

@@ -1,0 +1,161 @@
+/** A cluster of real processes that grows and shrinks, and whose nodes may be killed at any moment. */
+import assert from 'node:assert/strict'
+import { rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { takeFreePorts } from '../../../../src/cli/demo/free-ports.ts'
+import { type Endpoint, NodeProcess } from '../node-process.ts'
+import { connectResp, ReplyError } from '../resp-connection.ts'
+
+/** As HOLDFAST.PLACEMENT answers. */
+export type Placement = {
+  readonly configuration: number
+  readonly nodes: readonly { readonly nodeId: string }[]
+  readonly groups: readonly {
+    readonly group: number
+    readonly slots: readonly (readonly [number, number])[]
+  }[]
+  readonly changes: readonly string[]
+  readonly moves: readonly unknown[]
+}
+
+const CALL_MS_MAX = 3_000
+const POLL_MS = 50
+/** A change that takes longer hangs. */
+const CHANGE_MS_MAX = 180_000
+
+export class ScalingCluster {
+  readonly #directory: string
+  /** Members, oldest first. */
+  #nodes: readonly NodeProcess[] = []
+  /** They may end by themselves: the cluster tells them to, or somebody has killed them. */
+  readonly #mayEnd = new Set<NodeProcess>()
+  readonly #leaving = new Set<NodeProcess>()
+  #lastNumber = 0
+  /** Nodes that ended although nobody ended them, or did not come back. */
+  readonly findings: string[] = []
+
+  constructor(directory: string) {
+    this.#directory = directory
+  }
+
+  get nodes(): readonly NodeProcess[] {
+    return this.#nodes
+  }
+
+  get endpoints(): readonly Endpoint[] {
+    return this.#nodes.map((node) => node.redis)
+  }
+
+  async found(groups: number): Promise<void> {
+    await this.#add([`--groups=${groups}`])
+  }
+
+  /** It serves when this resolves; what it will hold comes later. */
+  async join(): Promise<void> {
+    const member = this.#nodes.find((node) => node.isRunning) ?? assert.fail('no node runs')
+    await this.#add([`--join=${member.peer.host}:${member.peer.port}`])
+  }
+
+  async #add(flags: readonly string[]): Promise<void> {
+    this.#lastNumber += 1
+    const id = `n${this.#lastNumber}`
+    const [redis, http, peer] = await takeFreePorts(3)
+    const ports = [`--redis-port=${redis}`, `--http-port=${http}`, `--peer-port=${peer}`, '--milvus-port=0']
+    const node = new NodeProcess({
+      id,
+      directory: join(this.#directory, id),
+      flags: [...ports, ...flags],
+      environment: {},
+    })
+    await node.start()
+    this.#nodes = [...this.#nodes, node]
+    this.#watch(node)
+  }
+
+  #watch(node: NodeProcess): void {
+    void node.exited.then((exit) => {
+      if (!this.#mayEnd.has(node))
+        this.findings.push(`${node.id} ended by itself: ${JSON.stringify(exit)}\n${node.log}`)
+    })
+  }
+
+  /** Power cuts are others' business: this is `kill -9`, and a start a while later, unless it was removed meanwhile. */
+  async killAndStart(node: NodeProcess, afterMs: number): Promise<void> {
+    this.#mayEnd.add(node)
+    await node.kill()
+    await sleep(afterMs)
+    if (!this.#nodes.includes(node)) return
+    if (!this.#leaving.has(node)) this.#mayEnd.delete(node)
+    const starting = node.start()
+    this.#watch(node)
+    await starting.catch((error: unknown) => {
+      if (!this.#leaving.has(node)) this.findings.push(`${node.id} did not start again: ${String(error)}`)
+    })
+  }
+
+  /** Asks the nodes in turn until one answers. A refusal is thrown. */
+  async ask(...words: readonly (string | number)[]): Promise<Placement> {
+    const endMs = performance.now() + CHANGE_MS_MAX
+    while (performance.now() < endMs) {
+      for (const node of this.#nodes.filter(({ isRunning }) => isRunning)) {
+        const answer = await askNode(node.redis, ['HOLDFAST.PLACEMENT', ...words.map(String)])
+        if (answer !== null) return JSON.parse(answer) as Placement
+      }
+      await sleep(POLL_MS)
+    }
+    throw new Error(`nobody answered ${words.join(' ')} for ${CHANGE_MS_MAX} ms\n${this.logs()}`)
+  }
+
+  /** Nothing that was asked for is still to come. */
+  async untilSettled(): Promise<Placement> {
+    const endMs = performance.now() + CHANGE_MS_MAX
+    for (;;) {
+      const placement = await this.ask('SHOW')
+      if (placement.changes.length === 0 && placement.moves.length === 0) return placement
+      if (performance.now() > endMs) {
+        const left = `${placement.changes.join('; ')}, ${placement.moves.length} moves`
+        throw new Error(`not done in ${CHANGE_MS_MAX} ms: ${left}\n${this.logs()}`)
+      }
+      await sleep(POLL_MS)
+    }
+  }
+
+  /** Until the cluster has forgotten it; its process learns that and ends, if it runs. */
+  async remove(node: NodeProcess): Promise<void> {
+    this.#leaving.add(node)
+    this.#mayEnd.add(node)
+    await this.ask('REMOVENODE', node.id)
+    await this.untilSettled()
+    this.#nodes = this.#nodes.filter((one) => one !== node)
+    const isGone = await Promise.race([node.exited.then(() => true), sleep(CHANGE_MS_MAX, false)])
+    if (!isGone) throw new Error(`${node.id} was removed and goes on\n${node.log}`)
+    await rm(node.directory, { recursive: true, force: true })
+  }
+
+  logs(): string {
+    return this.#nodes.map((node) => node.log).join('')
+  }
+
+  async destroy(): Promise<void> {
+    for (const node of this.#nodes) this.#mayEnd.add(node)
+    await Promise.all(this.#nodes.filter(({ isRunning }) => isRunning).map((node) => node.kill()))
+    await rm(this.#directory, { recursive: true, force: true })
+  }
+}
+
+/** Null: no answer, or one that another node may better. */
+async function askNode(endpoint: Endpoint, words: readonly string[]): Promise<string | null> {
+  const connection = await connectResp(endpoint).catch(() => null)
+  if (connection === null) return null
+  const timer = setTimeout(() => connection.close(), CALL_MS_MAX)
+  try {
+    return String(await connection.call(...words))
+  } catch (error) {
+    if (error instanceof ReplyError && error.message.startsWith('ERR ')) throw error
+    return null
+  } finally {
+    clearTimeout(timer)
+    connection.close()
+  }
+}

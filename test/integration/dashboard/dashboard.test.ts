@@ -1,0 +1,176 @@
+/** The dashboard in Chromium, on a real cluster. With `SCREENSHOTS=DIRECTORY`, it also saves a picture of each stage. */
+import assert from 'node:assert/strict'
+import { join } from 'node:path'
+import { type TestContext, test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { pathToFileURL } from 'node:url'
+import { DataType } from '@zilliz/milvus2-sdk-node'
+import type { Page } from 'playwright-core'
+import type { DashboardState } from '../../../src/dashboard/state.ts'
+import { runHoldfast } from '../holdfast-process.ts'
+import { succeeded } from '../milvus-client.ts'
+import { openPage, rowOf, shows } from './browser.ts'
+import { killNode, type LoadedCluster, PASSWORD, startLoadedCluster } from './loaded-cluster.ts'
+
+const SCREENSHOTS = process.env['SCREENSHOTS']
+const MARKUP = '<img src=x onerror=alert(1)><b>bold</b> & "quotes" Grüße'
+
+test('the dashboard', { timeout: 480_000 }, async (t) => {
+  const cluster = await startLoadedCluster(t)
+  const httpCredentials = { username: 'anyone', password: PASSWORD }
+  const { page, violations } = await openPage(t, cluster.origin, { httpCredentials, colorScheme: 'light' })
+  await page.goto(cluster.origin, { waitUntil: 'commit' })
+  await t.test('shows nodes, groups, collections and live traffic', () => showsCluster(page))
+  await t.test('shows names and descriptions as text', () => showsText(t, page, cluster))
+  await t.test('shows replica moves', () => showsReplicaMoves(page))
+  await t.test('works by keyboard, in both themes and on a narrow screen', () => worksByKeyboard(page))
+  await t.test('follows a kill -9 of a leader while it is open', () => followsFailover(t, page, cluster))
+  await t.test('reports a kill -9 of its own node, and reconnects', () => reconnects(t, page, cluster))
+  await t.test('needs the password that is in force', async () => {
+    for (const path of ['/dashboard/', '/dashboard/state', '/dashboard/main.js'])
+      assert.equal((await fetch(cluster.origin + path)).status, 401, path)
+    await cluster.redis.connect()
+    await cluster.redis.config('SET', 'requirepass', 'another')
+    await shows(page.getByRole('alert'), 'rejected the password')
+  })
+  assert.deepEqual(violations, [])
+})
+
+/** The whole page, or the part above the element that `end` selects. */
+async function screenshot(page: Page, name: string, end?: string): Promise<void> {
+  if (SCREENSHOTS === undefined) return
+  await page.evaluate('scrollTo(0, 0)')
+  const box = end === undefined ? null : await page.locator(end).boundingBox()
+  const clip = box === null ? {} : { clip: { x: 0, y: 0, width: 1_440, height: box.y - 1 } }
+  await page.screenshot({ path: join(SCREENSHOTS, `${name}.png`), fullPage: true, ...clip })
+}
+
+async function showsCluster(page: Page): Promise<void> {
+  await shows(page.getByRole('status'), 'Healthy')
+  for (const node of ['n1', 'n2', 'n3']) await shows(rowOf(page, 'Nodes', node), /serving.*MiB/)
+  await shows(rowOf(page, 'Nodes', 'n2'), 'control, data, gatewayzone-b')
+  await shows(rowOf(page, 'Nodes', 'n4'), /serving.*gateway only/)
+  await shows(page.locator('#balancing'), 'balancedNo replicas are moving.')
+  await shows(rowOf(page, 'Groups', '1'), /n1n2n30–5460/)
+  await shows(rowOf(page, 'Collections', 'products'), /loaded.*vector \(16.*1,200$/)
+  for (const series of ['Key reads', 'Key writes', 'Vector reads', 'Vector writes']) {
+    await shows(page.locator('#throughput .legend div'), new RegExp(`^${series}[0-9.]*[1-9]`))
+    await shows(page.locator('#latency .legend div'), new RegExp(`^${series}[0-9.]+ m?s`))
+  }
+  await shows(page.locator('#lag .legend div'), /^Replication\d/)
+  assert.equal(await page.locator('canvas').count(), 3)
+  // The picture in the README has full plots.
+  if (SCREENSHOTS !== undefined) await sleep(32_000)
+  await screenshot(page, 'dashboard', '#snapshots')
+}
+
+async function showsText(t: TestContext, page: Page, { milvus, nodes, store }: LoadedCluster): Promise<void> {
+  const cli = async (...words: readonly string[]): Promise<void> => {
+    const environment = { HOLDFAST_PASSWORD: PASSWORD, HOLDFAST_DATA_DIR: nodes[0].data }
+    const { code, err } = await runHoldfast(t, words, { environment })
+    assert.equal(code, 0, err)
+  }
+  const fields = [
+    { name: 'id', data_type: DataType.Int64, is_primary_key: true },
+    { name: 'embedding', data_type: DataType.FloatVector, dim: 2 },
+  ]
+  await succeeded(milvus.createCollection({ collection_name: 'notes', fields, description: MARKUP }))
+  await cli('snapshot', 'create', 'products', 'nightly', '--description', MARKUP)
+  await cli('snapshot', 'restore', 'products', 'nightly', '--to', 'products_copy')
+  await cli('backup', 'create', '--to', pathToFileURL(store).href)
+  await shows(rowOf(page, 'Collections', 'notes'), MARKUP)
+  await shows(rowOf(page, 'Snapshots', 'nightly'), `${MARKUP}default.productscommitted`)
+  await shows(page.locator('#restore-jobs'), /nightlydefault\.products_copycompleted/)
+  await shows(rowOf(page, 'Backups', 'completed'), store)
+  assert.equal(await page.locator('main img, main b').count(), 0)
+}
+
+/** A real move of so little data ends between two polls. balance-stories.test.ts checks the state of a real, stalled one. */
+async function showsReplicaMoves(page: Page): Promise<void> {
+  const state: DashboardState = await (await page.waitForResponse('**/state')).json()
+  const json: DashboardState = {
+    ...state,
+    timeMs: state.timeMs + 1,
+    balancing: { state: 'moving', detail: 'a new replica is catching up', mode: 'full', unreachable: [] },
+    changes: ['replica of group 1 is moving from n1 to n5'],
+    replicaMoves: [
+      { group: 1, from: 'n1', to: 'n5', snapshotBytes: 3 * 2 ** 20, stalledMs: 0 },
+      { group: 2, from: null, to: 'n6', snapshotBytes: null, stalledMs: 45_000 },
+    ],
+  }
+  await page.route('**/state', (route) => route.fulfill({ json }))
+  await shows(rowOf(page, 'Replica moves', '1'), /n1n5copying a snapshot3.* MiB/)
+  await shows(rowOf(page, 'Replica moves', '2'), 'n6stalled for 45 s')
+  await screenshot(page, 'moves')
+  await page.unrouteAll({ behavior: 'wait' })
+  await shows(page.locator('#balancing'), 'No replicas are moving.')
+}
+
+async function worksByKeyboard(page: Page): Promise<void> {
+  const focused = page.locator(':focus')
+  const tabTo = async (name: string): Promise<void> => {
+    for (let presses = 0; presses < 30; presses++) {
+      await page.keyboard.press('Tab')
+      if (((await focused.getAttribute('aria-label')) ?? (await focused.innerText())).startsWith(name)) return
+    }
+    assert.fail(`Tab does not reach ${name}`)
+  }
+  const hasTheme = (theme: string): Promise<void> => page.locator(`html[data-theme=${theme}]`).waitFor()
+  await page.emulateMedia({ colorScheme: 'dark' })
+  await hasTheme('dark')
+  await page.emulateMedia({ colorScheme: 'light' })
+  await hasTheme('light')
+  await tabTo('Pause')
+  await page.keyboard.press('Space')
+  await shows(focused, 'Resume')
+  await page.keyboard.press('Space')
+  await tabTo('Dark theme')
+  await page.keyboard.press('Enter')
+  await hasTheme('dark')
+  await tabTo('Throughput plot')
+  await page.keyboard.press('ArrowLeft')
+  await shows(page.locator('#throughput header'), /at \d\d:\d\d:\d\d/)
+  await tabTo('Backups table')
+  await page.setViewportSize({ width: 390, height: 800 })
+  await page.waitForFunction(() => (globalThis as unknown as PageGlobals).document.body.scrollWidth <= 390)
+  await screenshot(page, 'narrow')
+  await page.setViewportSize({ width: 1_440, height: 1_050 })
+}
+
+type PageGlobals = { readonly document: { readonly body: { readonly scrollWidth: number } } }
+
+async function followsFailover(t: TestContext, page: Page, cluster: LoadedCluster): Promise<void> {
+  const leaders = page.getByRole('table', { name: 'Groups' }).locator('td:nth-child(2)')
+  await cluster.stopLoad()
+  await shows(leaders, /^n2$/)
+  const restart = await killNode(t, cluster.nodes[1])
+  await shows(rowOf(page, 'Nodes', 'n2'), 'unreachable')
+  await shows(page.getByRole('status'), 'Degraded')
+  await leaders
+    .filter({ hasNotText: /^n[13]$/ })
+    .first()
+    .waitFor({ state: 'detached' })
+  await shows(page.locator('#health li'), 'node n2: unreachable: n1 has no connection to it')
+  await shows(rowOf(page, 'Groups', '1'), 'n2 · down')
+  await shows(page.locator('#alerts li'), /n3 \(node n2.*HoldfastNodeUnreachable/)
+  await shows(
+    page.locator('#balancing'),
+    /waiting.*n2 has been unreachable.*4 replicas will be rebuilt in \d+ min/,
+  )
+  await screenshot(page, 'degraded', '#collections')
+  const restartThird = await killNode(t, cluster.nodes[2])
+  await shows(page.getByRole('status'), 'Unavailable')
+  await shows(rowOf(page, 'Groups', '1'), 'no leader')
+  await Promise.all([restart(), restartThird()])
+  for (const node of ['n2', 'n3']) await shows(rowOf(page, 'Nodes', node), 'serving')
+  await shows(page.locator('#health dl'), 'Groups with a leader4 / 4')
+}
+
+async function reconnects(t: TestContext, page: Page, { nodes }: LoadedCluster): Promise<void> {
+  const restart = await killNode(t, nodes[0])
+  await shows(page.getByRole('alert'), /does not respond.*another node: n2 n3 n4/)
+  await screenshot(page, 'disconnected', '#groups')
+  await restart()
+  await page.getByRole('alert').waitFor({ state: 'detached' })
+  await shows(page.locator('#health dl'), 'Nodes up4 / 4')
+}

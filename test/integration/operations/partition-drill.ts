@@ -1,0 +1,85 @@
+/**
+ * docs/operations/trouble.md, "Network partition", on three real nodes of which one hears nobody but clients: `holdfast doctor`
+ * must say so, the others must go on, and all must be well when the network is.
+ *
+ *   node test/integration/operations/partition-drill.ts
+ *
+ * Needs root on Linux, for networks of its own; elsewhere it says so and ends with exit code 0.
+ */
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { fileURLToPath } from 'node:url'
+import { createWorld, type NemesisWorld } from '../../faults/nemesis/nemesis-world.ts'
+import { namespacesMissing, repeatInside } from '../../faults/nemesis/network/own-namespaces.ts'
+import type { NodeProcess } from '../../faults/nemesis/node-process.ts'
+import { connectResp, ReplyError, type TestConnection } from '../../faults/nemesis/resp-connection.ts'
+
+const MAIN = fileURLToPath(new URL('../../../src/cli/main.js', import.meta.url))
+const PATIENCE_MS = 60_000
+
+async function main(): Promise<void> {
+  const world = await createWorld({ nodes: 3, seed: 1, isInside: true, syncsNothing: false })
+  try {
+    await drill(world)
+  } finally {
+    await world.destroy()
+  }
+}
+
+async function drill(world: NemesisWorld): Promise<void> {
+  const [first, second, third] = world.cluster.nodes as [NodeProcess, NodeProcess, NodeProcess]
+  const network = world.network ?? assert.fail('no network of its own')
+  await untilDoctorSays(first, 0, /no problems found/)
+  for (const other of [first, second]) {
+    network.setLink(world.place(third), world.place(other), { drop: 1 })
+    network.setLink(world.place(other), world.place(third), { drop: 1 })
+  }
+  await untilDoctorSays(
+    first,
+    2,
+    /node n1: not connected to n3, although both are running\n.*network partition/,
+  )
+  const [majority, minority] = [await connectResp(second.redis), await connectResp(third.redis)]
+  assert.equal(await majority.call('SET', 'written', 'by the majority'), 'OK')
+  await assert.rejects(minority.call('SET', 'written', 'by nobody'), /CLUSTERDOWN/)
+  network.heal()
+  await untilDoctorSays(first, 0, /no problems found/)
+  assert.equal(await eventually(minority, 'GET', 'written'), 'by the majority')
+  majority.close()
+  minority.close()
+  console.log('a cut network is found, the majority goes on, and all is well when it is mended')
+}
+
+async function untilDoctorSays(node: NodeProcess, code: number, expected: RegExp): Promise<void> {
+  const endMs = performance.now() + PATIENCE_MS
+  for (;;) {
+    const said = await doctor(node)
+    if (said.code === code && expected.test(said.out)) return
+    if (performance.now() > endMs) assert.fail(`doctor said (${said.code}):\n${said.out}`)
+  }
+}
+
+function doctor({ http }: NodeProcess): Promise<{ readonly code: number; readonly out: string }> {
+  return new Promise((resolve) => {
+    execFile(process.execPath, [MAIN, 'doctor', '--http', `${http.host}:${http.port}`], (error, out, err) =>
+      resolve({ code: error === null ? 0 : Number(error.code), out: out + err }),
+    )
+  })
+}
+
+async function eventually(connection: TestConnection, ...words: readonly string[]): Promise<unknown> {
+  const endMs = performance.now() + PATIENCE_MS
+  for (;;) {
+    try {
+      return await connection.call(...words)
+    } catch (error) {
+      if (!(error instanceof ReplyError) || performance.now() > endMs) throw error
+    }
+  }
+}
+
+const isInside = process.argv.includes('--inside')
+const missing = isInside ? null : await namespacesMissing()
+if (missing !== null) console.log(`skipped: ${missing}`)
+else if (isInside) await main()
+else process.exitCode = await repeatInside(fileURLToPath(import.meta.url), ['--inside'])

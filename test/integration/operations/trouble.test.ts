@@ -1,0 +1,39 @@
+/** The commands of docs/operations/trouble.md, on a real cluster in which that is wrong. */
+import assert from 'node:assert/strict'
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { test } from 'node:test'
+import { startThree } from '../counting-clients.ts'
+import { runHoldfast, startNodeProcess, temporaryDirectory } from '../holdfast-process.ts'
+
+test('a dead node is found, started again, and found to be well; slots go where they should, and back', async (t) => {
+  const [first, , third] = await startThree(t, 2)
+  const holdfast = async (...words: readonly string[]) => {
+    const done = await runHoldfast(t, [...words, '--data-dir', first.data])
+    return { ...done, said: done.out + done.err }
+  }
+  while ((await holdfast('doctor')).code !== 0);
+  third.process.kill('SIGKILL')
+  await third.process.exited
+  const found = await holdfast('doctor')
+  assert.equal(found.code, 2)
+  assert.match(found.out, /node n3: unreachable.*\n.*restart it/)
+  await startNodeProcess(t, third.data, third.flags)
+  while ((await holdfast('doctor')).code !== 0);
+
+  const moved = await holdfast('cluster', 'move', '0-1999', '2', '--wait')
+  assert.match(moved.said, / 1 +n\d +6192 +2000-8191\n +2 +n\d +10192 /)
+  assert.match((await holdfast('cluster', 'show', '1')).out, / 1 +- +8192 +0-8191/)
+  const back = await holdfast('cluster', 'rollback', '1', '--wait')
+  assert.equal(back.code, 0, back.said)
+  assert.match(back.said, /configuration \d+\n.*\n +1 +n\d +8192 +0-8191\n/)
+  assert.match((await holdfast('cluster', 'rollback', '99')).err, /there is no configuration 99/)
+})
+
+test('a configuration that is wrong is told, with its place', async (t) => {
+  const file = join(await temporaryDirectory(t), 'holdfast.yaml')
+  await writeFile(file, 'redis-port: 6379\nmax-memory: much\n')
+  const { code, err } = await runHoldfast(t, ['config', 'check', file])
+  assert.equal(code, 1)
+  assert.match(err, /holdfast[.]yaml:2:13.*max-memory.*much/)
+})

@@ -1,0 +1,65 @@
+/** A project outside the checkout that uses Holdfast through npm and npx, under a chosen Node.js version. */
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { mkdir, writeFile } from 'node:fs/promises'
+import { delimiter, join } from 'node:path'
+import { promisify } from 'node:util'
+import { type ClientWork, withClients } from '../../compatibility/fixtures/clients.ts'
+import { waitFor } from '../../compatibility/fixtures/wait-for.ts'
+import { ANY_PORTS, hasEndpoints } from '../holdfast-process.ts'
+
+const COMMAND_TIMEOUT_MS = 300_000
+
+export type Shell = {
+  readonly cwd: string
+  /** The directory of the `node` executable. */
+  readonly nodeBin: string
+}
+
+/** Rejects, with the output, unless the command exits with 0. Nothing from the checkout is on the PATH. */
+export function run({ cwd, nodeBin }: Shell, command: string, ...args: readonly string[]) {
+  const system = (process.env['PATH'] ?? '')
+    .split(delimiter)
+    .filter((entry) => !entry.includes('node_modules'))
+  const inherited = Object.entries(process.env).filter(
+    ([name]) => !/^(HOLDFAST|NODE_(TEST|COMPILE))_/.test(name),
+  )
+  const env = {
+    ...Object.fromEntries(inherited),
+    PATH: [nodeBin, ...system].join(delimiter),
+    npm_config_audit: 'false',
+    npm_config_loglevel: 'error',
+    npm_config_prefer_offline: 'true',
+    npm_config_update_notifier: 'false',
+  }
+  return promisify(execFile)(command, args, { cwd, env, timeout: COMMAND_TIMEOUT_MS })
+}
+
+/** `--no` keeps npx from fetching an unrelated package of the same name if the installation is broken. */
+export function holdfast(shell: Shell, ...args: readonly string[]) {
+  return run(shell, 'npx', '--no', '--', 'holdfast', ...args)
+}
+
+export async function createProject(shell: Shell, ...packages: readonly string[]): Promise<void> {
+  await mkdir(shell.cwd)
+  await writeFile(join(shell.cwd, 'package.json'), '{ "private": true, "type": "module" }\n')
+  await run(shell, 'npm', 'install', ...packages)
+}
+
+/** Runs `npx holdfast start` around the work. The node must stop cleanly and print nothing but JSON log lines. */
+export async function withServer(shell: Shell, data: string, work: ClientWork): Promise<void> {
+  const server = holdfast(shell, 'start', '--data-dir', data, '--stop-with-stdin', ...ANY_PORTS)
+  try {
+    const started = waitFor('the node to start', () => hasEndpoints(data) || server.child.exitCode !== null)
+    await Promise.race([server, started])
+    await withClients(data, work)
+  } finally {
+    server.child.stdin?.end()
+    await server
+  }
+  const lines = (await server).stderr.split('\n')
+  assert.deepEqual(
+    lines.filter((line) => line !== '' && !line.startsWith('{')),
+    [],
+  )
+}

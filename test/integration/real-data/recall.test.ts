@@ -1,0 +1,61 @@
+/** 60,000 pictures through Milvus' own client: stored, searched, and there again after a kill. Prints recall and times. */
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { startCluster } from '../../faults/nemesis/real-cluster.ts'
+import { connectMilvus, milvusAddress, startMilvusNode } from '../milvus-client.ts'
+import { PictureCollection, ROWS } from './picture-collection.ts'
+
+const pictures = new PictureCollection()
+
+/** Seconds since then. */
+function secondsFrom(beganMs: number): string {
+  return ((performance.now() - beganMs) / 1_000).toFixed(1)
+}
+
+test('60,000 pictures are found again, before and after a kill', async (t) => {
+  const report = (line: string): void => t.diagnostic(line)
+  const first = await startMilvusNode(t)
+  const client = await connectMilvus(t, first)
+  for (const type of ['HNSW', 'AUTOINDEX'] as const) {
+    const name = type.toLowerCase()
+    await pictures.create(client, name, type)
+    const beganMs = performance.now()
+    await pictures.fill(client, name)
+    report(`${type}: ${secondsFrom(beganMs)} s to insert`)
+    await pictures.untilIndexed(client, name)
+    report(`${type}: ${secondsFrom(beganMs)} s until all are indexed`)
+    await pictures.check(client, name, report)
+  }
+  first.process.kill('SIGKILL')
+  await first.process.exited
+  const restartedMs = performance.now()
+  const again = await connectMilvus(t, await startMilvusNode(t, [], first.directory))
+  for (const name of ['hnsw', 'autoindex']) {
+    await pictures.untilIndexed(again, name)
+    report(`${name} after the kill: ${secondsFrom(restartedMs)} s until it is searched by its index`)
+    await pictures.check(again, name, report)
+  }
+})
+
+test('three nodes: the leader is killed amid the insert, and every node finds what was stored', async (t) => {
+  const report = (line: string): void => t.diagnostic(line)
+  const cluster = await startCluster({ nodes: 3 })
+  t.after(() => cluster.destroy())
+  const leader = await cluster.leader()
+  const [near, far] = cluster.nodes.filter((node) => node !== leader)
+  assert(near !== undefined && far !== undefined)
+  const client = await connectMilvus(t, { address: await milvusAddress(near.directory) })
+  await pictures.create(client, 'pictures', 'HNSW')
+  const beganMs = performance.now()
+  await pictures.fill(client, 'pictures', async (rows) => {
+    if (rows === ROWS / 2) await leader.kill()
+  })
+  report(`${secondsFrom(beganMs)} s to insert, with the leader killed at half of it`)
+  await leader.start()
+  for (const { id, directory } of [near, far, leader]) {
+    const asked = await connectMilvus(t, { address: await milvusAddress(directory) })
+    await pictures.untilIndexed(asked, 'pictures')
+    report(`asked through ${id}, after ${secondsFrom(beganMs)} s`)
+    await pictures.check(asked, 'pictures', report)
+  }
+})

@@ -1,0 +1,219 @@
+/**
+ * For every alert a story in which it fires and is over again: told to the node's own evaluator and to
+ * Prometheus, which must both see the same.
+ *
+ * Two minutes all is well, eight minutes it is bad, two minutes it is nearly well, two minutes well again.
+ */
+import assert from 'node:assert/strict'
+import type { Labels, Metric } from '../../src/server/monitoring/metrics-text.ts'
+
+export type AlertScenario = {
+  readonly alert: string
+  readonly metric: string
+  readonly labels: Labels
+  readonly good: number
+  readonly bad: number
+  /** No reason to fire, and none to be over yet. */
+  readonly nearlyGood?: number
+  /** Beside it, all the time. */
+  readonly others?: readonly Series[]
+  /** Of the alert, where they are not those of the series. */
+  readonly alertLabels?: Labels
+}
+
+export type Series = { readonly metric: string; readonly labels: Labels; readonly value: number }
+
+export const STEP_SECONDS = 15
+const MINUTE_STEPS = 60 / STEP_SECONDS
+export const BAD_FROM = 2 * MINUTE_STEPS
+export const NEARLY_GOOD_FROM = 10 * MINUTE_STEPS
+export const GOOD_FROM = 12 * MINUTE_STEPS
+export const STEPS = 14 * MINUTE_STEPS
+
+const group = { group: '1' }
+const otherGroup = { group: '2' }
+
+export const ALERT_SCENARIOS: readonly AlertScenario[] = [
+  {
+    alert: 'HoldfastHighErrorRate',
+    metric: 'holdfast_errors_per_minute',
+    labels: { type: 'temporary' },
+    good: 0,
+    bad: 7,
+    nearlyGood: 3,
+    // Neither type is many; together they are.
+    others: [{ metric: 'holdfast_errors_per_minute', labels: { type: 'network' }, value: 4 }],
+    alertLabels: {},
+  },
+  {
+    alert: 'HoldfastDataCorruption',
+    metric: 'holdfast_errors_per_hour',
+    labels: { type: 'corruption' },
+    good: 0,
+    bad: 1,
+    others: [{ metric: 'holdfast_errors_per_hour', labels: { type: 'network' }, value: 500 }],
+  },
+  {
+    alert: 'HoldfastCommittedWritesLost',
+    metric: 'holdfast_stale_data_quarantined',
+    labels: { cause: 'contradiction' },
+    good: 0,
+    bad: 1,
+  },
+  {
+    alert: 'HoldfastNodeRolledBack',
+    metric: 'holdfast_stale_data_quarantined',
+    labels: { cause: 'rollback' },
+    good: 0,
+    bad: 1,
+  },
+  {
+    alert: 'HoldfastRecoveryFailed',
+    metric: 'holdfast_storage_state',
+    labels: { state: 'degraded' },
+    good: 0,
+    bad: 1,
+  },
+  {
+    alert: 'HoldfastStorageNeedsOperator',
+    metric: 'holdfast_storage_state',
+    labels: { state: 'needs-operator' },
+    good: 0,
+    bad: 1,
+  },
+  { alert: 'HoldfastPasswordMissing', metric: 'holdfast_password_missing', labels: {}, good: 0, bad: 1 },
+  { alert: 'HoldfastBackupFailed', metric: 'holdfast_backup_failed', labels: {}, good: 0, bad: 1 },
+  {
+    alert: 'HoldfastSnapshotStoreFailing',
+    metric: 'holdfast_snapshot_store_failures',
+    labels: {},
+    good: 0,
+    bad: 1,
+  },
+  { alert: 'HoldfastRestoreFailed', metric: 'holdfast_restore_recent_failures', labels: {}, good: 0, bad: 1 },
+  {
+    alert: 'HoldfastRestoreStuck',
+    metric: 'holdfast_restore_stalled_seconds',
+    labels: {},
+    good: 0,
+    bad: 180,
+  },
+  {
+    alert: 'HoldfastNoLeader',
+    metric: 'holdfast_group_has_leader',
+    labels: group,
+    good: 1,
+    bad: 0,
+    others: [{ metric: 'holdfast_group_has_leader', labels: otherGroup, value: 1 }],
+  },
+  {
+    alert: 'HoldfastCommitStalled',
+    metric: 'holdfast_group_commit_stalled_seconds',
+    labels: group,
+    good: 0,
+    bad: 20,
+  },
+  {
+    alert: 'HoldfastSlotMoveStuck',
+    metric: 'holdfast_slot_move_stalled_seconds',
+    labels: {},
+    good: 3,
+    bad: 150,
+  },
+  {
+    alert: 'HoldfastReplicaMoveStuck',
+    metric: 'holdfast_replica_move_stalled_seconds',
+    labels: {},
+    good: 3,
+    bad: 150,
+  },
+  { alert: 'HoldfastReplicaUnhealthy', metric: 'holdfast_group_healthy', labels: group, good: 1, bad: 0 },
+  {
+    alert: 'HoldfastNodeUnreachable',
+    metric: 'holdfast_node_state',
+    labels: { node: 'n2', state: 'unreachable' },
+    // As long as it is reachable the series does not exist.
+    good: Number.NaN,
+    bad: 1,
+    others: [{ metric: 'holdfast_node_state', labels: { node: 'n1', state: 'serving' }, value: 1 }],
+  },
+  {
+    alert: 'HoldfastLogStalled',
+    metric: 'holdfast_waiting_seconds',
+    labels: { operation: 'log-append' },
+    good: 0.01,
+    bad: 8,
+    nearlyGood: 2,
+  },
+  {
+    alert: 'HoldfastEngineStalled',
+    metric: 'holdfast_waiting_seconds',
+    labels: { operation: 'engine-flush' },
+    good: 0.5,
+    bad: 31,
+    nearlyGood: 29,
+  },
+  ...spaceScenarios('Disk', 'holdfast_storage_available_bytes', 'holdfast_storage_size_bytes', 100 * 2 ** 30),
+  ...spaceScenarios('Inodes', 'holdfast_storage_free_inodes', 'holdfast_storage_inodes', 1_000_000),
+  {
+    alert: 'HoldfastReplicaLag',
+    metric: 'holdfast_group_replica_lag_entries',
+    labels: { ...group, node: 'n2' },
+    good: 30,
+    bad: 20_000,
+    nearlyGood: 5_000,
+    others: [{ metric: 'holdfast_group_replica_lag_entries', labels: { ...group, node: 'n1' }, value: 0 }],
+  },
+  {
+    alert: 'HoldfastApplyLag',
+    metric: 'holdfast_group_apply_lag_entries',
+    labels: group,
+    good: 900,
+    bad: 50_000,
+    nearlyGood: 2_000,
+  },
+  {
+    alert: 'HoldfastEventLoopDelay',
+    metric: 'holdfast_event_loop_delay_seconds',
+    labels: { quantile: '0.99' },
+    good: 0.012,
+    bad: 0.25,
+    nearlyGood: 0.07,
+    // One long turn in a minute is no reason.
+    others: [{ metric: 'holdfast_event_loop_delay_seconds', labels: { quantile: '1' }, value: 0.4 }],
+  },
+]
+
+/** On a file system below the cap the share decides; on one far above it, the absolute amount. */
+function spaceScenarios(name: string, metric: string, of: string, cap: number): readonly AlertScenario[] {
+  return [cap / 10, cap * 10].flatMap((total) => {
+    const size = Math.min(total, cap)
+    const common = {
+      metric,
+      labels: {},
+      good: size * 0.5,
+      others: [{ metric: of, labels: {}, value: total }],
+    }
+    return [
+      { ...common, alert: `Holdfast${name}Low`, bad: size * 0.25, nearlyGood: size * 0.32 },
+      { ...common, alert: `Holdfast${name}Critical`, bad: size * 0.05, nearlyGood: size * 0.11 },
+    ]
+  })
+}
+
+export function valueAt({ good, bad, nearlyGood = good }: AlertScenario, step: number): number {
+  if (step < BAD_FROM || step >= GOOD_FROM) return good
+  return step < NEARLY_GOOD_FROM ? bad : nearlyGood
+}
+
+export function metricsAt(scenario: AlertScenario, step: number): readonly Metric[] {
+  const { metric, labels, others = [] } = scenario
+  const series = [{ metric, labels, value: valueAt(scenario, step) }, ...others]
+  return toMetrics(series.filter(({ value }) => !Number.isNaN(value)))
+}
+
+export function toMetrics(series: readonly Series[]): readonly Metric[] {
+  const byName = Map.groupBy(series, ({ metric }) => metric)
+  assert(byName.size <= series.length)
+  return [...byName].map(([name, samples]) => ({ name, kind: 'gauge', help: name, samples }))
+}

@@ -1,0 +1,95 @@
+/** The invariants of collection records, written against docs/internals/formats/keyspace.md and not against the code. */
+import assert from 'node:assert/strict'
+import type { ByteString } from '../../src/base/bytes.ts'
+
+const [HASH, LIST, SET, SORTED_SET] = [2, 3, 4, 5]
+
+export function uint(bytes: ByteString, at: number, length: number): number {
+  const value = Number.parseInt(Buffer.from(bytes.slice(at, at + length), 'latin1').toString('hex'), 16)
+  assert(Number.isSafeInteger(value))
+  return value
+}
+
+function items(bytes: ByteString): ByteString[] {
+  const found: ByteString[] = []
+  for (let at = 0; at < bytes.length; ) {
+    const isLong = bytes.charCodeAt(at) === 0xff
+    const length = isLong ? uint(bytes, at + 1, 4) : bytes.charCodeAt(at)
+    at += (isLong ? 5 : 1) + length
+    assert(at <= bytes.length, 'a truncated item')
+    found.push(bytes.slice(at - length, at))
+  }
+  return found
+}
+
+/** Member records by suffix. Each page is removed when it is visited, so that none can be referenced twice. */
+type Members = Map<ByteString, ByteString>
+
+function readPage(members: Members, page: ByteString, isOrdered: boolean): ByteString[] {
+  const stored = members.get(`p${page}`)
+  assert(stored !== undefined && members.delete(`p${page}`), 'a missing page')
+  return readTree(members, stored.slice(1), isOrdered)
+}
+
+function readTree(members: Members, node: ByteString, isOrdered: boolean = true): ByteString[] {
+  const own = items(node.slice(1))
+  const elements = node.charCodeAt(0) === 0 ? own : []
+  for (const reference of node.charCodeAt(0) === 0 ? [] : own) {
+    const child = readPage(members, reference.slice(0, 8), isOrdered)
+    assert(child.length > 0 && child.length === uint(reference, 8, 4), 'the count of a subtree')
+    const [separator, last] = [reference.slice(12), elements.at(-1)]
+    if (isOrdered && last !== undefined)
+      assert(last < separator && separator <= (child[0] as ByteString), 'a separator')
+    for (const element of child) elements.push(element)
+  }
+  assert(
+    !isOrdered || elements.every((element, at) => at === 0 || (elements[at - 1] as ByteString) < element),
+    'order',
+  )
+  return elements
+}
+
+function afterName(element: ByteString): ByteString {
+  return element.slice(element.indexOf('\0\0') + 2)
+}
+
+function countStream(members: Members, body: ByteString): number {
+  const [entries, groups] = items(body.slice(48)) as [ByteString, ByteString]
+  for (const group of readTree(members, groups)) {
+    const [pending, consumers] = items(afterName(group).slice(24)) as [ByteString, ByteString]
+    const owned = readTree(members, consumers).flatMap((consumer) =>
+      readTree(members, afterName(consumer).slice(16)),
+    )
+    const ids = readTree(members, pending).map((entry) => entry.slice(0, 16))
+    assert.deepEqual(owned.sort(), ids, 'each pending entry has one consumer')
+  }
+  return readTree(members, entries).length
+}
+
+/** `value`: version, count and body. `garbagePages`: the subtrees of this version that await collection. */
+export function checkCollection(
+  type: number,
+  value: ByteString,
+  members: Members,
+  garbagePages: readonly ByteString[],
+): void {
+  const [isInline, count, body] = [uint(value, 0, 8) === 0, uint(value, 8, 4), value.slice(12)]
+  if (type === HASH || type === SET) {
+    assert(count > 0 && (isInline || body === ''))
+    assert.equal(isInline ? items(body).length / 2 : members.size, count, 'the count of a hash or set')
+    return
+  }
+  const elements =
+    type === LIST || type === SORTED_SET ? readTree(members, body.slice(8), type !== LIST) : null
+  assert(elements === null || count > 0, 'an empty collection')
+  assert.equal(elements?.length ?? countStream(members, body), count, 'the count of a tree')
+  for (const page of garbagePages) readPage(members, page, false)
+  const rest = [...members].map(([suffix, score]) =>
+    suffix.startsWith('i') ? score.slice(1) + suffix.slice(5) : suffix,
+  )
+  assert.deepEqual(
+    rest.sort(),
+    type === SORTED_SET && !isInline ? elements : [],
+    'leaked pages, or a wrong score index',
+  )
+}

@@ -1,0 +1,85 @@
+/**
+ * What must hold between the records of a key machine after every command, however it came about.
+ * Written against docs/internals/formats/keyspace.md, not against the code, so offsets are spelled out again.
+ */
+import assert from 'node:assert/strict'
+import type { ByteString } from '../../src/base/bytes.ts'
+import type { KeyValue } from '../../src/base/machine.ts'
+import { hashKey, slotOf } from '../../src/kv/slot.ts'
+import { checkCollection, uint } from './collection-invariants.ts'
+
+function databaseOf(key: ByteString): number {
+  return 'dABCDEFGHIJKLMNO'.indexOf(key.charAt(0))
+}
+
+export function checkKeyRecords(records: readonly KeyValue[]): void {
+  const expiries = new Set<ByteString>()
+  const members = new Map<ByteString, Map<ByteString, ByteString>>()
+  const garbage = new Set<ByteString>()
+  /** By counter record: what it holds, less what the key records add up to. */
+  const imbalances = new Map<string, number>()
+  const count = (name: string, change: number): unknown =>
+    imbalances.set(name, (imbalances.get(name) ?? 0) + change)
+  let versionCounter = 0
+  for (const { key, value } of records) {
+    if (key.startsWith('\0c')) count(`keys of ${key.charCodeAt(2) || 0}`, uint(value, 0, 8))
+    else if (key.startsWith('\0e')) {
+      count(`expiries of ${key.charCodeAt(2)}`, uint(value, 0, 8))
+      count(`expiry sum of ${key.charCodeAt(2)}`, uint(value, 8, 8) * 2 ** 24 + uint(value, 16, 8))
+    } else if (key === '\0v') versionCounter = uint(value, 0, 8)
+    else if (key.startsWith('x')) expiries.add(key)
+    else if (key.startsWith('g')) garbage.add(key.slice(1))
+    else if (key.startsWith('m'))
+      members.set(key.slice(1, 11), (members.get(key.slice(1, 11)) ?? new Map()).set(key.slice(11), value))
+    else if (databaseOf(key) !== -1)
+      count(`keys of ${databaseOf(key)}`, (uint(value, 0, 1) & 0x0f) === 0 ? 0 : -1)
+    else assert(/^\0[srt]/.test(key), 'a record of no known kind')
+  }
+  for (const { key, value } of records) {
+    const database = databaseOf(key)
+    if (database === -1) continue
+    const name = key.slice(7)
+    assert.equal(uint(key, 1, 2), slotOf(name), 'slot')
+    assert.equal(uint(key, 3, 4), hashKey(name), 'hash')
+    const first = uint(value, 0, 1)
+    assert.equal(first & 0xe0, 0x40, 'encoding')
+    const flags = uint(value, value.length - 8, 1)
+    const isTrace = (first & 0x0f) === 0
+    assert(isTrace ? flags === 1 && value.length === 17 : flags <= 3, 'flags of the trailer')
+    const revision = uint(value, value.length - 7, 7)
+    assert(revision > 0 && revision <= versionCounter, 'a revision above the counter')
+    const hasExpiry = (first & 0x10) !== 0
+    if ((flags & 2) !== 0) {
+      assert(hasExpiry, 'a counted key without an expiry')
+      count(`expiries of ${database}`, -1)
+      count(`expiry sum of ${database}`, -Math.min(uint(value, 1, 8), 2 ** 44))
+    }
+    if (hasExpiry) {
+      const place =
+        database === 0
+          ? key.slice(1, 3)
+          : String.fromCharCode(key.charCodeAt(1) | 0x80, key.charCodeAt(2), database)
+      assert(expiries.delete(`x${value.slice(1, 9)}${place}${name}`), 'an expiry is not in the index')
+    }
+    if ((first & 0x0f) < 2) continue
+    const collection = value.slice(hasExpiry ? 9 : 1, -8)
+    const owner = key.slice(1, 3) + collection.slice(0, 8)
+    assert(
+      uint(collection, 0, 8) <= versionCounter && !garbage.has(owner),
+      'a version is in the future, or garbage',
+    )
+    checkCollection(first & 0x0f, collection, members.get(owner) ?? new Map(), garbagePages(garbage, owner))
+    members.delete(owner)
+  }
+  for (const [name, imbalance] of imbalances) assert.equal(imbalance, 0, name)
+  assert.equal(expiries.size, 0, 'the index names expiries that no key has')
+  // An emptied collection can leave garbage pages behind.
+  for (const owner of members.keys())
+    assert(garbage.has(owner) || garbagePages(garbage, owner).length > 0, 'members without a key')
+}
+
+function garbagePages(garbage: ReadonlySet<ByteString>, owner: ByteString): ByteString[] {
+  return [...garbage]
+    .filter((key) => key.length > owner.length && key.startsWith(owner))
+    .map((key) => key.slice(owner.length))
+}

@@ -1,0 +1,256 @@
+/**
+ * The smallest host of a machine: all records in one sorted in-memory map. Runs the contract of
+ * `src/base/machine.ts` to the letter: rounds of need, writes in order, `clearsData`.
+ *
+ * `isCold` makes the view forget everything at the beginning of each command, so that every read has to
+ * be asked for: the outcome must be the same as when all is in memory. `readsPerRound` lets it answer only so many keys and ranges
+ * of a need at a time.
+ */
+import assert from 'node:assert/strict'
+import type { ByteString } from '../../src/base/bytes.ts'
+import { StateHash } from '../../src/base/hash64.ts'
+import {
+  type Context,
+  type Done,
+  type Found,
+  type KeyRange,
+  type KeyValue,
+  type Machine,
+  type MachineView,
+  META_PARTITION,
+  META_PREFIX,
+  NEED_ROUNDS_MAX,
+  type Need,
+  type NeedTime,
+  partOf,
+  type QueryContext,
+  type RangePart,
+  type Steps,
+  type Walk,
+  type WalkSource,
+  type Write,
+} from '../../src/base/machine.ts'
+
+export type MachineHost<Command, Reply> = {
+  /** As a log entry: applies the writes. */
+  execute(command: Command, context: Context): Done<Reply>
+  query(command: Command, context: QueryContext): Done<Reply> | NeedTime
+  /** All records in key order. */
+  records(): readonly KeyValue[]
+  /** Rounds of need of the last command. */
+  readonly rounds: number
+  /** How often the last executed command let the host run other work, and how many point reads it made. */
+  readonly pauses: number
+  readonly reads: number
+  /** Keys that the last command wrote without having read them, and without saying what it replaces. */
+  readonly blindWrites: readonly ByteString[]
+  /** What the machine has to know for every command. */
+  readonly scope: ByteString
+  /** Logical time is at least this. */
+  readonly timeMs: number
+  /** Of the partitions in [from, to). */
+  hashes(from: number, to: number): ByteString
+}
+
+export type MachineHostOptions = {
+  readonly isCold?: boolean
+  readonly readsPerRound?: number
+}
+
+const WALK_PAGE_RECORDS = 100
+const WALK_FINISH_CALLS_MAX = 10_000
+
+export function createMachineHost<Command, Reply>(
+  machine: Machine<Command, Reply>,
+  options: MachineHostOptions = {},
+): MachineHost<Command, Reply> {
+  const records = new Map<ByteString, ByteString>()
+  let [rounds, pauses, reads] = [0, 0, 0]
+  let blindWrites: readonly ByteString[] = []
+  let scope: ByteString = ''
+  let timeMs = 0
+  const partitionOf = (key: ByteString): number => machine.partitionOf(key)
+  const newView = (): FetchingView => makeView(records, options, partitionOf)
+
+  function run<Outcome extends { readonly kind: string }>(
+    step: (view: MachineView) => Outcome | Need,
+    view = newView(),
+  ): Exclude<Outcome, Need> {
+    for (rounds = 0; rounds <= NEED_ROUNDS_MAX; rounds++) {
+      const outcome = step(view)
+      if (outcome.kind !== 'need') return outcome as Exclude<Outcome, Need>
+      view.provide(outcome as Need)
+    }
+    throw new Error(`more than ${NEED_ROUNDS_MAX} rounds`)
+  }
+
+  return {
+    execute(command, context) {
+      const asked = newView()
+      const steps = machine.executeInSteps?.(asked, command, context) ?? null
+      pauses = 0
+      const resume = (view: MachineView): Done<Reply> | Need =>
+        steps === null ? machine.execute(view, command, context) : nextOutcome(steps, () => pauses++)
+      const done = run<Done<Reply>>(resume, asked)
+      reads = asked.reads
+      blindWrites = writtenBlindly(done.writes, asked.keysRead)
+      applyWrites(records, done, partitionOf)
+      scope = done.scope ?? scope
+      timeMs = Math.max(timeMs, context.timeMs, done.timeMs ?? 0)
+      return done
+    },
+    query(command, context) {
+      blindWrites = []
+      const asked = run<Done<Reply> | NeedTime | Walk<Reply>>((view) => machine.query(view, command, context))
+      const outcome = asked.kind === 'walk' ? walk(records, asked) : asked
+      if (outcome.kind === 'done') assert(outcome.writes.length === 0 && !outcome.clearsData)
+      return outcome
+    },
+    records: () => sorted(records),
+    get rounds() {
+      return rounds
+    },
+    get pauses() {
+      return pauses
+    },
+    get reads() {
+      return reads
+    },
+    get blindWrites() {
+      return blindWrites
+    },
+    hashes: (from, to) => hashesOf(records, from, to, partitionOf),
+    get scope() {
+      return scope
+    },
+    get timeMs() {
+      return timeMs
+    },
+  }
+}
+
+function walk<Reply>(
+  records: ReadonlyMap<ByteString, ByteString>,
+  { source, take, finish }: Walk<Reply>,
+): Done<Reply> | NeedTime {
+  const shown = show(records, source)
+  for (let at = 0; at < shown.length; at += WALK_PAGE_RECORDS) {
+    const needTime = take(shown.slice(at, at + WALK_PAGE_RECORDS))
+    if (needTime !== null) return needTime
+  }
+  for (let calls = 0; calls < WALK_FINISH_CALLS_MAX; calls++) {
+    const reply = finish()
+    if (reply !== undefined) return { kind: 'done', reply, writes: [], clearsData: false }
+  }
+  throw new Error('a walk does not end')
+}
+
+function nextOutcome<Reply>(steps: Steps<Done<Reply>>, onPause: () => void): Done<Reply> | Need {
+  for (; ; onPause()) {
+    const { value } = steps.next()
+    if (value !== null) return value
+  }
+}
+
+function writtenBlindly(writes: readonly Write[], read: ReadonlySet<ByteString>): readonly ByteString[] {
+  return writes.filter(({ key, before }) => before === undefined && !read.has(key)).map(({ key }) => key)
+}
+
+function sorted(records: ReadonlyMap<ByteString, ByteString>): readonly KeyValue[] {
+  return [...records.keys()].sort().map((key) => ({ key, value: records.get(key) as ByteString }))
+}
+
+function show(records: ReadonlyMap<ByteString, ByteString>, source: WalkSource): readonly Found[] {
+  if (source.kind === 'nothing') return []
+  if (source.kind === 'range')
+    return sorted(records).filter(({ key }) => key >= source.from && key < source.to)
+  const found: Found[] = []
+  for (let next = source.keys.next(); next.done !== true; next = source.keys.next())
+    found.push({ key: next.value, value: records.get(next.value) ?? null })
+  return found
+}
+
+function applyWrites<Reply>(
+  records: Map<ByteString, ByteString>,
+  done: Done<Reply>,
+  partitionOf: (key: ByteString) => number,
+): void {
+  if (done.clearsData) {
+    for (const key of records.keys()) if (!key.startsWith(META_PREFIX)) records.delete(key)
+  }
+  for (const write of done.writes) {
+    checkWrite(write, partitionOf)
+    const before = records.get(write.key) ?? null
+    assert(
+      write.before === undefined || write.before === before,
+      'a write replaces something else than it says',
+    )
+    if (write.value === null) records.delete(write.key)
+    else records.set(write.key, write.value)
+  }
+}
+
+function checkWrite(write: Write, partitionOf: (key: ByteString) => number): void {
+  assert(write.partition === partitionOf(write.key), 'a write names another partition than its key')
+  assert((write.partition === META_PARTITION) === write.key.startsWith(META_PREFIX))
+}
+
+function hashesOf(
+  records: ReadonlyMap<ByteString, ByteString>,
+  from: number,
+  to: number,
+  partitionOf: (key: ByteString) => number,
+): ByteString {
+  const hash = new StateHash()
+  for (const [key, value] of records) hash.add(partitionOf(key), key, value)
+  return hash.lanesOf(from, to)
+}
+
+type FetchingView = MachineView & {
+  readonly keysRead: ReadonlySet<ByteString>
+  reads: number
+  provide(need: Need): void
+}
+
+function makeView(
+  records: ReadonlyMap<ByteString, ByteString>,
+  { isCold = false, readsPerRound = Number.POSITIVE_INFINITY }: MachineHostOptions,
+  partitionOf: (key: ByteString) => number,
+): FetchingView {
+  const knownKeys = new Set<ByteString>()
+  const knownRanges = new Map<string, RangePart>()
+  const keysRead = new Set<ByteString>()
+  return {
+    keysRead,
+    reads: 0,
+    get(key) {
+      this.reads += 1
+      keysRead.add(key)
+      if (isCold && !knownKeys.has(key)) return undefined
+      return records.get(key) ?? null
+    },
+    range: (range) => knownRanges.get(rangeName(range)),
+    hashes: (from, to) => hashesOf(records, from, to, partitionOf),
+    provide(need) {
+      assert(need.keys.length + need.ranges.length > 0, 'a need of nothing')
+      for (const key of need.keys.slice(0, readsPerRound)) knownKeys.add(key)
+      for (const range of need.ranges.slice(0, readsPerRound)) {
+        assert(!knownRanges.has(rangeName(range)), 'a range was needed twice')
+        assert(range.from.startsWith(META_PREFIX) === range.to.startsWith(META_PREFIX))
+        knownRanges.set(rangeName(range), readRange(records, range))
+      }
+    },
+  }
+}
+
+function readRange(records: ReadonlyMap<ByteString, ByteString>, range: KeyRange): RangePart {
+  const keys = [...records.keys()].filter((key) => key >= range.from && key < range.to).sort()
+  return partOf(
+    keys.map((key) => ({ key, value: records.get(key) as ByteString })),
+    range,
+  )
+}
+
+function rangeName(range: KeyRange): string {
+  return `${range.limit} ${range.bytesMax} ${range.from.length} ${range.from}${range.to}`
+}

@@ -1,0 +1,119 @@
+/** The status of a healthy node, for tests of what is made of it and for the pages that list the metrics. */
+import { createSimClock } from '../../sim/world/clock.ts'
+import { createSimLog } from '../../sim/world/logger.ts'
+import { createSimRandom } from '../../sim/world/random.ts'
+import { createScheduler } from '../../sim/world/scheduler.ts'
+import { makeGroupId, makeNodeId, makeReplicaId } from '../../src/base/ids.ts'
+import { makeLogIndex, makeTerm } from '../../src/base/log-entry.ts'
+import { missingPasswordMetric } from '../../src/server/access/missing-password.ts'
+import { createMeasurements, type Measurements } from '../../src/server/monitoring/measurements.ts'
+import { NodeMonitor } from '../../src/server/monitoring/node-monitor.ts'
+import type {
+  GroupStatus,
+  LocalReplicaStatus,
+  NodeStatus,
+  NodeStatusSource,
+} from '../../src/server/monitoring/node-status.ts'
+import { snapshotMetrics } from '../../src/server/vector/collections/snapshots/snapshot-metrics.ts'
+import { NO_SNAPSHOTS } from '../../src/vector/snapshot/snapshot-state.ts'
+
+export const N1 = makeNodeId('n1')
+
+export const LOCAL: LocalReplicaStatus = {
+  role: 'leader',
+  applied: makeLogIndex(41),
+  applyLag: 1,
+  logEntries: 40,
+  healthy: true,
+  reason: null,
+}
+
+export const GROUP: GroupStatus = {
+  gid: makeGroupId(1),
+  term: makeTerm(3),
+  leader: N1,
+  replicas: [{ nodeId: N1, replicaId: makeReplicaId(1), role: 'voter', lag: 0 }],
+  commit: makeLogIndex(42),
+  slots: [
+    [0, 9],
+    [20, 20],
+  ],
+  local: LOCAL,
+}
+
+export const STATUS: NodeStatus = {
+  version: '0.1.0',
+  clusterId: '0'.repeat(32),
+  nodeId: N1,
+  uptimeMs: 61_000,
+  nodes: [
+    {
+      id: N1,
+      pid: 7,
+      address: { host: '127.0.0.1', port: 7400 },
+      redis: { host: '127.0.0.1', port: 6379 },
+      http: null,
+      roles: ['control', 'data', 'gateway'],
+      state: 'serving',
+    },
+  ],
+  moves: 0,
+  changes: [],
+  groups: [GROUP],
+  groupsElsewhere: [],
+  storage: {
+    state: 'healthy',
+    reason: null,
+    troubles: [],
+    logBytes: 5,
+    freeBytes: 6,
+    totalBytes: 7,
+    freeInodes: 8,
+    totalInodes: 9,
+    syncs: 8,
+    scrub: { part: null, bytes: 0, lastPassMs: null, found: 0, findings: [] },
+  },
+  clients: { connections: 1, commands: 2, errors: 3, refusedConnections: 4 },
+  alerts: [],
+  backup: {
+    running: null,
+    last: {
+      attempt: 1,
+      location: 's3://bucket/prefix',
+      name: '20261217T175827.041Z-1a2b3c4d',
+      madeMs: 1_797_530_307_000,
+      tookMs: 2_500,
+      isFull: false,
+      records: 10,
+      storedBytes: 11,
+      removed: [],
+      problem: null,
+    },
+    failure: null,
+    schedule: { location: 's3://bucket/prefix', intervalMs: 3_600_000 },
+  },
+}
+
+/** What the HTTP routes ask, over a status that a test makes up. */
+export function nodeWith(
+  status: NodeStatus,
+  change: (measurements: Measurements) => void = () => {},
+): NodeStatusSource {
+  const scheduler = createScheduler()
+  const clock = createSimClock(scheduler)
+  const world = { clock, random: createSimRandom(1), logger: createSimLog(scheduler).logger(status.nodeId) }
+  const measurements = createMeasurements(clock)
+  change(measurements)
+  const monitor = new NodeMonitor(
+    world,
+    {},
+    measurements,
+    status.nodeId,
+    () => status,
+    () => [
+      ...snapshotMetrics(NO_SNAPSHOTS, { stalledMs: 0, isGcFailing: false }, 0),
+      missingPasswordMetric(false),
+    ],
+  )
+  return { status: () => status, metrics: () => monitor.metrics(), health: () => monitor.health() }
+}
