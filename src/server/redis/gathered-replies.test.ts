@@ -19,6 +19,8 @@ function gather(isWrite: boolean): {
   const released: KvCommand[] = []
   const order = {
     refusal: ({ kind }: OperationFailure) => `!${kind}`,
+    flow: { forecastOf: () => ({ bytes: 0 }), failed: () => {} },
+    accept: () => true,
     close: () => {},
     release: () => {},
   }

@@ -133,11 +133,12 @@ async function run(plan: Plan): Promise<number> {
 
 async function verify(dataDir: string, rows: number): Promise<void> {
   const db = await open({ dataDir })
-  const collection = db.collections.get('rows')
-  const [found, [last]] = await Promise.all([
-    collection.count({ filter: `id < ${rows}` }),
-    collection.query({ filter: `id == ${rows - 1}`, fields: ['vector'] }),
-  ]).finally(() => db.close())
-  assert.equal(found, rows, 'acknowledged rows are missing')
-  assert.deepEqual(Float32Array.from(last?.['vector'] as number[]), vectorOf(rows - 1))
+  try {
+    const collection = db.collections.get('rows')
+    assert.equal(await collection.count({ filter: `id < ${rows}` }), rows, 'acknowledged rows are missing')
+    const [last] = await collection.query({ filter: `id == ${rows - 1}`, fields: ['vector'] })
+    assert.deepEqual(Float32Array.from(last?.['vector'] as number[]), vectorOf(rows - 1))
+  } finally {
+    await db.close()
+  }
 }

@@ -29,7 +29,7 @@ async function request(method, path, body) {
     method,
     // The kubelet rotates the token.
     headers: {
-      authorization: `Bearer ${readFileSync(env.ROLLOUT_TOKEN_FILE, 'utf8')}`,
+      authorization: `Bearer ${readFileSync(env.ROLLOUT_TOKEN_FILE).toString()}`,
       'content-type': 'application/json',
     },
     body: JSON.stringify(body),
