@@ -1,6 +1,6 @@
 /**
- * Decides which commands a replica takes, and says why not: it does not lead, its log or its state is not
- * fit, too much is waiting. Who is refused is told in a later turn, never inside his own call.
+ * Admission control for a replica. Rejects a command, with the reason, if the replica is not the leader, its WAL or
+ * engine is unhealthy, or its queue is full. A rejection is delivered asynchronously, never inside the call.
  */
 
 import { toStorageError } from '../base/errors/errors.ts'
@@ -20,7 +20,7 @@ import type { Proposer } from './proposer.ts'
 import type { Reader } from './read/reader.ts'
 import type { SpaceFacts } from './space-gate.ts'
 
-/** What a command that only moves logical time takes in the log, roughly. */
+/** The approximate size in the log of a command that only advances logical time. */
 const ADVANCE_TIME_BYTES = 16
 
 export type AdmissionParts<Command, Reply> = {
@@ -31,20 +31,20 @@ export type AdmissionParts<Command, Reply> = {
   readonly sent: SentProposals<Command, Reply>
   readonly maxFollowLagEntries: number
   readonly reader: Reader<Command, Reply>
-  /** Null when the machine has no such command. */
+  /** Null if the state machine has no such command. */
   readonly advanceTime: Command | null
   readonly makesStateGrow: (command: Command) => boolean
 }
 
-/** What the replica is fit for at the moment. */
+/** The replica's current health. */
 export type AdmissionFacts = SpaceFacts & {
   readonly health: () => GroupHealth
   readonly servesReads: () => boolean
-  /** Why the log takes nothing; null: it does. */
+  /** Why the WAL rejects writes, or null if it accepts them. */
   readonly logFailure: () => Error | null
 }
 
-/** Where `true` is answered, the command was taken and the group must be scheduled. */
+/** A method that returns `true` has accepted the command, and the caller must schedule the group. */
 export class Admission<Command, Reply> {
   readonly #parts: AdmissionParts<Command, Reply>
   readonly #facts: AdmissionFacts
@@ -62,7 +62,7 @@ export class Admission<Command, Reply> {
     )
   }
 
-  /** What a gateway on another node sent for places `first` and on of its stream. */
+  /** Accepts proposals from a gateway on another node, starting at position `first` of its stream. */
   accept(id: StreamId, first: number, proposals: readonly SizedCommand<Command>[]): Taken {
     const { raft, proposer, streams } = this.#parts
     if (raft.role !== 'leader') return REFUSED
@@ -82,32 +82,32 @@ export class Admission<Command, Reply> {
   query(command: Command, responder: Responder<Reply>): boolean {
     const { raft, reader } = this.#parts
     if (!this.#facts.servesReads()) return this.#refuse(responder, this.unhealthy())
-    // What this replica can't log it does not apply: it would wait for an index that does not come.
+    // A follower does not apply entries that it cannot log, so it would never reach the read index.
     if (this.#facts.logFailure() !== null && raft.role !== 'leader') {
       return this.#refuse(responder, { kind: 'notLeader', leader: raft.leader })
     }
     return reader.add(command, responder) || this.#refuse(responder, { kind: 'overloaded' })
   }
 
-  /** Of the state as it is here. */
+  /** Reads the local state, which may be stale. */
   peek(command: Command, responder: Responder<Reply>): void {
     if (!this.#facts.servesReads()) this.#refuse(responder, this.unhealthy())
     else if (!this.#parts.reader.peek(command, responder)) this.#refuse(responder, { kind: 'overloaded' })
   }
 
-  /** Reads wait for logical time to reach their clock. */
+  /** Proposes a command that advances logical time, for reads that are waiting for it. */
   advanceTime(): boolean {
     const { raft, reader, advanceTime } = this.#parts
     const responder: Responder<Reply> = {
       reply: () => reader.timeAdvanced(),
-      // Who asks again finds time where it was for as long as this replica takes no writes.
+      // A retry would not help: logical time cannot advance while this replica rejects writes.
       fail: (failure) => reader.failUntilTime(failure.kind === 'unhealthy' ? failure : undefined),
     }
     if (advanceTime !== null) return this.propose(advanceTime, ADVANCE_TIME_BYTES, responder)
     return this.#refuse(responder, { kind: 'notLeader', leader: raft.leader })
   }
 
-  /** The replica ends: what is in the log already may still happen. */
+  /** Fails all callers when the replica stops. Commands that are already in the log may still commit. */
   failAll(failure: Failure): void {
     const { proposer, sent, reader } = this.#parts
     proposer.failPending(failure)

@@ -41,7 +41,7 @@ function makeWorld(
     store: null as unknown as StateStore,
     applier: null as unknown as Applier<TinyCommand, string>,
     replies: [] as string[],
-    /** As if this replica had proposed the entry. */
+    /** Builds an entry as if this replica had proposed it. */
     propose(index: number, commands: readonly TinyCommand[], timeMs = index * 10): Entry {
       world.locals.set(index, {
         payload: { kind: 'commands', timeMs, seed: index, commands, marks: NO_MARKS },
@@ -88,8 +88,8 @@ const command: fc.Arbitrary<TinyCommand> = fc.oneof(
 const log = fc.array(fc.array(command, { minLength: 1, maxLength: 4 }), { minLength: 1, maxLength: 15 })
 
 /**
- * The machine contract, proved with a machine that reads cold data: whatever is in memory and however
- * slow the engine is, replies and state are those of a machine that has everything at hand.
+ * Checks the state machine contract: regardless of what is cached and how slow the engine is, the replies and the state
+ * match those of a model that holds all data in memory.
  */
 test('cold data, fetched in rounds, gives the same replies and state as hot data', async () => {
   await fc.assert(
@@ -97,7 +97,7 @@ test('cold data, fetched in rounds, gives the same replies and state as hot data
       const model = createMachineHost(machine)
       const gated = createGatedEngine(await openEngine(), false)
       gated.isLate = isLate
-      // No cache, and a flush after every record: hardly anything is ever in memory.
+      // With no cache and a flush after every record, almost every read goes to the engine.
       const world = makeWorld(gated.engine, { cacheBytes: 0, flushRecords: 1 })
       const expected: string[] = []
       entries.forEach((commands, at) => {
@@ -122,8 +122,8 @@ test('cold data, fetched in rounds, gives the same replies and state as hot data
   )
 })
 
-/** Memory that is full after each command: entries reach the engine in parts, and a process may die between two of them. */
-test('whoever begins with a part of an entry carries out the rest of it, once', async () => {
+/** The overlay is full after each command, so entries are flushed in parts and a crash can fall between two parts. */
+test('after a restart, the rest of a partly flushed entry is applied exactly once', async () => {
   let parts = 0
   await fc.assert(
     fc.asyncProperty(log, fc.integer({ min: 0, max: 60 }), async (entries, steps) => {
@@ -163,7 +163,7 @@ function digestOf(records: readonly { readonly key: string; readonly value: stri
   return hash.digest()
 }
 
-test('a follower, which has only the bytes, reaches the state of the proposer', async () => {
+test('a follower that decodes the entry reaches the same state as the proposer', async () => {
   const commands: TinyCommand[] = [
     { kind: 'append', key: 'a', value: '1' },
     { kind: 'count' },
@@ -179,7 +179,7 @@ test('a follower, which has only the bytes, reaches the state of the proposer', 
   assert.deepEqual(follower.replies, [])
 })
 
-test('while an entry waits for data nothing else is applied, and reads see no half of a command', async () => {
+test('apply pauses while an entry waits for data, and reads see no partial command', async () => {
   const gated = createGatedEngine(await openEngine(), false)
   const world = makeWorld(gated.engine)
   world.applier.enqueue([
@@ -194,7 +194,7 @@ test('while an entry waits for data nothing else is applied, and reads see no ha
   assert.equal(world.applier.queuedEntries, 0)
 })
 
-test('gives way to other events after a slice, and goes on where it was', async () => {
+test('yields to the event loop after each slice and resumes at the next command', async () => {
   const world = makeWorld(await openEngine(), { flushRecords: 10_000 })
   world.clock.stepMs = 5
   const commands: TinyCommand[] = Array.from({ length: 100 }, () => ({ kind: 'time' as const }))
@@ -207,7 +207,7 @@ test('gives way to other events after a slice, and goes on where it was', async 
   assert.deepEqual(world.applied, [1, 2])
 })
 
-test('a command that writes much has a slice of its own', async () => {
+test('a command with many writes ends its slice', async () => {
   const world = makeWorld(await openEngine(), { flushRecords: 10_000 })
   const many: TinyCommand[] = Array.from({ length: 300 }, (_, at) => ({
     kind: 'set' as const,
@@ -230,7 +230,7 @@ test('a command that writes much has a slice of its own', async () => {
   assert.equal(world.replies.length, 303)
 })
 
-test('logical time never runs backwards, whatever a new leader stamped', async () => {
+test("logical time never decreases, even if a new leader's timestamp is earlier", async () => {
   const world = makeWorld(await openEngine())
   world.applier.enqueue([
     world.propose(1, [{ kind: 'time' }], 500),
@@ -243,7 +243,7 @@ test('logical time never runs backwards, whatever a new leader stamped', async (
   assert.equal(world.store.applied.timeMs, 500)
 })
 
-test('entries without commands move the index, a check tells the digest after it, a version is in force from then on', async () => {
+test('empty, check, membership and version entries are applied; a check reports the digest', async () => {
   const world = makeWorld(await openEngine())
   const membership = Uint8Array.of(7, 7)
   const check = encodePayload(machine, { kind: 'check', timeMs: 20 })
@@ -263,7 +263,7 @@ test('entries without commands move the index, a check tells the digest after it
   assert.deepEqual([...world.store.applied.membership], [7, 7])
 })
 
-test('an entry that this program does not understand stops the replica; it is not skipped', async () => {
+test('an unknown payload kind stops the replica instead of being skipped', async () => {
   const world = makeWorld(await openEngine())
   world.applier.enqueue([rawEntry(1, EntryKind.command, Uint8Array.of(99, 0, 0, 0, 0, 0, 0, 0, 0))])
   world.applier.enqueue([commandEntry(2, [{ kind: 'set', key: 'a', value: '1' }])])
@@ -274,7 +274,7 @@ test('an entry that this program does not understand stops the replica; it is no
   assert.equal(world.store.applied.position.index, 0)
 })
 
-test('a machine version of which this program knows nothing stops the replica', async () => {
+test('an unsupported state machine version stops the replica', async () => {
   const world = makeWorld(await openEngine())
   const version = encodePayload(machine, { kind: 'version', timeMs: 30, machineVersion: 2 })
   world.applier.enqueue([rawEntry(1, EntryKind.command, version)])
@@ -282,14 +282,14 @@ test('a machine version of which this program knows nothing stops the replica', 
   assert.equal(world.store.applied.position.index, 0)
 })
 
-test('a machine that throws stops the replica, and whoever waits for the rest of the entry is told', async () => {
+test('a state machine exception stops the replica and abandons the rest of the entry', async () => {
   const world = makeWorld(await openEngine())
   world.applier.enqueue([world.propose(1, [{ kind: 'time' }, { kind: 'throw' }, { kind: 'time' }])])
   assert.match(String(world.failures[0]), /always throws/)
   assert.deepEqual(world.replies.slice(1), ['1.1…: abandoned'])
 })
 
-test("an engine that fails stops the replica; a local failure is nobody's reply", async () => {
+test('an engine failure stops the replica and is not returned as a reply', async () => {
   const fault = new EngineFault('io', 'e', 'EIO')
   const engines = createMemoryEngineStore({ faultFor: (call) => (call === 'getMany' ? fault : null) })
   const world = makeWorld(await engines.open('e'))
@@ -299,7 +299,7 @@ test("an engine that fails stops the replica; a local failure is nobody's reply"
   assert.deepEqual(world.replies, ['1.0…: abandoned'])
 })
 
-test('stopped while it waits for data: told once, and the answer that comes later changes nothing', async () => {
+test('stopping during a fetch notifies the caller once and ignores the late result', async () => {
   const gated = createGatedEngine(await openEngine(), false)
   const world = makeWorld(gated.engine)
   world.applier.enqueue([world.propose(1, [{ kind: 'time' }, { kind: 'append', key: 'a', value: '1' }])])
@@ -310,7 +310,7 @@ test('stopped while it waits for data: told once, and the answer that comes late
   assert.deepEqual(world.failures, [])
 })
 
-test('a snapshot in the middle of an entry: the rest is abandoned, and applying goes on behind it', async () => {
+test('a snapshot install abandons the current entry, and apply resumes after the snapshot', async () => {
   const gated = createGatedEngine(await openEngine(), true)
   const world = makeWorld(gated.engine)
   const epoch = world.store.allocateEpoch()
@@ -334,7 +334,7 @@ test('a snapshot in the middle of an entry: the rest is abandoned, and applying 
   assert.deepEqual(world.replies.slice(1), ['1.1…: abandoned', '8.0: 8'])
 })
 
-test('applies no more than the store takes, and goes on when there is room', async () => {
+test('apply pauses while the store is full and resumes after a flush', async () => {
   const gated = createGatedEngine(await openEngine(), true)
   const world = makeWorld(gated.engine, { flushRecords: 2 })
   await world.store.fetch(['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h', 'i'], [])
@@ -348,7 +348,7 @@ test('applies no more than the store takes, and goes on when there is room', asy
   assert.deepEqual(world.applied, [1, 2, 3, 4, 5, 6, 7, 8, 9])
 })
 
-test('of the checks of a long log only the newest is computed, and of very many one in a hundred', async () => {
+test('of queued state checks, only the last and about one in a hundred are computed', async () => {
   const check = encodePayload(machine, { kind: 'check', timeMs: 20 })
   const checksAt = (from: number, to: number): Entry[] =>
     Array.from({ length: to - from + 1 }, (_, at) => rawEntry(from + at, EntryKind.command, check))
@@ -358,7 +358,7 @@ test('of the checks of a long log only the newest is computed, and of very many 
     world.checks.map(([index]) => index),
     [5],
   )
-  // One by one, as in operation: every one counts.
+  // Checks that arrive one at a time, as in normal operation, are all computed.
   for (let index = 6; index <= 8; index++) world.applier.enqueue(checksAt(index, index))
   assert.deepEqual(
     world.checks.map(([index]) => index),

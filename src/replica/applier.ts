@@ -23,23 +23,23 @@ import { AHEAD_KEYS_MIN, fewerKeys, keysAhead, nextKeysMax, type Upcoming } from
 import type { StateStore } from './state/state-store.ts'
 import { SteppedCommand, WRITES_PER_STEP } from './stepped-command.ts'
 
-/** Main-loop time one slice of applying may take before other events get their turn. */
+/** How long apply may run before it yields to the event loop. */
 const SLICE_MS = 4
-/** Commands between two looks at the clock; one that writes much counts as several. */
+/** Commands between two clock reads. A command with many writes counts as several. */
 const COMMANDS_PER_CLOCK_READ = 32
 const WRITES_PER_COMMAND_LOG2 = 3
 
 /**
- * Checks in a row that are passed over because a later one waits already: the others compared their states
- * there long ago, and hashing all of a long log's checks would only delay its end. Not without a limit: a
- * replica that never catches up must be compared too.
+ * The maximum number of consecutive state checks skipped because a later one is queued. The other replicas compared
+ * those states long ago, and computing every digest would delay catching up. The limit ensures that a replica that
+ * never catches up is still checked.
  */
 const CHECKS_PASSED_MAX = 100
 
-/** The proposer's own copy of an entry: commands need no decoding, replies have somebody to go to. */
+/** The proposer's own copy of an entry: its decoded commands and the callers that wait for replies. */
 export type LocalEntry<Command, Reply> = Waiters<Reply> & { readonly payload: EntryPayload<Command> }
 
-/** The events of one command, with its place in the Raft log and its logical time. */
+/** The events of one command, with its position in the Raft log and its logical time. */
 export type AppliedEvents = {
   readonly index: LogIndex
   readonly ordinal: number
@@ -48,7 +48,7 @@ export type AppliedEvents = {
 }
 
 export type EventListener = {
-  /** False spares the state machine from collecting events. */
+  /** If false, the state machine does not collect events. */
   readonly isWanted: () => boolean
   readonly onEvents: (group: GroupId, applied: AppliedEvents) => void
 }
@@ -56,9 +56,9 @@ export type EventListener = {
 export type ApplierCallbacks<Command, Reply> = {
   /** The entry at this position if it was proposed here, else null. Called once per applied entry, in order. */
   readonly takeLocal: (position: LogPosition) => LocalEntry<Command, Reply> | null
-  /** Who waits here for commands that another node put into the log. */
+  /** The local callers that wait for commands that the leader appended for this node's gateway. */
   readonly takeMarked: (position: LogPosition, marks: readonly ProposalMark[]) => Waiters<Reply> | null
-  /** Throws where this program can't go on to that version of the machine. */
+  /** Throws if this release does not support that state machine version. */
   readonly requireVersion: (machineVersion: number) => void
   readonly onApplied: (index: LogIndex) => void
   readonly wantsEvents?: () => boolean
@@ -74,7 +74,7 @@ type Work<Command, Reply> = {
   nextOrdinal: number
 }
 
-/** `payload` is there once somebody has looked ahead. */
+/** `payload` is set once look-ahead has decoded the entry. */
 type Queued<Command> = { readonly entry: Entry; payload: EntryPayload<Command> | null }
 
 export class Applier<Command, Reply> {
@@ -88,9 +88,9 @@ export class Applier<Command, Reply> {
   #queuedChecks = 0
   #checksPassed = 0
   #work: Work<Command, Reply> | null = null
-  /** The next command of `#work`, if it is large and has begun. */
+  /** The current command of `#work`, if it is large and partly executed. */
   #stepped: SteppedCommand<Reply> | null = null
-  /** Waits for data or for the next slice; `#generation` tells whether what it waited for still counts. */
+  /** Waiting for data or for the next slice. `#generation` detects callbacks that have become stale. */
   #isBusy = false
   #generation = 0
   #isPaused = false
@@ -98,7 +98,7 @@ export class Applier<Command, Reply> {
   #isStopped = false
   #commandsUntilClockRead = COMMANDS_PER_CLOCK_READ
   #aheadKeysMax = AHEAD_KEYS_MIN
-  /** What the last trip fetched for the commands behind the one that needed it. */
+  /** The keys that the last fetch prefetched for later commands. */
   #ahead: ReadonlySet<ByteString> = new Set()
   readonly #complete = new Set<number>()
 
@@ -115,7 +115,7 @@ export class Applier<Command, Reply> {
     this.#view = new ExecutionView(store, 'applier')
   }
 
-  /** Changes with everything that brings the next entry nearer to its end. */
+  /** Increases with every step of work on an entry. */
   get progress(): number {
     return this.#progress
   }
@@ -133,7 +133,7 @@ export class Applier<Command, Reply> {
     this.run()
   }
 
-  /** Goes on if it can; also called when the store has room again. */
+  /** Continues to apply if possible. Also called when the store is no longer full. */
   run(): void {
     if (this.#isBusy || this.#isPaused || this.#isStopped) return
     try {
@@ -149,8 +149,8 @@ export class Applier<Command, Reply> {
   }
 
   /**
-   * A snapshot is about to replace the state: forgets every entry that was enqueued, since it covers
-   * them all, and applies nothing before `resume`.
+   * Call before a snapshot replaces the state. Drops all queued entries, which the snapshot covers, and applies nothing
+   * until `resume`.
    */
   pause(): void {
     assert(!this.#isPaused)
@@ -161,7 +161,7 @@ export class Applier<Command, Reply> {
     this.#abandonWork()
   }
 
-  /** The store holds the snapshot. */
+  /** Call once the store holds the snapshot. */
   resume(): void {
     assert(this.#isPaused)
     this.#isPaused = false
@@ -188,7 +188,7 @@ export class Applier<Command, Reply> {
       this.#work = null
       this.#finish(work)
     }
-    // Else the flush under way makes room. After a failure there is none: who waits here would wait for ever.
+    // A full store normally waits for the running flush. After a failure there is none, so apply would wait forever.
     if (this.#store.failure !== null) throw this.#store.failure
   }
 
@@ -197,7 +197,7 @@ export class Applier<Command, Reply> {
     if (queued === undefined) return null
     const { entry } = queued
     this.#queueHead += 1
-    // Under load it never becomes empty: what was taken must not be held until then.
+    // Under load the queue never empties, so release consumed entries now.
     if (this.#queueHead * 2 >= this.#queue.length) {
       this.#queue = this.#queue.slice(this.#queueHead)
       this.#queueHead = 0
@@ -212,7 +212,7 @@ export class Applier<Command, Reply> {
     const waiters = local ?? this.#takeMarked(entry, payload)
     const nextOrdinal = this.#store.applied.commandsAhead
     if (nextOrdinal === 0) return { entry, payload, waiters, nextOrdinal }
-    // A part of it was in the state that this replica began with, or was sent: nobody here has those replies.
+    // The recovered state or snapshot already contains part of this entry, so those replies are not available here.
     waiters?.onAbandoned(0)
     return { entry, payload, waiters: null, nextOrdinal }
   }
@@ -222,7 +222,7 @@ export class Applier<Command, Reply> {
     return this.#callbacks.takeMarked(position, payload.marks)
   }
 
-  /** False when it has to wait: for data, or for the next slice. */
+  /** Returns false if it must wait for data or for the next slice. */
   #runCommands(work: Work<Command, Reply>, sliceEndMs: number): boolean {
     if (work.payload === null || work.payload.kind !== 'commands') return true
     const { commands, seed } = work.payload
@@ -230,7 +230,7 @@ export class Applier<Command, Reply> {
     const wantsEvents = this.#callbacks.wantsEvents?.() === true
     while (work.nextOrdinal < commands.length) {
       const ordinal = work.nextOrdinal
-      // A new leader may have stamped this before it had seen its predecessor's last stamps.
+      // A new leader may have stamped this entry before it saw its predecessor's last timestamps.
       const timeMs = Math.max(work.payload.timeMs, this.#store.timeMs)
       const { scope } = this.#store
       const context = { timeMs, seed: commandSeed(seed, ordinal), machineVersion, scope, wantsEvents }
@@ -337,9 +337,9 @@ export class Applier<Command, Reply> {
     )
   }
 
-  /** While it waits anyway, it fetches for the commands behind this one too. */
+  /** Adds the keys that later commands need, so that one fetch serves them too. */
   #withKeysAhead(needed: readonly ByteString[]): readonly ByteString[] {
-    // Fetched for a command that came too late to find it: most often a flush was faster.
+    // A prefetched key was gone by the time its command ran, usually because a flush invalidated it.
     const isInVain = needed.some((key) => this.#ahead.has(key))
     if (isInVain) {
       this.#aheadKeysMax = fewerKeys(this.#aheadKeysMax)
@@ -357,7 +357,7 @@ export class Applier<Command, Reply> {
     return ahead.size === 0 ? needed : [...new Set([...needed, ...ahead])]
   }
 
-  /** The commands behind the one that waits: of its entry, then of those that are queued. */
+  /** The commands after the waiting one: the rest of its entry, then the queued entries. */
   *#upcoming(): Iterable<Upcoming<Command>> {
     const work = this.#work
     if (work?.payload?.kind === 'commands')
@@ -366,7 +366,7 @@ export class Applier<Command, Reply> {
       const queued = this.#queue[at] as Queued<Command>
       if (queued.entry.kind !== EntryKind.command) continue
       queued.payload ??= decodePayload(this.#machine, queued.entry.payload)
-      // What follows a change of the version may mean something only to the new one.
+      // Commands after a version entry may be valid only in the new version.
       if (queued.payload.kind === 'version') return
       if (queued.payload.kind === 'commands')
         yield { index: queued.entry.index, payload: queued.payload, from: 0 }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { batchEnd } from './batch-end.ts'
 
-test('a batch ends at the count or the bytes, whatever comes first, and has one at least', () => {
+test('a batch ends at the count or byte limit, and holds at least one item', () => {
   const items = [5, 5, 100, 1, 1].map((bytes) => ({ bytes }))
   const ends = (countMax: number, bytesMax: number): number[] =>
     items.map((_, from) => batchEnd(items, from, countMax, bytesMax))

@@ -1,6 +1,6 @@
 /**
- * Where a batch that begins at `from` ends: as many as `countMax` allows, and of those as many as `bytesMax` allows.
- * At least one, however large it is.
+ * Returns the end of the batch that starts at `from`, limited by `countMax` and `bytesMax`. A batch holds at least one
+ * item, however large.
  */
 export function batchEnd(
   items: readonly { readonly bytes: number }[],

@@ -1,4 +1,4 @@
-/** A replica that comes back while clients go on: it gets there, and the others do not wait for it. */
+/** A replica that restarts under client load catches up without delaying the others. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import {
@@ -12,7 +12,7 @@ import {
 const VALUE = 'v'.repeat(1_000)
 const KEYS = 4_000
 
-test('who is sent the state while much is written gets the rest from the log, not another state', () => {
+test('a replica that receives a snapshot under heavy writes catches up without a second one', () => {
   const cluster = new ReplicaCluster(7, { logBytesMax: 100_000, logKeepBytes: 25_000 })
   return cluster.run(async () => {
     await cluster.found(3)
@@ -25,7 +25,7 @@ test('who is sent the state while much is written gets the rest from the log, no
     for (let at = 0; at < 300; at++) await write(`later${at}`)
     await cluster.start(behind)
     behind.engineDelayMs = 100
-    // While the state is on its way, several times as much is written as a log usually has.
+    // During the snapshot transfer, write several times the log's size limit.
     for (let at = 0; at < 600; at++) {
       void write(`meanwhile${at % 50}`)
       await cluster.wait(10)
@@ -38,7 +38,7 @@ test('who is sent the state while much is written gets the rest from the log, no
   })
 })
 
-test('reads go on when one replica has just come back and the third one dies', async () => {
+test('reads continue when one follower has just restarted and the other crashes', async () => {
   for (let seed = 1; seed <= 6; seed++) {
     const cluster = new ReplicaCluster(seed)
     await cluster.run(async () => {

@@ -11,14 +11,14 @@ function record(detector: DivergenceDetector, from: number, digest: string, inde
   return detector.record(index, makeReplicaId(from), digest, voters)
 }
 
-test('agreement is known when all have spoken', () => {
+test('agreement is reported once all voters have sent their digest', () => {
   const detector = new DivergenceDetector()
   assert.equal(record(detector, 1, 'x'), null)
   assert.equal(record(detector, 2, 'x'), null)
   assert.deepEqual(record(detector, 3, 'x'), { kind: 'agreed', index: at })
 })
 
-test('the minority is named as soon as a majority agrees, whatever the order', () => {
+test('the minority is reported as soon as a majority agrees, in any order', () => {
   for (const order of [
     [1, 2, 3],
     [3, 1, 2],
@@ -31,7 +31,7 @@ test('the minority is named as soon as a majority agrees, whatever the order', (
   }
 })
 
-test('a learner that differs is named too, and counts for no majority', () => {
+test('a diverged learner is reported, but learners do not count towards a majority', () => {
   const detector = new DivergenceDetector()
   assert.equal(record(detector, 9, 'wrong'), null)
   assert.equal(record(detector, 8, 'wrong'), null)
@@ -39,7 +39,7 @@ test('a learner that differs is named too, and counts for no majority', () => {
   assert.deepEqual(record(detector, 2, 'right'), { kind: 'diverged', index: at, minority: [8, 9] })
 })
 
-test('without a majority nobody can tell, and only when all have spoken', () => {
+test('without a majority the verdict is undecidable, once all voters have reported', () => {
   const detector = new DivergenceDetector()
   assert.equal(record(detector, 1, 'x'), null)
   assert.equal(record(detector, 2, 'y'), null)
@@ -50,16 +50,16 @@ test('without a majority nobody can tell, and only when all have spoken', () => 
   assert.deepEqual(record(pair, 2, 'y', at, two), { kind: 'undecidable', index: at })
 })
 
-test('a replica that does not know the voters yet concludes nothing', () => {
+test('a replica that does not know the voters yet reaches no verdict', () => {
   assert.equal(record(new DivergenceDetector(), 1, 'x', at, []), null)
 })
 
-test('two indexes are never mixed up, and old comparisons are forgotten', () => {
+test('checks at different indexes are independent, and old checks are dropped', () => {
   const detector = new DivergenceDetector()
   for (let index = 1; index <= 100; index++) {
     assert.equal(record(detector, 1, `state ${index}`, makeLogIndex(index)), null)
   }
-  // Too late: that comparison was given up.
+  // Too late: that check was dropped.
   assert.equal(record(detector, 2, 'other', makeLogIndex(1)), null)
   assert.equal(record(detector, 3, 'other', makeLogIndex(1)), null)
   assert.equal(record(detector, 2, 'state 100', makeLogIndex(100)), null)

@@ -1,9 +1,8 @@
 /**
  * Compares the digests that the replicas of a group computed after the same log entry.
  *
- * Replicas are deterministic, so unequal digests at one index mean that a disk, a memory or a
- * program lied. Who disagrees with a majority of all voters is wrong; without such a majority
- * nobody can tell.
+ * Replicas are deterministic, so different digests at one index mean disk corruption, memory corruption or a bug. A
+ * replica that disagrees with a majority of all voters has diverged. Without such a majority the check is undecidable.
  */
 import type { ReplicaId } from '../base/ids.ts'
 import type { LogIndex } from '../base/log-entry.ts'
@@ -13,15 +12,15 @@ export type Verdict =
   | { readonly kind: 'diverged'; readonly index: LogIndex; readonly minority: readonly ReplicaId[] }
   | { readonly kind: 'undecidable'; readonly index: LogIndex }
 
-/** Comparisons under way at once; older ones are forgotten (a replica that is far behind answers late). */
+/** The limit on concurrent checks. Older ones are dropped; a lagging replica reports late. */
 const OPEN_CHECKS_MAX = 8
 
 export class DivergenceDetector {
   readonly #checks = new Map<LogIndex, Map<ReplicaId, string>>()
 
-  /** Null until a verdict is possible: all voters agreed, or some differ and enough have spoken. */
+  /** Returns null until there is a verdict: all voters agree, or digests differ and enough voters have reported. */
   record(index: LogIndex, from: ReplicaId, digest: string, voters: readonly ReplicaId[]): Verdict | null {
-    // A replica that is being filled does not know the voters yet.
+    // A new replica that is still catching up does not know the voters yet.
     const digests = voters.length === 0 ? null : this.#open(index)
     if (digests === null) return null
     digests.set(from, digest)

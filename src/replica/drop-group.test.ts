@@ -7,7 +7,7 @@ import { groupEngineName } from './open-group.ts'
 const REMOVED = makeGroupId(7)
 const ALONE = { voters: [makeReplicaId(1)], votersOutgoing: [], learners: [], learnersNext: [] }
 
-test('a group that is dropped is there or gone, whenever power fails, and the other stays as it is', () => {
+test('dropping a group is atomic across power loss and leaves other groups intact', () => {
   const cluster = new ReplicaCluster(31)
   return cluster.run(async () => {
     await cluster.found(1)
@@ -35,7 +35,7 @@ test('a group that is dropped is there or gone, whenever power fails, and the ot
   })
 })
 
-test('late messages do not make a dropped group again', () => {
+test('late messages do not recreate a dropped group', () => {
   const cluster = new ReplicaCluster(32)
   return cluster.run(async () => {
     await cluster.found(3)

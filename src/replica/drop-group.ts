@@ -1,8 +1,8 @@
 /**
  * Deletes the replica of a group that was removed or has moved away: its engine, and its records in the WAL.
  *
- * Order: a moved replica's tombstone is written → the engine gets the name of a dropped one → the log says that the group is gone → the engine is destroyed. From the
- * first step on the group stays gone, whenever the process dies: the next start goes on from there.
+ * Order: write the tombstone (moved replicas only) → rename the engine as dropped → append `dropGroup` to the WAL →
+ * destroy the engine. After the first step the deletion survives a crash: the next start completes it.
  */
 import type { GroupId } from '../base/ids.ts'
 import { type Clock, sleep } from '../env/clock.ts'
@@ -11,7 +11,7 @@ import type { Logger } from '../env/logger.ts'
 import type { SharedLog } from '../storage/log/shared-log.ts'
 import { droppedEngineName, groupEngineName, groupOfDroppedEngine } from './open-group.ts'
 
-/** Until the disk takes writes again. */
+/** The delay between attempts while the disk rejects writes. */
 const PAUSE_MS = 1_000
 
 export type DropWorld = {
@@ -21,7 +21,7 @@ export type DropWorld = {
   readonly engines: EngineStore
 }
 
-/** Of a group whose engine is closed, and that nobody opens again. Ends early when the node stops. */
+/** The group's engine must be closed and must not be reopened. Returns early if the node stops. */
 export async function dropGroup(
   world: DropWorld,
   group: GroupId,
@@ -45,7 +45,7 @@ export async function dropGroup(
   }
 }
 
-/** What an earlier process had begun to forget, of which the log may still know. */
+/** Completes deletions that an earlier process began. Returns their groups, which may still appear in the WAL. */
 export async function endDroppedGroups(world: DropWorld): Promise<ReadonlySet<GroupId>> {
   const dropped = new Set<GroupId>()
   for (const name of await world.engines.list()) {

@@ -29,7 +29,7 @@ const run = fc.record({
   stream: whole,
   first: whole,
 })
-/** As many runs as the commands have room for. */
+/** Builds as many marks as fit within the commands. */
 function marksIn(
   commands: number,
   runs: readonly (typeof run extends fc.Arbitrary<infer Run> ? Run : never)[],
@@ -65,7 +65,7 @@ const payload: fc.Arbitrary<EntryPayload<TinyCommand>> = fc.oneof(
   }),
 )
 
-test('what was encoded is decoded', () => {
+test('payloads round-trip through encoding', () => {
   fc.assert(
     fc.property(payload, (before) => {
       const after = decodePayload(machine, encodePayload(machine, before))
@@ -82,7 +82,7 @@ test('what was encoded is decoded', () => {
   )
 })
 
-test('a payload that is cut anywhere, or has a byte too many, is refused', () => {
+test('a truncated payload, or one with a trailing byte, is rejected', () => {
   fc.assert(
     fc.property(payload, (before) => {
       const whole = encodePayload(machine, before)
@@ -95,7 +95,7 @@ test('a payload that is cut anywhere, or has a byte too many, is refused', () =>
   )
 })
 
-test('unknown kinds and impossible counts are refused without being believed', () => {
+test('unknown kinds and impossible counts are rejected', () => {
   const check = Uint8Array.from(encodePayload(machine, { kind: 'check', timeMs: 5 }))
   assert.throws(
     () => decodePayload(machine, Uint8Array.of(9, ...check.subarray(1))),
@@ -114,11 +114,11 @@ test('unknown kinds and impossible counts are refused without being believed', (
   assert.throws(() => decodePayload(machine, Uint8Array.from(huge)), /commands in \d+ bytes/)
 })
 
-test('marks that reach beyond the commands, or are none, are refused', () => {
+test('empty and out-of-range marks are rejected', () => {
   const mark = { gateway: makeReplicaId(3), incarnation: 4, stream: 5, first: 6, ordinal: 1, count: 1 }
   const two = { kind: 'commands' as const, timeMs: 5, seed: 1, commands: [COUNT, COUNT], marks: [mark] }
   const good = encodePayload(machine, two)
-  // Runs, then gap, length, gateway, incarnation, stream, first: one byte each.
+  // The number of runs, then gap, length, gateway, incarnation, stream and first: one byte each.
   assert.deepEqual([...good.subarray(13, 21)], [2, 1, 1, 1, 3, 4, 5, 6])
   const spoil = (at: number, value: number) => {
     const bad = Uint8Array.from(good)
@@ -133,7 +133,7 @@ test('marks that reach beyond the commands, or are none, are refused', () => {
   assert.throws(spoil(20, 0), MalformedBytes)
 })
 
-test('the format page holds: kind, time, seed, count, commands', () => {
+test('the layout matches the format page: kind, time, seed, count, commands', () => {
   const bytes = encodePayload(machine, {
     kind: 'commands',
     timeMs: 0x0102_0304_0506,
@@ -147,7 +147,7 @@ test('the format page holds: kind, time, seed, count, commands', () => {
   )
 })
 
-test('seeds of neighbouring commands share no pattern', () => {
+test('the seeds of consecutive commands are uncorrelated', () => {
   const seeds = new Set<number>()
   let bits = 0
   for (let ordinal = 0; ordinal < 1000; ordinal++) {

@@ -13,7 +13,7 @@ import { NO_MARKS, type ProposalMark, readMarks, writeMarks } from './forwarding
 const KIND_COMMANDS = 1
 const KIND_CHECK = 2
 const KIND_VERSION = 3
-/** Commands of which some came from other nodes' gateways. */
+/** Commands of which some came from gateways on other nodes. */
 const KIND_MARKED = 4
 const HEADER_BYTES_MAX = 32
 const COMMAND_BYTES_GUESS = 64
@@ -24,13 +24,13 @@ export type EntryPayload<Command> =
       readonly timeMs: number
       readonly seed: number
       readonly commands: readonly Command[]
-      /** Which of them gateways on other nodes sent, and wait for. */
+      /** Identifies the commands that gateways on other nodes sent and are waiting for. */
       readonly marks: readonly ProposalMark[]
     }
   | { readonly kind: 'check'; readonly timeMs: number }
   | { readonly kind: 'version'; readonly timeMs: number; readonly machineVersion: number }
 
-/** `bytesAbout`: of all commands, if known; the log keeps the buffer, so it should not be much larger. */
+/** `bytesAbout`: the estimated size of all commands. The log retains the buffer, so avoid overestimating. */
 export function encodePayload<Command>(
   machine: Pick<Machine<Command, unknown>, 'encode'>,
   payload: EntryPayload<Command>,
@@ -83,7 +83,7 @@ function decodeBody<Command>(
   if (kind !== KIND_COMMANDS && kind !== KIND_MARKED) throw new MalformedBytes(`unknown payload kind ${kind}`)
   const seed = reader.u32()
   const count = reader.varint()
-  // A command takes at least one byte: a count beyond that is damage, not a reason to allocate.
+  // A command takes at least one byte, so a larger count is corrupt. Reject it before allocating.
   if (count === 0 || count > reader.remaining)
     throw new MalformedBytes(`${count} commands in ${reader.remaining} bytes`)
   const marks = kind === KIND_MARKED ? readMarks(reader, count) : NO_MARKS
@@ -92,19 +92,19 @@ function decodeBody<Command>(
   return { kind: 'commands', timeMs, seed, commands, marks }
 }
 
-/** When its proposer stamped it, in milliseconds since 1970. */
+/** The proposer's timestamp, in milliseconds since the Unix epoch. */
 export function payloadTimeMs(bytes: Uint8Array): number {
   const reader = new ByteReader(bytes)
   reader.u8()
   return reader.u64()
 }
 
-/** Whether the payload asks for a comparison of states, without decoding it. */
+/** Whether the payload is a state check. Does not decode it. */
 export function isCheckPayload(bytes: Uint8Array): boolean {
   return bytes[0] === KIND_CHECK
 }
 
-/** The version of the machine that the payload raises its group to; null: it is of another kind. */
+/** The state machine version that the payload raises its group to, or null if it is not a version entry. */
 export function payloadVersion(bytes: Uint8Array): number | null {
   if (bytes[0] !== KIND_VERSION) return null
   const reader = new ByteReader(bytes)
@@ -113,7 +113,7 @@ export function payloadVersion(bytes: Uint8Array): number | null {
   return reader.varint()
 }
 
-/** The seed of command `ordinal`: one multiply-mix round, so that neighbours share no pattern. */
+/** The seed of command `ordinal`. One multiply-mix round decorrelates consecutive seeds. */
 export function commandSeed(entrySeed: number, ordinal: number): number {
   let mixed = (entrySeed + Math.imul(ordinal + 1, 0x9e37_79b1)) >>> 0
   mixed = Math.imul(mixed ^ (mixed >>> 15), 0x85eb_ca6b)

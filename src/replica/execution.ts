@@ -1,6 +1,6 @@
 /**
- * Runs one command of a machine against the state, with the fetch-and-run-again rounds of the
- * machine contract (base/machine.ts). Used for entries being applied and for reads alike.
+ * Runs one state machine command against the state, with the fetch-and-retry rounds of the state machine contract
+ * (base/machine.ts). Used for both apply and reads.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
@@ -15,7 +15,7 @@ import {
 import type { Fetched } from './state/engine-fetch.ts'
 import type { StateStore } from './state/state-store.ts'
 
-/** What one view holds of values that were fetched for commands before the present one. */
+/** Limits on the fetched values that a view keeps from one command to the next. */
 const LEFT_KEYS_MAX = 1_024
 const LEFT_BYTES_MAX = 8 * 1024 * 1024
 const NO_RANGES: Fetched['ranges'] = []
@@ -40,7 +40,7 @@ export class ExecutionView implements MachineView {
     return this.#fetched
   }
 
-  /** Of the values; a measure of what a trip brings. */
+  /** The total size of the fetched values. */
   get fetchedBytes(): number {
     return this.#fetchedBytes
   }
@@ -65,8 +65,8 @@ export class ExecutionView implements MachineView {
   }
 
   /**
-   * Before the next command. Values that are left are its too: they were fetched for it ahead, and a
-   * small cache may have kept none of them. Ranges are not: what was written since may have used them up.
+   * Call before the next command. Keeps the fetched values, which may have been prefetched for it and which a small
+   * cache may not hold. Drops the fetched ranges, because writes since the fetch may have exhausted them.
    */
   reset(): void {
     this.#rounds = 0
@@ -76,12 +76,12 @@ export class ExecutionView implements MachineView {
     else if (fetched.ranges.length > 0) this.#fetched = { ...fetched, ranges: NO_RANGES }
   }
 
-  /** Drops what was fetched if a flush or clear came since; the command then needs it anew. */
+  /** Drops the fetched data if a flush or clear has invalidated it. The command then fetches it again. */
   refresh(): void {
     if (this.#fetched !== null && !this.#store.isCurrent(this.#fetched)) this.#hold(null)
   }
 
-  /** Fetches what is needed, keeping what earlier rounds fetched. */
+  /** Fetches the given keys and ranges, and keeps the results of earlier rounds. */
   async fulfil(keys: readonly ByteString[], ranges: readonly KeyRange[]): Promise<void> {
     this.#rounds += 1
     assert(
@@ -101,7 +101,7 @@ export class ExecutionView implements MachineView {
       this.#fetchedBytes += (value?.length ?? 0) - (values.get(key)?.length ?? 0)
       values.set(key, value)
     }
-    // The newest first: an older one of the same bounds did not suffice any more.
+    // Newest first: an older range with the same bounds was no longer sufficient.
     if (more.ranges.length > 0) this.#fetched = { ...before, ranges: [...more.ranges, ...before.ranges] }
   }
 

@@ -1,14 +1,14 @@
 /**
- * What the failure of one part of a replica means for the others, and for those who wait.
+ * Handles the failure of one component of a replica, and fails the affected callers.
  *
- * The log fails: nothing more is acknowledged, what is under way is answered as unknown, leadership is given up (a sole
- * voter keeps it, for its reads), and after the log was reopened the same records are appended again.
+ * WAL failure: the replica acknowledges nothing more, fails in-flight proposals as unknown and steps down (a sole voter
+ * stays leader, to serve reads). Once the WAL is reopened, the same records are appended again.
  *
- * The engine fails or the state diverges: the replica is `unfit`, offers its leadership, takes no writes and serves what
- * reads it can, until its host lets it begin anew.
+ * Engine failure or divergence: the replica becomes `unfit`. It transfers leadership, rejects writes and serves the
+ * reads that it can, until its host recovers it.
  *
- * An entry can't be applied whatever the engine does: it stops for good and says why (`health`); the rest of the group
- * goes on without it.
+ * An entry cannot be applied for any other reason: the replica stops permanently and reports why in `health`. The rest
+ * of the group continues without it.
  */
 import type { GroupId } from '../base/ids.ts'
 import type { Logger } from '../env/logger.ts'
@@ -18,10 +18,10 @@ import { errorOf, type GroupCallbacks } from './group-contract.ts'
 import type { GroupParts } from './group-parts.ts'
 import { divergence, engineTrouble, type Trouble } from './trouble.ts'
 
-/** An unfit replica can't cut its log: when that grew by so many times what it may hold, it leaves. */
+/** An unfit replica cannot compact its log. It stops once the log has grown by this multiple of its size limit. */
 const UNFIT_LOG_FACTOR = 8
 
-/** The replica whose failures these are. */
+/** The part of the replica that the handler uses. */
 type Replica = {
   readonly id: GroupId
   readonly raft: Raft
@@ -37,15 +37,15 @@ type Context<Command, Reply> = {
   readonly parts: GroupParts<Command, Reply>
   readonly callbacks: GroupCallbacks
   readonly logger: Logger
-  /** What the log of a healthy replica may hold. */
+  /** The log size limit of a healthy replica. */
   readonly logBytesMax: number
 }
 
-/** What its `on…` methods are told, `GroupHooks` says. */
+/** The `on…` methods are documented in `GroupHooks`. */
 export class FailureHandler<Command, Reply> {
   readonly #replica: Replica
   readonly #context: Context<Command, Reply>
-  /** Of its log, when it became unfit. */
+  /** The size of the log when the replica became unfit. */
   #unfitSinceBytes: number
 
   constructor(replica: Replica, context: Context<Command, Reply>) {
@@ -62,7 +62,7 @@ export class FailureHandler<Command, Reply> {
       error,
     })
     parts.proposer.failPending(parts.admission.unhealthy())
-    // When the log writes again they may still commit, here or under another leader.
+    // They may still commit, here once the WAL recovers or under another leader.
     parts.proposer.failInflight({ kind: 'unknown' })
     if (!isSoleVoter) {
       raft.resign()
@@ -83,7 +83,7 @@ export class FailureHandler<Command, Reply> {
     else this.#fail(reason, divergence(reason).error)
   }
 
-  /** Of an unfit replica. True: its log has grown too long, and it was stopped. */
+  /** Stops an unfit replica whose log has grown too large. Returns whether it did. */
   stopIfLogOutgrown(): boolean {
     const { fitness, logBytesMax } = this.#context
     if (this.#replica.raft.logBytes - this.#unfitSinceBytes <= UNFIT_LOG_FACTOR * logBytesMax) return false
@@ -113,7 +113,7 @@ export class FailureHandler<Command, Reply> {
   #stopApplying(): void {
     const { applier, proposer, sent, reader } = this.#context.parts
     applier.stop()
-    // What is in the log will take effect, and nobody here will hear of it.
+    // Logged commands will take effect, but this replica will not learn their results.
     proposer.failInflight({ kind: 'unknown' })
     sent.failAll({ kind: 'unknown' })
     if (this.#replica.servesReads) reader.freeze()

@@ -1,6 +1,6 @@
 /**
- * What a replica is fit for, and what is left of that in each kind of trouble
- * (docs/internals/design/0009-storage-trouble.md). Only a new replica is fit again.
+ * Tracks a replica's health and which functions remain available after each kind of fault
+ * (docs/internals/design/0009-storage-trouble.md). Health never improves: recovery creates a new replica.
  */
 import type { StorageError } from '../base/errors/errors.ts'
 import type { GroupHealth } from './group-contract.ts'
@@ -9,15 +9,15 @@ import { isWorse, type Trouble } from './trouble.ts'
 export class Fitness {
   #health: GroupHealth = { kind: 'healthy' }
   #trouble: Trouble | null = null
-  /** Nothing is applied any more, whatever is committed. */
+  /** Apply has stopped, even for committed entries. */
   #hasStoppedApplying = false
-  /** There is no state here, not even an old one. */
+  /** The replica has no state at all, not even a stale one. */
   readonly isHollow: boolean
   readonly #isNewest: () => boolean
 
   /**
-   * `trouble`: it begins without an engine that can be used. `isNewest`: nobody has a newer state, and nobody had one
-   * before this replica began.
+   * `trouble`: set if the replica starts without a usable engine. `isNewest`: no other replica has a newer state, and
+   * none had one before this replica started.
    */
   constructor(trouble: Trouble | null, isNewest: () => boolean) {
     this.isHollow = trouble !== null
@@ -29,30 +29,30 @@ export class Fitness {
     return this.#health
   }
 
-  /** The worst that is known of the engine: it stays true when the replica fails or is closed. */
+  /** The worst known engine fault. It is retained after the replica fails or is closed. */
   get trouble(): Trouble | null {
     return this.#trouble
   }
 
-  /** Why it is not healthy. */
+  /** Why the replica is unhealthy. */
   get reason(): string {
     return this.#health.kind === 'healthy' ? '' : this.#health.reason
   }
 
-  /** It may take writes, lead, and send its state to others. */
+  /** The replica may accept writes, lead, and send snapshots. */
   get isWhole(): boolean {
     return this.#health.kind === 'healthy'
   }
 
-  /** It can take part in consensus. */
+  /** The replica can take part in consensus. */
   get hasVoice(): boolean {
     return this.#health.kind === 'healthy' || this.#health.kind === 'unfit'
   }
 
   /**
-   * Also of an engine that takes no writes, or of which a part can't be read. Where nothing is applied any more the
-   * state is old as soon as anybody else, with a vote or without, applies what is committed; and if this replica had not yet
-   * applied again what was answered before it began.
+   * Reads continue if the engine rejects writes or is partly unreadable. Once apply has stopped, the state is stale if
+   * any other voter or learner applies committed entries, or if this replica has not reapplied everything that was
+   * acknowledged before it started.
    */
   get servesReads(): boolean {
     if (this.#health.kind === 'healthy') return true
@@ -60,7 +60,7 @@ export class Fitness {
     return !this.#hasStoppedApplying || (!this.isHollow && this.#isNewest())
   }
 
-  /** Null: this is no news; else whether applying ends with it. */
+  /** Records a fault. Returns null if it changes nothing, and otherwise whether it stops apply. */
   suffer(trouble: Trouble, hasStopped: boolean): { readonly stopsApplying: boolean } | null {
     const known = this.#trouble
     const stopsApplying = hasStopped && !this.#hasStoppedApplying
@@ -72,12 +72,12 @@ export class Fitness {
     return { stopsApplying }
   }
 
-  /** With an `error`, to begin anew may help. */
+  /** With an `error`, replica recovery may help. */
   fail(reason: string, error: StorageError | null): void {
     this.#health = { kind: 'failed', reason, error }
   }
 
-  /** Another engine took the place of the one that the trouble was with. */
+  /** Call after the faulty engine has been replaced. */
   forgetTrouble(): void {
     this.#trouble = null
   }

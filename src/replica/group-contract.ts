@@ -1,7 +1,4 @@
-/**
- * What one replica of a group is given and what it tells: its world, its parts when it is opened, and
- * the callbacks to its host.
- */
+/** The interface between a replica and its host: its environment, the components that it is opened with, and its callbacks. */
 
 import type { StorageError } from '../base/errors/errors.ts'
 import type { GroupId } from '../base/ids.ts'
@@ -30,11 +27,11 @@ export type GroupWorld = {
   readonly logger: Logger
   readonly log: SharedLog
   readonly transport: Transport
-  /** Of this node's process: greater than of any before it. */
+  /** The incarnation of this process, greater than that of any earlier one. */
   readonly incarnation: number
-  /** A higher one each time, for all replicas of this process: see forwarding/sent-proposals.ts. */
+  /** Returns increasing stream numbers, shared by all replicas of this process: see forwarding/sent-proposals.ts. */
   readonly nextStream: () => number
-  /** Why nothing may make the state grow at the moment; null: it may. */
+  /** Why writes that add data are rejected at present, or null if they are accepted. */
   readonly shortage: () => StorageError | null
   readonly space?: SpaceGate
   /** A leader raises its group to this version before its next command. Absent: 1. */
@@ -46,16 +43,16 @@ export type GroupWorld = {
 export type GroupHealth =
   | { readonly kind: 'healthy' }
   /**
-   * The engine can't be used as it should, the log can: the replica takes part in consensus, serves what reads it
-   * can, and takes no writes. Its host lets it begin anew.
+   * The engine is faulty but the WAL works. The replica takes part in consensus, serves the reads that it can, and
+   * rejects writes until its host recovers it.
    */
   | { readonly kind: 'unfit'; readonly reason: string; readonly trouble: Trouble }
-  /** Closed, to be opened again at once: whoever asks waits. */
+  /** Closed and about to be reopened. Callers wait. */
   | { readonly kind: 'renewing'; readonly reason: string }
-  /** With an `error`, it could not be opened again yet; without one, to begin anew would not help. */
+  /** With an `error`, reopening has failed so far. Without one, recovery would not help. */
   | { readonly kind: 'failed'; readonly reason: string; readonly error: StorageError | null }
 
-/** What clients are told; null where an operator is needed, or nothing is wrong. */
+/** The error to report to clients. Null if the replica is healthy or needs an operator. */
 export function errorOf(health: GroupHealth): StorageError | null {
   if (health.kind === 'unfit') return health.trouble.error
   return health.kind === 'failed' ? health.error : null
@@ -68,7 +65,7 @@ export type GroupCallbacks = {
   readonly onApplied: () => void
   readonly onDigest: (index: LogIndex, digest: string) => void
   readonly onLogFailure: (error: Error) => void
-  /** Before a state of that version is used or made. Throws `newerFormat` where this program's machine is older. */
+  /** Called before a state of that version is used or created. Throws `newerFormat` if this release is too old. */
   readonly requireVersion: (machineVersion: number) => void
 }
 
@@ -76,16 +73,16 @@ export type OpenedGroup<Command, Reply> = {
   readonly id: GroupId
   readonly raft: Raft
   readonly machine: Machine<Command, Reply>
-  /** A command that does nothing but move logical time; null when the machine has none. */
+  /** A command that only advances logical time, or null if the state machine has none. */
   readonly advanceTime: Command | null
   readonly makesStateGrow: (command: Command) => boolean
   readonly preparer?: Preparer<Command> | undefined
   readonly engine: Engine
-  /** It has no engine that can be used: see renewal/recovered-state.ts. */
+  /** Set if the replica has no usable engine: see recovery/recovered-state.ts. */
   readonly trouble?: Trouble
   /** See replica-tombstone.ts. */
   readonly isReturning?: boolean
-  /** Makes the store over the engine; the callbacks are the group's. */
+  /** Creates the store over the engine, with the group's callbacks. */
   readonly makeStore: (callbacks: {
     onFlushed: () => void
     onFailure: (error: unknown) => void

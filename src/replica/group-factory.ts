@@ -1,4 +1,4 @@
-/** Makes replicas: opens the engine, lets `load` put engine and log together, repairs the log, starts consensus. */
+/** Creates replicas: opens the engine, has `load` reconcile it with the log, repairs the log and starts Raft. */
 
 import type { StorageError } from '../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../base/ids.ts'
@@ -34,9 +34,9 @@ export type GroupFactoryWorld = {
   readonly log: SharedLog
   readonly engines: EngineStore
   readonly transport: Transport
-  /** Of this process: greater than of any before it in the same data directory. */
+  /** The incarnation of this process, greater than that of any earlier one in the same data directory. */
   readonly incarnation: number
-  /** Makes a group's consensus core; the simulator puts its checker around it. */
+  /** Creates a group's Raft core. The simulator wraps it in a checker. */
   readonly makeRaft?: MakeRaft
   readonly space?: SpaceGate
   /** A leader raises its group to this version before its next command. Absent: 1. */
@@ -46,11 +46,11 @@ export type GroupFactoryWorld = {
 }
 
 export type GroupFactoryCallbacks = {
-  /** The machine of a group, by its number: the control group's or a data group's. */
+  /** The state machine of the control group or of a data group. */
   readonly machineOf: (group: GroupId) => GroupMachine
   readonly callbacksOf: (group: GroupId) => GroupCallbacks
   readonly shortage: () => StorageError | null
-  /** Of the groups with keys that this node has, or soon will have. */
+  /** The number of data groups that this node hosts or is about to host. */
   readonly dataGroups: () => number
 }
 
@@ -87,7 +87,7 @@ export class GroupFactory {
     }
   }
 
-  /** With a log and without an engine: it votes and acknowledges, and needs another's state. */
+  /** Opens a replica that has a log but no engine. It votes and acknowledges entries, and needs a peer's snapshot. */
   async openHollow(found: RecoveredGroup, trouble: Trouble): Promise<AnyGroup> {
     const { engine, state } = await hollowState(found)
     return this.#make(found.group, engine, state, trouble)

@@ -1,4 +1,4 @@
-/** Whole replicas of one group in simulated time: what the parts' own tests can't show. */
+/** Integration tests of the replicas of one group, in simulated time. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import {
@@ -16,7 +16,7 @@ import type { LogIndex, Term } from '../base/log-entry.ts'
 import { encodeMessage } from '../raft/message-codec.ts'
 import { groupEngineName } from './open-group.ts'
 
-/** Logs are cut soon, so that who is behind needs a snapshot. */
+/** Compacts the log early, so that a lagging replica needs a snapshot. */
 const SHORT_LOG = { logBytesMax: 2_000, logKeepBytes: 500, checkIntervalMs: 100 }
 
 async function others(cluster: ReplicaCluster): Promise<[ClusterNode, ClusterNode, ClusterNode]> {
@@ -38,7 +38,7 @@ async function append(cluster: ReplicaCluster, count: number, among?: readonly C
 }
 
 for (const size of [1, 3]) {
-  test(`${size} replicas: writes are executed once, reads see them, everywhere`, () => {
+  test(`${size} replicas: writes are executed once and are visible on every replica`, () => {
     const cluster = new ReplicaCluster(size)
     return cluster.run(async () => {
       await cluster.found(size)
@@ -57,7 +57,7 @@ for (const size of [1, 3]) {
   })
 }
 
-test('many commands of one turn share entries, and each gets its own reply', () => {
+test('commands proposed in one event loop iteration share an entry and get their own replies', () => {
   const cluster = new ReplicaCluster(11)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -73,7 +73,7 @@ test('many commands of one turn share entries, and each gets its own reply', () 
   })
 })
 
-test('a follower says who leads, and a read there is as good as one at the leader', () => {
+test('a follower rejects writes as notLeader and serves linearizable reads', () => {
   const cluster = new ReplicaCluster(12)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -84,7 +84,7 @@ test('a follower says who leads, and a read there is as good as one at the leade
   })
 })
 
-test('the leader dies: the others go on without losing a write, and it comes back to the same state', () => {
+test('a leader crash loses no write, and the restarted replica converges', () => {
   const cluster = new ReplicaCluster(13)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -100,7 +100,7 @@ test('the leader dies: the others go on without losing a write, and it comes bac
   })
 })
 
-test('power fails everywhere in the middle of writes: what was acknowledged is there, and nothing twice', () => {
+test('power loss on all nodes loses no acknowledged write and duplicates none', () => {
   const cluster = new ReplicaCluster(14, SHORT_LOG)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -135,7 +135,7 @@ async function readCount(cluster: ReplicaCluster): Promise<string> {
   }
 }
 
-test('a replica that was away too long is filled by a snapshot, and then serves', () => {
+test('a replica behind the compacted log receives a snapshot and then serves reads', () => {
   const cluster = new ReplicaCluster(15, SHORT_LOG)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -154,7 +154,7 @@ test('a replica that was away too long is filled by a snapshot, and then serves'
       cluster.log.lines.some((line) => line.node === away.host && line.message === 'installed a snapshot'),
     )
     assert.equal(await query(away, { kind: 'get', key: 'a' }), 'old')
-    // After the snapshot, and after another start, it goes on from its own disk.
+    // After the snapshot and another restart, the replica recovers from its own disk.
     await append(cluster, 3)
     cluster.crash(away)
     await cluster.start(away)
@@ -162,7 +162,7 @@ test('a replica that was away too long is filled by a snapshot, and then serves'
   })
 })
 
-test('a replica that dies while it is filled starts over, and nothing half is ever served', () => {
+test('a replica that crashes during a snapshot transfer starts over and converges', () => {
   const cluster = new ReplicaCluster(16, SHORT_LOG)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -189,7 +189,7 @@ function failSyncs(node: ClusterNode): void {
   )
 }
 
-test("the leader's log fails: another leads, what was under way is unknown, and it comes back by itself", () => {
+test('after a WAL failure on the leader, another replica leads and the old leader recovers', () => {
   const cluster = new ReplicaCluster(17)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -213,7 +213,7 @@ test("the leader's log fails: another leads, what was under way is unknown, and 
   })
 })
 
-test("the leader's disk stands still: another leads within two seconds, and nothing is lost", () => {
+test("if the leader's disk stalls, another replica leads within 2 s and nothing is lost", () => {
   const cluster = new ReplicaCluster(21)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -233,7 +233,7 @@ test("the leader's disk stands still: another leads within two seconds, and noth
   })
 })
 
-test('all disks are as slow: the leader stays, since another would be no better (seed 549978)', () => {
+test('the leader keeps its leadership if all disks are equally slow (seed 549978)', () => {
   const cluster = new ReplicaCluster(26)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -252,7 +252,7 @@ test('all disks are as slow: the leader stays, since another would be no better 
   })
 })
 
-test('a disk that stands still is noticed whatever the moment, also where the quorum is checked as often as the log', async () => {
+test('a disk stall is detected at any phase, even if the quorum check has the same period', async () => {
   const tickMs = 50
   const electionTicks = 20
   for (let phase = 0; phase < electionTicks; phase++) {
@@ -273,7 +273,7 @@ test('a disk that stands still is noticed whatever the moment, also where the qu
   }
 })
 
-test("the leader's engine stands still: another leads within two seconds, and nothing is lost", () => {
+test("if the leader's engine stalls, another replica leads within 2 s and nothing is lost", () => {
   const cluster = new ReplicaCluster(24)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -281,7 +281,7 @@ test("the leader's engine stands still: another leads within two seconds, and no
     const [leader] = await others(cluster)
     leader.engineDelayMs = 10_000
     const startMs = cluster.scheduler.nowMs
-    // What is there already has to be asked of the engine.
+    // An append has to read the old value from the engine.
     void propose(leader, { kind: 'append', key: 'a', value: 'waits' })
     const rest = cluster.nodes.filter((node) => node !== leader)
     await cluster.until('another leads', () => rest.some((node) => groupOf(node)?.isLeader === true), 2_000)
@@ -295,13 +295,13 @@ test("the leader's engine stands still: another leads within two seconds, and no
   })
 })
 
-test('a node that starts again and again does not keep a segment of the log for each start', () => {
+test('repeated restarts do not accumulate WAL segments', () => {
   const options = { logBytesMax: 1_000_000, logKeepBytes: 2_000, checkIntervalMs: 100 }
   const cluster = new ReplicaCluster(22, options)
   return cluster.run(async () => {
     await cluster.found(1)
     const [node] = cluster.nodes as [ClusterNode]
-    // More than is copied to free a segment, less than what makes a log too long.
+    // More than is copied to free a segment, but below the log's size limit.
     await append(cluster, 200)
     for (let round = 0; round < 12; round++) {
       cluster.crash(node)
@@ -317,7 +317,7 @@ test('a node that starts again and again does not keep a segment of the log for 
   })
 })
 
-test('nor does one that dies each time before the states are compared', () => {
+test('repeated crashes before the first state check do not accumulate WAL segments', () => {
   const cluster = new ReplicaCluster(23, { logKeepBytes: 0, checkIntervalMs: 1_000_000_000 })
   return cluster.run(async () => {
     await cluster.found(1)
@@ -333,7 +333,7 @@ test('nor does one that dies each time before the states are compared', () => {
   })
 })
 
-test('a leader whose log fails hands over: nobody waits for an election timeout', () => {
+test('a leader whose WAL fails hands over leadership without an election timeout', () => {
   const cluster = new ReplicaCluster(19)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -355,7 +355,7 @@ test('a leader whose log fails hands over: nobody waits for an election timeout'
   })
 })
 
-test('a sole replica whose log fails: unknown at once, reads go on, and it writes again when it can', () => {
+test('a sole replica with a failed WAL fails writes at once, serves reads and recovers', () => {
   const cluster = new ReplicaCluster(18)
   return cluster.run(async () => {
     await cluster.found(1)
@@ -372,7 +372,7 @@ test('a sole replica whose log fails: unknown at once, reads go on, and it write
     node.disk.setFaults(null)
     await cluster.until('it writes again', () => node.logHealth.at(-1) === 'well')
     assert.equal(await cluster.execute({ kind: 'count' }), '1')
-    // What was unknown was written after all, and that is for good now.
+    // The write with an unknown outcome was logged after all, and is now durable.
     const found = await query(node, { kind: 'get', key: 'b' })
     cluster.crash(node)
     await cluster.start(node)
@@ -382,7 +382,7 @@ test('a sole replica whose log fails: unknown at once, reads go on, and it write
   })
 })
 
-test("a state that differs is found within seconds, is not read any more, and is replaced by the leader's", () => {
+test('a diverged state is detected within seconds, serves no reads and is replaced', () => {
   const cluster = new ReplicaCluster(19, SHORT_LOG)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -392,7 +392,7 @@ test("a state that differs is found within seconds, is not read any more, and is
     }
     const [, wrong] = await others(cluster)
     const { store } = groupOf(wrong) ?? assert.fail()
-    // As if a bit had flipped in memory.
+    // Simulates a bit flip in memory.
     store.write(
       [{ partition: 5, key: 'zzz', value: 'never written' }],
       false,
@@ -424,7 +424,7 @@ test('logical time is advanced for a read that waits for it', () => {
   })
 })
 
-test('a stop flushes and answers everybody; a start finds it all', () => {
+test('a stop answers all callers and flushes the state, which a restart recovers', () => {
   const cluster = new ReplicaCluster(21)
   return cluster.run(async () => {
     await cluster.found(1)
@@ -439,7 +439,7 @@ test('a stop flushes and answers everybody; a start finds it all', () => {
   })
 })
 
-test('a node whose log forgot a group of which it holds a state does not start', () => {
+test('a node does not start if its WAL has lost a group whose engine exists', () => {
   const cluster = new ReplicaCluster(22)
   return cluster.run(async () => {
     await cluster.found(1)
@@ -452,7 +452,7 @@ test('a node whose log forgot a group of which it holds a state does not start',
   })
 })
 
-test('what was meant for a replica that this node had before makes none on it', () => {
+test("a message for a node's previous replica ID creates no replica", () => {
   const cluster = new ReplicaCluster(24)
   return cluster.run(async () => {
     await cluster.found(1)
@@ -473,7 +473,7 @@ test('what was meant for a replica that this node had before makes none on it', 
   })
 })
 
-test("an engine that a crash left before its group's first record is removed", () => {
+test("an engine left by a crash before its group's first WAL record is removed", () => {
   const cluster = new ReplicaCluster(23)
   return cluster.run(async () => {
     await cluster.found(1)
@@ -485,7 +485,7 @@ test("an engine that a crash left before its group's first record is removed", (
   })
 })
 
-test('a log that fails on the first record of the only group is opened again', () => {
+test('a WAL that fails on the first record of the only group is reopened', () => {
   const cluster = new ReplicaCluster(26)
   return cluster.run(async () => {
     await cluster.found(3)

@@ -1,9 +1,9 @@
 /**
- * The groups of one node: they share its log, its transport, its ticks and its fate.
+ * Hosts the groups of one node, which share its WAL, transport, ticks and lifecycle.
  *
- * A replica of a group this node has not heard of is made when a member of the cluster addresses
- * it: it starts empty and without a vote, and the leader fills it. A late message cannot recreate a
- * removed group, because group numbers are never reused. A replica that moved away leaves a tombstone.
+ * The host creates a replica of an unknown group when a cluster member sends it a message. The replica starts empty and
+ * without a vote, and the leader brings it up to date. A late message cannot recreate a removed group, because group
+ * numbers are never reused. A replica that moved away leaves a tombstone.
  */
 import { ByteReader, MalformedBytes } from '../base/byte-reader.ts'
 import { type StorageError, storageError } from '../base/errors/errors.ts'
@@ -43,29 +43,29 @@ import { routeSnapshots } from './snapshot/snapshot-routes.ts'
 import { engineTrouble } from './trouble.ts'
 
 const HANDOVER_POLL_MS = 2
-/** An idle node without peers wakes up as seldom. */
+/** The tick interval of an idle node without peers. */
 const REST_TICK_MS = 250
-/** A loop that stood still is not owed the ticks it missed: they would all time out at once. */
+/** After an event loop stall, skip most of the missed ticks, or every timeout would fire at once. */
 const TICKS_CAUGHT_UP_MAX = 3
-/** Each start and each failure of the log begins a segment: they add up long before the entries do. */
+/** Every start and every WAL failure opens a new segment, so segments accumulate even with few entries. */
 const LOG_SEGMENTS_MAX = 4
 
 export type GroupHostWorld = GroupFactoryWorld & {
   readonly disk: Disk
-  /** Fails while the data directory takes no writes. */
+  /** Rejects while the data directory is not writable. */
   readonly probe: () => Promise<void>
 }
 
 export type GroupHostCallbacks = {
-  /** The machine of a group, by its number: the control group's or a data group's. */
+  /** The state machine of the control group or of a data group. */
   readonly machineOf: (group: GroupId) => GroupMachine
-  /** Whether a peer may make this node a replica of a group it has none of. If not the peer asks again. */
+  /** Whether a peer's message may create a replica of this group here. If not, the peer retries. */
   readonly mayCreate: (group: GroupId) => boolean
   readonly onChange: (group: GroupId) => void
   /** An entry was applied. Called often: must be cheap. */
   readonly onApplied: (group: GroupId) => void
   readonly onLogHealth: (error: Error | null) => void
-  /** A group has gone on to a version of its machine that this program does not know: only another program helps. */
+  /** A group has moved to a state machine version that this release does not support. The node must be upgraded. */
   readonly onOutdated: (error: StorageError) => void
   /** The node's data must be replaced. The host drops all Raft messages from then on. */
   readonly onStaleData: OnStaleData
@@ -77,11 +77,11 @@ export class GroupHost {
   readonly #options: GroupOptions
   readonly #callbacks: GroupHostCallbacks
   readonly #groups = new Map<GroupId, AnyGroup>()
-  /** Those that are being opened, or dropped. */
+  /** The groups that are being opened or dropped. */
   readonly #busy = new Map<GroupId, Promise<unknown>>()
-  /** Late messages must not make them again: no group has the number of an earlier one. */
+  /** Late messages must not recreate these groups. Group numbers are never reused. */
   readonly #dropped = new Set<GroupId>()
-  /** Engines that are being filled for replicas whose own are damaged. */
+  /** Snapshot transfers into new engines, for replicas whose engine is corrupt. */
   readonly #refills = new Map<GroupId, StateTransfer>()
   readonly #factory: GroupFactory
   readonly #reopener: LogReopener
@@ -117,7 +117,7 @@ export class GroupHost {
       onLogHealth: callbacks.onLogHealth,
       onReopened: (damageOf) => {
         for (const [id, group] of this.#groups) group.resumeLog(damageOf(id))
-        // Replicas that begin anew could not read it back.
+        // Replicas under recovery could not read the WAL until now.
         void this.#recoveryScheduler.tryNow()
       },
     })
@@ -145,7 +145,7 @@ export class GroupHost {
       },
       onReopened: (id, replica) => {
         this.#add(replica, missed)
-        // Its state may be newer than the one before it: whoever reads it must look, though no entry follows.
+        // The new state may be ahead of the old one, so notify readers even though no entry was applied.
         this.#callbacks.onApplied(id)
       },
     }
@@ -155,12 +155,12 @@ export class GroupHost {
     return this.#groups
   }
 
-  /** How many groups with keys share the memory of this node: of those that are opened from here on. */
+  /** Sets how many data groups share this node's memory. Affects only groups that are opened later. */
   expectDataGroups(count: number): void {
     this.#dataGroups = Math.max(this.#dataGroups, count)
   }
 
-  /** So many share it from now on. To be called often: what a group has to give up it gives up bit by bit. */
+  /** Divides the memory among this many data groups. Call it often: a group releases its excess gradually. */
   shareMemory(dataGroups: number): void {
     this.#dataGroups = dataGroups
     const options = shareOf(this.#options, dataGroups)
@@ -168,8 +168,8 @@ export class GroupHost {
   }
 
   /**
-   * Opens what the log holds, and returns it; the caller then starts the ticks. Fails with
-   * `logDamaged` when the log has lost all of a group.
+   * Opens and returns the groups in the WAL; the caller then starts the ticks. Fails with `logDamaged` if the WAL has
+   * lost a whole group.
    */
   async recover(): Promise<readonly RecoveredGroup[]> {
     const recovered = this.#world.log.takeRecovered()
@@ -204,7 +204,7 @@ export class GroupHost {
     return recovered
   }
 
-  /** The version first: recovery tidies up in the engine. */
+  /** Checks the version first, because recovery modifies the engine. */
   async #recoverState(engine: Engine, found: RecoveredGroup): Promise<OpenedState> {
     const applied = await readApplied(engine)
     if (applied !== null) this.#requireVersion(found.group, applied.machineVersion)
@@ -212,8 +212,8 @@ export class GroupHost {
   }
 
   /**
-   * An engine that shows its damage when it is opened. A peer has another, and the log makes this node a member all the
-   * same. Without peers, or with a damaged log as well, it is for the operator to decide.
+   * Handles corruption found while opening an engine. A peer can supply the state, and the log keeps this replica a
+   * member meanwhile. Throws if there is no peer or the log is corrupt too: an operator must decide.
    */
   #openDamaged(found: RecoveredGroup, error: unknown): Promise<AnyGroup> {
     const trouble = engineTrouble('the engine cannot be opened', error)
@@ -226,7 +226,7 @@ export class GroupHost {
     return this.#factory.openHollow(found, trouble)
   }
 
-  /** Disk or memory are short, or (null) there is enough again. Leadership is offered now, and again while it lasts. */
+  /** Reports a shortage of disk or memory, or its end (null). Offers leadership now, and repeatedly while it lasts. */
   setShortage(trouble: StorageError | null): void {
     const hasBegun = trouble !== null && this.#shortage === null
     this.#shortage = trouble
@@ -236,9 +236,9 @@ export class GroupHost {
   }
 
   /**
-   * Before a stop: offers every leadership again and again, since a transfer may fail and the best successor may change.
-   * It waits while another voter answers, also one that can take over only when its repair has ended; and
-   * until the successor is heard of, whose election may need this node's vote.
+   * Transfers all leaderships before a stop. Retries, because a transfer may fail and the best successor may change.
+   * Waits while another voter responds, even one that must finish a repair first, and until the new leader is known,
+   * because its election may need this node's vote.
    */
   async handOver(withinMs: number): Promise<void> {
     const { clock } = this.#world
@@ -253,7 +253,7 @@ export class GroupHost {
       await sleep(clock, HANDOVER_POLL_MS)
   }
 
-  /** Tries at once what is tried again and again anyway, and resolves when that is over. */
+  /** Runs the pending WAL and replica recovery attempts now, and resolves when they have ended. */
   async resume(): Promise<void> {
     // An operator may have put the file back.
     this.#unreadable = new WeakSet()
@@ -269,12 +269,12 @@ export class GroupHost {
     return this.#recoveryScheduler.recoveryOf(group)
   }
 
-  /** The log may have lost all of some group: each replica that a peer asks for begins in doubt. */
+  /** The WAL may have lost a whole group, so every replica created on demand assumes that it lost a vote. */
   get hasLosses(): boolean {
     return this.#world.log.losses.length > 0
   }
 
-  /** Ends that, if all of `groups` are here: no other can have been. To be called until it has ended. */
+  /** Clears `hasLosses` once all of `groups` are present, as no other can have been lost. Call until it is cleared. */
   settleLosses(groups: readonly GroupId[]): void {
     if (this.#isSettling) return
     this.#isSettling = true
@@ -290,12 +290,12 @@ export class GroupHost {
       })
   }
 
-  /** A founding voter of a new group. */
+  /** Bootstraps a new group with this node as an initial voter. */
   async found(group: GroupId, membership: Membership): Promise<void> {
     await this.#open(group, (engine) => createGroupState(engine, group, membership))
   }
 
-  /** The cluster has removed the group: nothing is left of it when this resolves. */
+  /** Deletes the replica of a group that the cluster has removed. Resolves once all its data is gone. */
   async drop(id: GroupId): Promise<void> {
     if (this.#busy.has(id) || !this.#groups.has(id)) return
     this.#dropped.add(id)
@@ -350,19 +350,19 @@ export class GroupHost {
 
   start(): void {
     this.#lastTickMs = this.#world.clock.monotonicMs()
-    // Not only after a while: a process that dies soon each time would never get there.
+    // Check at once too: a process in a crash loop would never reach the periodic check.
     if (this.#hasManySegments) this.#checkStates(this.#lastTickMs)
     this.#scheduleTick()
   }
 
   onRaftMessages(id: GroupId, from: ReplicaId, messages: readonly Uint8Array[]): void {
-    // Before the ticks run the groups on disk are not all open: none may be made on demand yet.
+    // Until the ticks start, some groups on disk are not open yet, so none may be created on demand.
     if (this.#isStopped || this.#tickTimer === null) return
     const group = this.#groups.get(id)
     for (const bytes of messages) {
       const message = decodeMessage(new ByteReader(bytes))
-      // A node that lost its disk has a new replica under an old address: what was meant for the old one
-      // is not for it, and makes no replica.
+      // A node that lost its disk has a new replica ID at its old address. A message for the old ID must not be
+      // delivered or create a replica.
       if (message.to !== this.#self || message.from !== from) {
         throw new MalformedBytes(
           `message from ${message.from} to ${message.to} came from ${from} to ${this.#self}`,
@@ -388,7 +388,7 @@ export class GroupHost {
     group?.recordDigest(index, from, body.byteString())
   }
 
-  /** A large message of the peer is coming in: heartbeats wait behind it, and it waits for the answers to them. */
+  /** A large message from the peer is arriving. Its heartbeats queue behind it, so both sides note that the other is alive. */
   onReceiving(peer: ReplicaId): void {
     this.#onHeard(peer)
     this.#world.transport.notify(NoticeKind.receiving, peer, () => {})
@@ -421,7 +421,7 @@ export class GroupHost {
 
   #createOnDemand(id: GroupId, from: ReplicaId): void {
     if (this.#busy.has(id) || this.#dropped.has(id) || !this.#callbacks.mayCreate(id)) return
-    // Its first record could not be written now; the peer repeats itself.
+    // The group's first record cannot be written now. The peer will retry.
     if (this.#world.log.status.kind !== 'running') return
     this.#world.logger.info('created a replica at the request of a peer', { group: id, from })
     const [loss] = this.#world.log.losses
@@ -454,7 +454,7 @@ export class GroupHost {
     return opening
   }
 
-  /** `missed`: what the log has lost since the replica was read from it. It must not append behind that. */
+  /** `missed`: what the WAL has lost since the replica was read from it. The replica must not append after that gap. */
   #add(group: AnyGroup, missed: DamageOf): void {
     this.#groups.set(group.id, group)
     const damage = missed(group.id)
@@ -486,7 +486,7 @@ export class GroupHost {
     throw error
   }
 
-  /** To learners too: a wrong one must not become a voter. */
+  /** Includes learners, because a diverged learner must not be promoted. */
   #sendDigest(id: GroupId, index: number, digest: string): void {
     for (const member of allMembers((this.#groups.get(id) as AnyGroup).raft.status().membership)) {
       if (member === this.#self) continue
@@ -502,7 +502,7 @@ export class GroupHost {
     const isAtRest = this.#groups.size > 0 && [...this.#groups.values()].every((group) => group.isAtRest)
     const pauseMs = isAtRest ? Math.max(REST_TICK_MS, this.#options.tickMs) : this.#options.tickMs
     this.#tickTimer = this.#world.clock.setTimer(pauseMs, () => {
-      // It is not owed the ticks that it did not want.
+      // Do not catch up on the ticks that were skipped while idle.
       if (isAtRest) this.#lastTickMs = this.#world.clock.monotonicMs() - this.#options.tickMs
       this.#tick()
     })
@@ -511,7 +511,7 @@ export class GroupHost {
   #tick(): void {
     if (this.#isStopped) return
     const nowMs = this.#world.clock.monotonicMs()
-    // Where no replica is at work, none hears of it.
+    // If all replicas are idle, none of them notices a WAL failure.
     const { status } = this.#world.log
     if (status.kind === 'failed') this.#reopener.onFailure(status.error)
     const { tickMs, checkIntervalMs } = this.#options

@@ -1,13 +1,13 @@
-/** A state machine as a group hosts it. */
+/** A state machine and the hooks that a group needs to host it. */
 import type { Machine } from '../base/machine.ts'
 import type { Preparer } from './preparation.ts'
 
 // oxlint-disable-next-line typescript/no-explicit-any -- one host runs machines of different command types; see group-host.ts
 export type GroupMachine<Command = any, Reply = any> = {
   readonly machine: Machine<Command, Reply>
-  /** A command that does nothing but move logical time; null when the machine has none. */
+  /** A command that only advances logical time, or null if the state machine has none. */
   readonly advanceTime: Command | null
-  /** Refused while the disk has little room: it may leave more behind than was there. */
+  /** Whether the command may add data. Such commands are rejected while disk space is low. */
   readonly makesStateGrow: (command: Command) => boolean
   /** Absent: commands are logged as they are. */
   readonly preparer?: Preparer<Command>

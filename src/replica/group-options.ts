@@ -1,10 +1,10 @@
-/** What every replica of a node shares: limits and timings of its groups. */
+/** The limits and timings shared by all replicas of a node. */
 import type { ProposerLimits } from './proposer.ts'
 import type { RecoveryLimits } from './recovery/recovery-scheduler.ts'
 import type { StateStoreLimits } from './state/state-store.ts'
 
 export type GroupOptions = {
-  /** One tick of every group: the unit of heartbeats and election timeouts. */
+  /** The tick interval of every group: the unit of heartbeat and election timeouts. */
   readonly tickMs: number
   readonly electionTicks: number
   readonly heartbeatTicks: number
@@ -14,18 +14,18 @@ export type GroupOptions = {
   readonly maxUncommittedBytes: number
   readonly maxApplyBytes: number
   readonly maxCampaignLagBytes: number
-  /** Committed and not applied entries with which a replica still tells its gateway what became of its writes. */
+  /** The apply lag, in entries, up to which a follower still reports write results to its own gateway. */
   readonly maxFollowLagEntries: number
   readonly proposer: ProposerLimits
   readonly store: StateStoreLimits
-  /** Reads waiting or running at once; more are refused. */
+  /** The limit on waiting and running reads. Further reads are rejected. */
   readonly readsMax: number
-  /** The log is cut when it holds more than this in memory, down to `logKeepBytes`. */
+  /** Once the log holds more than this in memory, it is compacted down to `logKeepBytes`. */
   readonly logBytesMax: number
-  /** Kept for followers that are a little behind, so that they need no snapshot. */
+  /** Retained so that slightly lagging followers need no snapshot. */
   readonly logKeepBytes: number
   readonly renewal: RecoveryLimits
-  /** Between two comparisons of the replicas' state, if anything was applied in between. */
+  /** The interval between state checks. A check is skipped if nothing was applied since the last one. */
   readonly checkIntervalMs: number
 }
 
@@ -48,7 +48,7 @@ export const DEFAULT_GROUP_OPTIONS: GroupOptions = {
     pendingCommandsMax: 200_000,
     pendingBytesMax: 256 * MIB,
   },
-  // Of the records of a batch up to 257 are the state hash: the longer the batch, the smaller their share.
+  // Up to 257 records of each flush hold the state hash, so larger flushes have less overhead.
   store: { flushRecords: 2_000, flushBytes: 4 * MIB, overlayBytesMax: 64 * MIB, cacheBytes: 64 * MIB },
   readsMax: 200_000,
   logBytesMax: 16 * MIB,
@@ -57,7 +57,7 @@ export const DEFAULT_GROUP_OPTIONS: GroupOptions = {
   checkIntervalMs: 2_000,
 }
 
-/** Of one of `groups` with keys, where `options` says what all of them may take. */
+/** The options for one of `groups` data groups, given the total budget in `options`. */
 export function shareOf(options: GroupOptions, groups: number): GroupOptions {
   if (groups <= 1) return options
   const { store } = options
@@ -70,7 +70,7 @@ export function shareOf(options: GroupOptions, groups: number): GroupOptions {
     store: {
       ...store,
       cacheBytes: share(store.cacheBytes, MIB),
-      // A few groups keep what a batch has: the larger it is, the less it costs.
+      // With few groups, each keeps the full flush size, because larger flushes are cheaper.
       flushBytes: Math.min(store.flushBytes, share(4 * store.flushBytes, MIB)),
       overlayBytesMax: share(store.overlayBytesMax, 8 * MIB),
     },

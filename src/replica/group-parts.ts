@@ -1,6 +1,6 @@
 /**
- * The parts of one replica and how they are wired. `group.ts` decides when each gets its turn,
- * `failure-handler.ts` what a failure of one means for the others.
+ * Creates and wires the components of one replica. `group.ts` schedules them, and `failure-handler.ts` handles their
+ * failures.
  */
 
 import type { ReplicaId } from '../base/ids.ts'
@@ -24,30 +24,30 @@ import { spaceFacts } from './space-gate.ts'
 import type { StateStore } from './state/state-store.ts'
 import { StateCheck } from './state-check.ts'
 
-/** What the parts ask of their group, and tell it. */
+/** The queries and callbacks from the components to their group. */
 export type GroupHooks = {
   readonly health: () => GroupHealth
-  /** It takes part in consensus. */
+  /** The replica takes part in consensus. */
   readonly isRunning: () => boolean
   readonly servesReads: () => boolean
   readonly isStopped: () => boolean
-  /** To members that lack it. */
+  /** The replica may send snapshots to other members. */
   readonly maySendState: () => boolean
-  /** The core may have something to carry out. */
+  /** The Raft core may have output to process. */
   readonly schedule: () => void
   readonly onApplied: (index: LogIndex) => void
-  /** The state jumped to a snapshot's. */
+  /** A snapshot has replaced the state. */
   readonly onInstalled: () => void
   readonly onFlushed: () => void
-  /** Reads wait for logical time to reach their clock. */
+  /** Reads are waiting for logical time to catch up with the wall clock. */
   readonly onNeedTime: () => void
   readonly onSnapshotSent: (to: ReplicaId, index: LogIndex | null) => void
   readonly onDigest: (index: LogIndex, digest: string) => void
   readonly onLogFailure: (error: Error) => void
   readonly requireVersion: (machineVersion: number) => void
-  /** The engine's fault, or a mistake that a new beginning would meet again. `hasStopped`: nothing is applied any more. */
+  /** An engine fault, or an error that would recur after recovery. `hasStopped`: apply has stopped. */
   readonly onError: (what: string, error: unknown, hasStopped: boolean) => void
-  /** The states of the replicas differ; `isOurs`: a majority agrees on another one. */
+  /** The replicas' states differ. `isOurs`: this replica is in the minority. */
   readonly onDivergence: (reason: string, isOurs: boolean) => void
 }
 
@@ -77,7 +77,7 @@ export function makeGroupParts<Command, Reply>(
     onFlushed: hooks.onFlushed,
     onFailure: (error) => {
       hooks.onError('the engine failed', error, false)
-      // It may have waited for the flush that failed.
+      // The applier may be waiting for the flush that failed.
       applier.run()
     },
   })

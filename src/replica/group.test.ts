@@ -13,7 +13,7 @@ import { DEFAULT_GROUP_OPTIONS } from './group-options.ts'
 const SELF = makeReplicaId(1)
 const OTHER = makeReplicaId(2)
 
-/** Counts the turns that somebody asked for. */
+/** Counts the `endOfTurn` callbacks that were scheduled. */
 class CountingClock extends HandClock {
   turns = 0
 
@@ -23,7 +23,7 @@ class CountingClock extends HandClock {
   }
 }
 
-/** A core that does what the test says: what else than `Ready` a tick brings is the question here. */
+/** A scripted Raft core. These tests cover the effects of a tick other than a `Ready`. */
 function makeCore(isRepairing: boolean) {
   const core = {
     id: SELF,
@@ -44,7 +44,7 @@ function makeCore(isRepairing: boolean) {
     ticks: 0,
     isReady: false,
     takesProposals: true,
-    /** A snapshot is on its way into the engine: memory does not stand for the log. */
+    /** During a snapshot install, the state in memory does not represent the log. */
     isInstalling: false,
     written: () =>
       core.isInstalling ? null : { base: {}, membership: core.membershipAt(), entries: [], hardState: {} },
@@ -78,7 +78,7 @@ function makeCore(isRepairing: boolean) {
       return { kind: 'accepted', position: { term: core.term, index: makeLogIndex(8) } }
     },
     compactionPoint: (_upTo: number, keepBytes: number) => {
-      // A compaction that gains nothing asks a second time, without a tail to keep.
+      // A compaction that frees nothing calls this a second time, with no tail to keep.
       if (keepBytes > 0) core.cuts += 1
       return null
     },
@@ -129,7 +129,7 @@ async function makeGroup(isRepairing = false, persist: (() => Promise<void>) | n
   return { group, core, clock, changes, logged }
 }
 
-test('a tick that changed nothing asks for no turn', async () => {
+test('a tick that changes nothing schedules no work', async () => {
   const { group, core, clock } = await makeGroup()
   for (let count = 0; count < 50; count++) group.tick()
   assert.equal(core.ticks, 50)
@@ -144,7 +144,7 @@ test('a tick that changed nothing asks for no turn', async () => {
 
 const ROTTEN = { path: 'log/1', offset: 0, lastSyncedIndex: null, isVoteLost: false, detail: 'rotten' }
 
-test('any damage of a reopened log makes a replica write it again, also amid a repair', async () => {
+test('any corruption in a reopened WAL makes a replica rewrite its log, even during a repair', async () => {
   const cases = [
     { isRepairing: true, damage: ROTTEN, records: ['whole', 'damaged'] },
     { isRepairing: false, damage: ROTTEN, records: ['whole', 'repaired'] },
@@ -157,14 +157,14 @@ test('any damage of a reopened log makes a replica write it again, also amid a r
   }
 })
 
-test('a replica in doubt of which the reopened log has no record writes its doubt again, though it has no entry yet', async () => {
+test('an empty replica under repair rewrites its corruption record if the reopened WAL lost it', async () => {
   const { group, core, logged } = await makeGroup(true)
   core.lastIndex = makeLogIndex(0)
   group.resumeLog(ROTTEN)
   assert.deepEqual(logged, ['whole', 'damaged'])
 })
 
-test('a log that waits for a snapshot to be written again is not called repaired meanwhile', async () => {
+test('a log whose rewrite waits for a snapshot install is not marked repaired meanwhile', async () => {
   const { group, core, clock, logged } = await makeGroup(true)
   core.isInstalling = true
   group.resumeLog(ROTTEN)
@@ -177,7 +177,7 @@ test('a log that waits for a snapshot to be written again is not called repaired
   assert.deepEqual(logged, ['whole', 'damaged', 'repaired'])
 })
 
-test('proposals that were refused for the time of a transfer are proposed by the tick that ends it', async () => {
+test('proposals refused during a leadership transfer are retried by the tick that ends it', async () => {
   const { group, core, clock } = await makeGroup()
   core.takesProposals = false
   group.propose({ kind: 'set', key: 'a', value: '1' }, 10, {
@@ -197,7 +197,7 @@ test('proposals that were refused for the time of a transfer are proposed by the
   assert.equal(clock.turns, 0)
 })
 
-test('a tick after which another leads, or nobody, is told', async () => {
+test('a tick that changes the role, term or leader is reported once', async () => {
   const { group, core, clock, changes } = await makeGroup()
   core.role = 'follower'
   core.leader = null as never
@@ -211,7 +211,7 @@ test('a tick after which another leads, or nobody, is told', async () => {
   assert.deepEqual(changes, ['leader 1', 'follower 1', 'follower 2'])
 })
 
-test('a log that is too long is cut when the pause after the last cut is over, though nothing happens', async () => {
+test('an oversized log is compacted after the compaction pause, even if the group is idle', async () => {
   const { group, core, clock } = await makeGroup()
   const settled = () => new Promise((resolve) => setImmediate(resolve))
   core.logBytes = 2_000
@@ -230,7 +230,7 @@ test('a log that is too long is cut when the pause after the last cut is over, t
   assert.equal(core.cuts, 2)
 })
 
-test('a look at the state as it is costs no turn of the group and no round', async () => {
+test('a stale read needs neither a Raft step nor a quorum round', async () => {
   const { group, clock } = await makeGroup()
   const answers: unknown[] = []
   group.peek(
@@ -250,7 +250,7 @@ test('a look at the state as it is costs no turn of the group and no round', asy
   assert.deepEqual(answers.at(-1), 'unhealthy')
 })
 
-test('an engine that never persists: writes wait, leadership is offered, and who is deposed tells them', async () => {
+test('a stalled engine holds writes and triggers a transfer; stepping down fails the writes', async () => {
   const { group, core, clock } = await makeGroup(false, () => new Promise(() => undefined))
   core.logBytes = 3_000
   group.schedule()

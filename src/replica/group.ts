@@ -54,9 +54,9 @@ import type { StateStore } from './state/state-store.ts'
 import type { StateCheck } from './state-check.ts'
 import type { Trouble } from './trouble.ts'
 
-/** Once its leader is silent, an unfit follower lets time pass so much slower: others campaign first. */
+/** Once its leader is silent, an unfit follower ticks slower by this factor, so that others campaign first. */
 const UNFIT_TICKS = 4
-/** More of the log is not written again at once, if it can be cut: everybody's writes wait behind it. */
+/** A larger log is compacted before it is rewritten, if possible, because the rewrite delays all groups' writes. */
 const REWRITE_BYTES_MAX = 6 * 1024 * 1024
 
 export class Group<Command, Reply> {
@@ -67,7 +67,7 @@ export class Group<Command, Reply> {
   readonly #engine: Engine
   readonly #world: GroupWorld
   readonly #callbacks: GroupCallbacks
-  /** What this node's gateway sent to the leader. */
+  /** The proposals that this node's gateway sent to the leader. */
   readonly sent: SentProposals<Command, Reply>
   readonly pace: FollowPace
   readonly logRepair: LogRepair
@@ -91,9 +91,9 @@ export class Group<Command, Reply> {
   #isStopped = false
   #ticks = 0
   #isAtRest = false
-  /** The end of the log at the last tick. */
+  /** The last log index at the previous tick. */
   #tickedIndex: LogIndex | null = null
-  /** When the leader was heard last. */
+  /** The tick of the last message from the leader. */
   #leaderTick = 0
 
   constructor(
@@ -108,7 +108,7 @@ export class Group<Command, Reply> {
     this.#engine = opened.engine
     this.#world = world
     this.#callbacks = callbacks
-    // An earlier replica may have answered for any of them.
+    // An earlier instance of this replica may have acknowledged any entry up to here.
     const before = raft.lastIndex
     const isNewest = (): boolean => isOnlyMember(raft) && this.store.applied.position.index >= before
     this.#fitness = new Fitness(opened.trouble ?? null, isNewest)
@@ -170,7 +170,7 @@ export class Group<Command, Reply> {
     return this.#fitness.health
   }
 
-  /** What is known of its engine. */
+  /** The worst known engine fault. */
   get trouble(): Trouble | null {
     return this.#fitness.trouble
   }
@@ -179,7 +179,7 @@ export class Group<Command, Reply> {
     return this.raft.role === 'leader' && this.isRunning
   }
 
-  /** It takes part in consensus, so what it knows of leaders is news. */
+  /** The replica takes part in consensus, so its view of the leader is current. */
   get isRunning(): boolean {
     return !this.#isStopped && this.#fitness.hasVoice
   }
@@ -192,7 +192,7 @@ export class Group<Command, Reply> {
     return isOnlyVoter(this.raft.membershipAt(this.raft.lastIndex), this.raft.id)
   }
 
-  /** As far as it knows it will go on to hear what is committed: nobody is taking it out of the group. */
+  /** As far as the replica knows, it is not being removed from the group, so it will keep receiving commits. */
   get isStaying(): boolean {
     return isStaying(this.raft)
   }
@@ -216,31 +216,31 @@ export class Group<Command, Reply> {
     return !this.#isStopped && this.#fitness.isWhole
   }
 
-  /** `bytes`: roughly what the command takes in the log. */
+  /** `bytes`: the command's approximate size in the log. */
   propose(command: Command, bytes: number, responder: Responder<Reply>): void {
     if (this.#admission.propose(command, bytes, responder)) this.schedule()
   }
 
-  /** Answers which of these commands are not in the log, and never will be. Nobody is told. */
+  /** Withdraws the commands that are not in the log yet, and returns their responders without calling them. */
   withdraw(responders: ReadonlySet<Responder<Reply>>): ReadonlySet<Responder<Reply>> {
     return this.#proposer.withdraw(responders)
   }
 
-  /** From a gateway on another node, under the leadership that it knows: forwarding/proposal-streams.ts. */
+  /** Accepts proposals that a remote gateway sent for a given term: see forwarding/proposal-streams.ts. */
   accept(id: StreamId, first: number, proposals: readonly SizedCommand<Command>[]): Taken {
     const taken = this.#admission.accept(id, first, proposals)
     this.schedule()
     return taken
   }
 
-  /** Its own log will soon tell what became of what is sent to this leader. */
+  /** Whether this replica's own log will soon show the outcome of proposals sent to that leader. */
   follows(leader: ReplicaId, term: number): boolean {
     const isFit = this.#isFit && this.isStaying && !this.#persister.hasFailed && !this.#runner.isInstalling
     // A replica on a full disk may pause before the entry arrives.
     return isFit && this.#world.shortage() === null && this.pace.isCloseTo(leader, term)
   }
 
-  /** Of a follower: it will soon have what a read has to see, for all that it knows. */
+  /** Whether this follower expects to reach a read index soon. */
   get readsPromptly(): boolean {
     return this.raft.leader !== null && this.isStaying && !this.#reader.isOverdue && !this.#isPaused
   }
@@ -257,14 +257,14 @@ export class Group<Command, Reply> {
     this.schedule()
   }
 
-  /** Null: none can be answered at once now. */
+  /** Returns null if reads cannot be answered synchronously now. */
   beginImmediateReads(): ImmediateReads<Command, Reply> | null {
     return this.#isFit && this.#immediateReads.begin() ? this.#immediateReads : null
   }
 
   /**
-   * `peek` shows what the group lately was, as far as this replica can know. Where nobody leads, that is what it has: a
-   * voter once had everything, a learner may never have.
+   * Whether `peek` returns a recent state, as far as this replica can tell. Without a leader, a voter qualifies because
+   * it was once up to date; a learner may never have been.
    */
   get isRecent(): boolean {
     const { raft } = this
@@ -273,14 +273,14 @@ export class Group<Command, Reply> {
     return this.isLeader || this.pace.isCloseTo(raft.leader, raft.term)
   }
 
-  /** As `query`, of the state as it is here: it may be an old one. Costs no round among the replicas. */
+  /** Like `query`, but reads the local state, which may be stale. Needs no quorum round. */
   peek(command: Command, responder: Responder<Reply>): void {
     this.#admission.peek(command, responder)
   }
 
   step(message: Message): void {
     if (!this.isRunning) return
-    // No vote of this replica's own would survive, or it could not serve: it can't take over now.
+    // This replica cannot take over: it could not persist its vote, or could not serve as leader.
     if (message.kind === 'timeoutNow' && (this.#persister.hasFailed || !this.#isFit)) return
     if (message.from === this.raft.leader) this.#leaderTick = this.#ticks
     if (message.kind === 'append' && message.entries.length > 0 && this.#isPaused) return
@@ -289,10 +289,10 @@ export class Group<Command, Reply> {
   }
 
   tick(): void {
-    // A replica that can't write its vote does not campaign: it would only raise its term, for ever.
+    // A replica that cannot persist its vote does not campaign: it would only keep raising its term.
     if (!this.isRunning || (this.#persister.hasFailed && !this.isLeader)) return
     this.#ticks += 1
-    // Not before: it holds back the others for as long as it counts on a leader.
+    // Slow down only after the election timeout: until then, this follower refuses to vote for others.
     const isSlow = !this.#isFit && !this.isLeader && this.#ticks - this.#leaderTick > this.#electionTicks
     if (!isSlow || this.#ticks % UNFIT_TICKS === 0) this.raft.tick()
     if (!this.#isFit && this.#failures.stopIfLogOutgrown()) return
@@ -307,19 +307,19 @@ export class Group<Command, Reply> {
     this.#tickedIndex = lastIndex
   }
 
-  /** Nothing waits for a tick: there is no other member, and nothing was written since the last one. */
+  /** The group needs no ticks: it has no other member, and nothing was written since the last tick. */
   get isAtRest(): boolean {
     return this.#isAtRest
   }
 
-  /** Of a tick: most change nothing. What other events bring they schedule themselves. */
+  /** Whether a tick produced work; most do not. Other events schedule their own work. */
   #hasWork(): boolean {
     return (
       this.raft.hasReady() ||
-      // Refused while leadership was handed over, say: that ends with a tick.
+      // Proposals may have been refused during a leadership transfer, which a tick ends.
       this.#proposer.pendingCommands > 0 ||
       this.#leadership.isNews ||
-      // The pause between two cuts ends without an event.
+      // No event signals the end of the pause between compactions.
       this.#compactor.isDue
     )
   }
@@ -344,7 +344,7 @@ export class Group<Command, Reply> {
     this.schedule()
   }
 
-  /** Lets the replicas compare their states after a common entry, if anything changed since the last time. */
+  /** Proposes a state check, if anything was applied since the last one. */
   checkState(): void {
     if (!this.isLeader || !this.#stateCheck.isDue(this.store.applied.position.index)) return
     this.#proposer.proposeCheck()
@@ -368,7 +368,7 @@ export class Group<Command, Reply> {
     this.#stateCheck.record(index, from, digest)
   }
 
-  /** Sends the state to a member that has lost its own; false when this is not the one to ask. */
+  /** Sends a snapshot to a member that has lost its state. Returns false unless this replica is a healthy leader. */
   sendState(to: ReplicaId): boolean {
     if (!this.isLeader || !this.#isFit) return false
     this.#snapshots.sendState(to)
@@ -379,7 +379,7 @@ export class Group<Command, Reply> {
     return this.#snapshots.bytesSentTo(peer)
   }
 
-  /** Offers leadership to the voter that is furthest along; false when there is nobody to take it, or to elect one. */
+  /** Offers leadership to the best successor. Returns false if there is none, or no quorum to elect it. */
   handOver(): boolean {
     if (!this.isLeader || this.#isIrreplaceable) return false
     const successor = this.#succession.next(this.#ticks)
@@ -388,7 +388,7 @@ export class Group<Command, Reply> {
     return isOffered
   }
 
-  /** Stops leading at once, whether or not another voter has all entries. False: it goes on, since nobody could be elected. */
+  /** Steps down at once, even if no other voter is up to date. Returns false and stays leader if none could be elected. */
   resign(): boolean {
     if (this.#isIrreplaceable) return false
     this.raft.resign()
@@ -396,18 +396,18 @@ export class Group<Command, Reply> {
     return true
   }
 
-  /** Of a leader: it can fill those under repair, and without them no election is won. */
+  /** No election can succeed without the voters under repair, and this leader can repair them. */
   get #isIrreplaceable(): boolean {
     return this.#isFit && !canElect(this.raft)
   }
 
-  /** The group's part of the node's memory has changed. */
+  /** Applies a new memory budget for the group. */
   limit(options: GroupOptions): void {
     this.store.limit(options.store)
     this.#compactor.limit(options)
   }
 
-  /** The log was reopened, and shows this damage of the group. */
+  /** Call after the WAL was reopened, with the corruption that it found in this group's records. */
   resumeLog(damage: LogDamage | null): void {
     if (!this.isRunning) return
     this.logRepair.resume(damage)
@@ -415,39 +415,40 @@ export class Group<Command, Reply> {
   }
 
   /**
-   * Writes all that its log has to hold once more, in one piece: nothing that lies before is needed any more. False:
-   * not now. Also of a replica that has failed, as long as nobody took its place; of a retired one: `logRepair`.
+   * Rewrites the group's whole log as one WAL record, which makes all its earlier records obsolete. Returns false if
+   * that is not possible now. Also works for a failed replica that has not been replaced; for a retired one, use
+   * `logRepair`.
    */
   async rewriteLog(): Promise<boolean> {
     const wasRunning = this.isRunning
     if (this.raft.logBytes > REWRITE_BYTES_MAX && this.#isFit) await this.#compactor.cutNow()
     if (this.isRunning) this.#runner.run()
-    // Another one may have read the log meanwhile, and go on from there.
+    // A replacement replica may have read the WAL meanwhile and continued from there.
     else if (wasRunning) return false
     const written = this.raft.written()
     return written !== null && this.#persister.rewrite(written)
   }
 
-  /** Everything that its engine holds; durable on return. Fails where that can't be read. */
+  /** Copies the whole engine, durably. Fails if any part is unreadable. */
   async copyState(to: Engine): Promise<void> {
-    // A copy of nothing would take the place of the only state there is.
+    // An empty copy would replace the only existing state.
     if (this.#fitness.isHollow) throw new EngineFault('corruption', `group-${this.id}`, 'it cannot be opened')
     await copyEngine(this.#engine, to)
   }
 
-  /** Reads all of the engine again. Damage is this replica's trouble, as if a read of a client had met it. */
+  /** Verifies the whole engine. Corruption is handled as if a client's read had found it. */
   async verifyEngine(pace: VerifyPace): Promise<{ repaired: readonly string[]; fault: EngineFault | null }> {
     try {
       return { repaired: await this.#engine.verify(pace), fault: null }
     } catch (error) {
-      // A replica that is closed meanwhile has another engine, or none.
+      // If the replica was closed meanwhile, its engine has been replaced or deleted.
       if (!(error instanceof EngineFault) || error.kind === 'closed' || this.#isStopped) throw error
       this.#failures.onError('checking the engine failed', error, false)
       return { repaired: [], fault: error }
     }
   }
 
-  /** Something was stepped into the core from outside (membership, transfer): carry out what follows. */
+  /** Schedules `#pump`. Call it after changing the Raft core from outside (membership, leadership transfer). */
   schedule(): void {
     if (this.#isPumpScheduled || this.#isStopped) return
     this.#isPumpScheduled = true
@@ -465,7 +466,7 @@ export class Group<Command, Reply> {
     await this.#close()
   }
 
-  /** As `stop`, for a replica that is opened again at once: whoever waits here asks again. */
+  /** Like `stop`, for a replica that is about to be reopened. Waiting callers get a retryable failure. */
   async retire(): Promise<void> {
     this.#fitness.renew()
     if (this.#isStopped) return
@@ -478,20 +479,20 @@ export class Group<Command, Reply> {
     )
   }
 
-  /** It is closed, and what it opens next is another engine. */
+  /** Call on a closed replica after its engine has been replaced. */
   engineReplaced(): void {
     assert(this.#isStopped)
     this.#fitness.forgetTrouble()
   }
 
-  /** It could not be opened again yet. */
+  /** Records that an attempt to reopen the replica failed. */
   failRenewal(error: StorageError): void {
     assert(this.#isStopped)
     this.#fitness.fail(error.message, error)
     this.#callbacks.onChange()
   }
 
-  /** Whatever fails on the way, the engine is closed. */
+  /** Closes the engine even if an earlier step fails. */
   async #close(): Promise<void> {
     try {
       await this.store.stop()
@@ -512,7 +513,7 @@ export class Group<Command, Reply> {
 
   #pump(): void {
     if (this.#runner.isInstalling || !this.isRunning) return
-    // Who does not lead any more tells those who wait; they must not wait for a cut, nor for the time.
+    // Only a leader holds proposals back for compaction or clock doubt. A former leader must fail them at once.
     const isHeld = this.isLeader && (this.#compactor.isFull || this.#world.transport.isTimeInDoubt)
     if (!isHeld) this.#proposer.proposePending()
     this.#reader.askRound()
@@ -534,7 +535,7 @@ export class Group<Command, Reply> {
   #offerLeadership(what: string): void {
     const { logger } = this.#world
     if (!this.#isFit && quorumNeedsSnapshot(this.raft)) {
-      // It can't send one, and its heartbeats keep the follower from voting for a replica that can.
+      // This leader cannot send a snapshot, and its heartbeats keep the follower from voting for a replica that can.
       this.resign()
       logger.warning(`${what} for too long; stepping down`, { group: this.id })
     } else if (this.handOver()) {

@@ -1,10 +1,10 @@
-/** Who leads a group: whether that changed since it was last told, and who could lead it next. */
+/** Detects leadership changes in a group and chooses the next leader. */
 import type { ReplicaId } from '../base/ids.ts'
 import { allMembers, type Membership } from '../raft/membership.ts'
 import { quorumValue } from '../raft/quorum.ts'
 import type { Raft } from '../raft/raft.ts'
 
-/** Tells a change of role, term or leader once, however many steps it took. */
+/** Reports a change of role, term or leader once, however many steps it took. */
 export class LeadershipWatch {
   readonly #raft: Raft
   #role = ''
@@ -15,13 +15,13 @@ export class LeadershipWatch {
     this.#raft = raft
   }
 
-  /** Something is different from what was taken last. */
+  /** The role, term or leader has changed since the last `takeNews`. */
   get isNews(): boolean {
     const { role, term, leader } = this.#raft
     return role !== this.#role || term !== this.#term || leader !== this.#leader
   }
 
-  /** True when there were news; they are none any more. */
+  /** Returns whether there was a change, and marks it as seen. */
   takeNews(): boolean {
     if (!this.isNews) return false
     const { role, term, leader } = this.#raft
@@ -32,7 +32,7 @@ export class LeadershipWatch {
   }
 }
 
-/** Who is asked to take over. One that does not, since it is unfit to lead itself, say, is followed by the next. */
+/** Chooses the target of a leadership transfer. Moves on if a target does not take over, for example if it is unfit. */
 export class Succession {
   readonly #raft: Raft
   readonly #patienceTicks: number
@@ -44,7 +44,7 @@ export class Succession {
     this.#patienceTicks = patienceTicks
   }
 
-  /** May be asked as often as anybody likes. Null: there is nobody. */
+  /** May be called at any rate. Returns null if there is no candidate. */
   next(tick: number): ReplicaId | null {
     if (this.#asked !== null && tick - this.#asked.sinceTick >= this.#patienceTicks) {
       this.#refused = this.#asked.id
@@ -57,9 +57,8 @@ export class Succession {
 }
 
 /**
- * Of the voters that answer, asked of the leader: the next one, in a ring, that has all that is committed, so that
- * each gets its turn where one after the other turns out to be no better; else the one that is furthest along.
- * The ring begins behind `behind`.
+ * Leader only. Among the active voters, returns the next in ring order after `behind` that has all committed entries,
+ * so that repeated transfers try each in turn. Falls back to the one with the longest log.
  */
 export function bestSuccessor(raft: Raft, behind: ReplicaId = raft.id): ReplicaId | null {
   const { progress, membership, commit } = raft.status()
@@ -73,7 +72,7 @@ export function bestSuccessor(raft: Raft, behind: ReplicaId = raft.id): ReplicaI
   return whole ?? others.toSorted((left, right) => matchOf(right) - matchOf(left))[0] ?? null
 }
 
-/** Asked of the leader: a quorum answers and may vote. One that is under repair may not, and only a leader repairs it. */
+/** Leader only. Whether a quorum is active and may vote. A voter under repair may not, and only a leader repairs it. */
 export function canElect(raft: Raft): boolean {
   const { progress, membership } = raft.status()
   const mayVote = (voter: ReplicaId): boolean => {
@@ -83,13 +82,13 @@ export function canElect(raft: Raft): boolean {
   return quorumValue(membership, (voter) => Number(mayVote(voter))) === 1
 }
 
-/** Asked of the leader: another voter has entries on its disk that are not yet on this one. */
+/** Leader only. Whether another voter has persisted entries that the leader has not. */
 export function isOvertaken(raft: Raft): boolean {
   const { progress, membership, persistedIndex } = raft.status()
   return membership.voters.some((voter) => (progress?.get(voter)?.match ?? 0) > persistedIndex)
 }
 
-/** Asked of the leader: those that answer are a quorum, but not without one that is too far behind for the log. */
+/** Leader only. Whether the active voters form a quorum only with a voter that needs a snapshot. */
 export function quorumNeedsSnapshot(raft: Raft): boolean {
   const { progress, membership, firstIndex } = raft.status()
   const next = quorumValue(membership, (voter) => {

@@ -66,7 +66,7 @@ function apply(store: StateStore): void {
   store.finishEntry({ term: makeTerm(1), index: makeLogIndex(index + 1) }, 0, 1, Uint8Array.of(1))
 }
 
-test('a short log is left alone', async () => {
+test('a log within its limit is not compacted', async () => {
   const { compactor, world, events } = await makeWorld()
   world.logBytes = 500
   compactor.consider()
@@ -74,7 +74,7 @@ test('a short log is left alone', async () => {
   assert.deepEqual(events, [])
 })
 
-test('the log is cut only at what a finished persist covers, however far applying has gone since', async () => {
+test('the log is compacted only up to the persisted index, not the applied index', async () => {
   const { compactor, store, gated, events } = await makeWorld()
   apply(store)
   gated.isOpen = false
@@ -89,7 +89,7 @@ test('the log is cut only at what a finished persist covers, however far applyin
   assert.deepEqual(events, ['cuttable to 1, keeping 100', 'base 1', 'forget 1'])
 })
 
-test('one cut at a time, and a pause between two: not even a log that stays too long costs a flush each turn', async () => {
+test('compactions run one at a time with a pause between, even if the log stays too large', async () => {
   const { compactor, store, events, world, clock } = await makeWorld()
   world.canCut = false
   apply(store)
@@ -112,7 +112,7 @@ test('one cut at a time, and a pause between two: not even a log that stays too 
   )
 })
 
-test('what somebody needs who is sent the state stays, until it is very much', async () => {
+test('entries that a snapshot recipient needs are retained, up to a limit', async () => {
   const { compactor, store, events, world } = await makeWorld()
   for (let entry = 0; entry < 5; entry++) apply(store)
   world.neededAfter = makeLogIndex(2)
@@ -128,7 +128,7 @@ test('what somebody needs who is sent the state stays, until it is very much', a
   assert.deepEqual(events.slice(3), ['cuttable to 5, keeping 100', 'base 5', 'forget 5'])
 })
 
-test('a log that grows faster than it is cut takes nothing more until the cut has ended', async () => {
+test('a log that outgrows a running compaction is full until the compaction ends', async () => {
   const { compactor, store, gated, world } = await makeWorld()
   apply(store)
   world.logBytes = 1_500
@@ -145,7 +145,7 @@ test('a log that grows faster than it is cut takes nothing more until the cut ha
   assert.equal(world.ends, 1, 'and whoever waits is told')
 })
 
-test("an engine that can't persist: nothing is cut, and the store has failed", async () => {
+test('if the engine cannot persist, nothing is compacted and the store fails', async () => {
   const fault = new EngineFault('io', 'e', 'EIO')
   const { compactor, store, events, lines } = await makeWorld((call) => (call === 'persist' ? fault : null))
   apply(store)

@@ -1,7 +1,6 @@
 /**
- * Keeps a group's log short: when it holds too much, or too many segments are kept for it, everything
- * applied is made durable in the engine, and only then is the log cut behind it
- * (docs/internals/formats/recovery.md).
+ * Compacts a group's log when it is too large or retains too many WAL segments. The applied state is made durable in
+ * the engine first, and only then is the log truncated (docs/internals/formats/recovery.md).
  */
 import type { LogIndex } from '../base/log-entry.ts'
 import type { Clock } from '../env/clock.ts'
@@ -14,13 +13,13 @@ import type { SnapshotDispatch } from './snapshot/snapshot-dispatch.ts'
 import type { StateStore } from './state/state-store.ts'
 
 /**
- * Between two cuts, unless the log grew by as much as it may have: while applying lags behind, each would gain little
- * and cost the engine a flush to disk.
+ * The minimum time between compactions, unless the log has grown by its size limit. While apply lags, each compaction
+ * would free little and cost an engine sync.
  */
 const PAUSE_MS = 1_000
-/** A log of so many times what it may have, and that is being cut, takes no more: the disk is slower than what comes. */
+/** During a compaction, a log at this multiple of its limit accepts no proposals: the disk cannot keep up. */
 const FULL_FACTOR = 3
-/** A log may have so many times as much while somebody is sent the state and will need what is written meanwhile. */
+/** The log's limit is multiplied by this during a snapshot transfer, because the recipient needs the later entries. */
 const NEEDED_FACTOR = 8
 
 export type LogCompactorWorld = { readonly clock: Clock; readonly logger: Logger }
@@ -60,12 +59,12 @@ export class LogCompactor {
     this.#options = options
   }
 
-  /** The log is too long. */
+  /** The log exceeds its size limit. */
   get isDue(): boolean {
     return this.#raft.logBytes > this.#options.logBytesMax && this.#raft.logBytes > this.#bytesMax
   }
 
-  /** What is proposed has to wait until a cut has ended. Never for what a cut can't change. */
+  /** Proposals must wait for the running compaction. Never true without one, so an uncompactable log blocks nothing. */
   get isFull(): boolean {
     return (
       this.#cutting !== null &&
@@ -78,12 +77,12 @@ export class LogCompactor {
     return this.#snapshots.neededAfter === null ? logBytesMax : NEEDED_FACTOR * logBytesMax
   }
 
-  /** How many were begun. */
+  /** The number of compactions started. */
   get cuts(): number {
     return this.#cuts
   }
 
-  /** Starts cutting if the log is too long and no cut is under way. */
+  /** Starts a compaction if one is due and none is running. */
   consider(): void {
     if (this.isDue) this.#start()
   }
@@ -113,7 +112,7 @@ export class LogCompactor {
       })
   }
 
-  /** Once more behind a cut that is under way. */
+  /** Waits for any running compaction, then runs another. */
   async cutNow(): Promise<void> {
     await this.#cutting
     this.#start(true)

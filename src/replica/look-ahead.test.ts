@@ -31,7 +31,7 @@ function lookAhead(
     unknownOldValues: (writes: readonly { readonly key: ByteString }[]) =>
       writes.map(({ key }) => key).filter((key) => !known.has(key)),
   }
-  // Two entries; the first command of the first is the one that waits.
+  // Two entries. The first command of the first entry is waiting for data.
   const upcoming: Upcoming<Copy>[] = [
     {
       index: 1,
@@ -52,7 +52,7 @@ function lookAhead(
   return [...ahead]
 }
 
-test('names what commands read, and what they overwrite once that is known', () => {
+test('returns the keys that commands read, then the keys that they overwrite', () => {
   const commands = [
     { from: 'a', to: 'b' },
     { from: 'k', to: 'c' },
@@ -62,13 +62,13 @@ test('names what commands read, and what they overwrite once that is known', () 
   assert.deepEqual(lookAhead(new Set(['k']), commands), ['a', 'c'])
 })
 
-test('looks at a bounded number of commands', () => {
+test('executes a bounded number of commands', () => {
   const commands = Array.from({ length: 1_000 }, (_value, at) => ({ from: `k${at % 3}`, to: 'x' }))
   assert.deepEqual(lookAhead(new Set(), commands), ['k0', 'k1', 'k2'])
   assert.equal(executed.length, 256)
 })
 
-test('names fewer keys when values are large, and more again when they are not', () => {
+test('the key limit shrinks for large values and grows for small ones', () => {
   const commands = Array.from({ length: 100 }, (_value, at) => ({ from: `k${at}`, to: 'x' }))
   assert.equal(lookAhead(new Set(), commands, 5).length, 5)
   let keysMax = AHEAD_KEYS_MIN
@@ -79,7 +79,7 @@ test('names fewer keys when values are large, and more again when they are not',
   assert.equal(nextKeysMax(keysMax, 0), 2)
 })
 
-test('a command that wanted nothing is not executed again by the next look', () => {
+test('a command that needed no data is skipped by the next look-ahead', () => {
   const commands = [
     { from: 'k', to: 'k' },
     { from: 'a', to: 'k' },
@@ -91,7 +91,7 @@ test('a command that wanted nothing is not executed again by the next look', () 
   assert.deepEqual(executed, commands.slice(1))
 })
 
-test('what was fetched in vain makes the next look a shorter one', () => {
+test('a wasted prefetch lowers the key limit', () => {
   assert.equal(fewerKeys(512), 128)
   assert.equal(fewerKeys(1), 1)
 })

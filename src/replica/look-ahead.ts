@@ -1,9 +1,9 @@
 /**
- * Finds out what the next commands will want from the engine, so that one trip fetches it for many.
+ * Predicts the keys that the next commands will read from the engine, so that one fetch serves many commands.
  *
- * The commands are executed on the state as it is now, without the effects of those before them, and
- * what they would do is dropped: only the keys they name count. A guess that is wrong costs a trip
- * later and never changes a result, since the applier executes each command again in its turn.
+ * The commands run speculatively on the current state, without the effects of earlier ones. Their writes are discarded,
+ * and only their keys are collected. A wrong prediction costs another fetch but never changes a result, because the
+ * applier executes each command again.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
@@ -12,30 +12,30 @@ import { commandSeed } from './entry-payload.ts'
 import type { ExecutionView } from './execution.ts'
 import type { StateStore } from './state/state-store.ts'
 
-/** Commands looked at per trip. */
+/** The limit on commands examined per fetch. */
 const AHEAD_COMMANDS_MAX = 256
-/** Keys named per trip: how many depends on how large the values of the last trips were (`nextKeysMax`). */
+/** Bounds on the keys per fetch. The limit adapts to the size of recently fetched values (`nextKeysMax`). */
 export const AHEAD_KEYS_MIN = 8
 const AHEAD_KEYS_MAX = 512
-/** What one trip should bring at most; values may be so large that a single one is more. */
+/** The target size limit of one fetch. A single large value can exceed it. */
 const TRIP_BYTES_MAX = 4 * 1024 * 1024
 
-/** More than an entry has commands: the product with an index is still exact. */
+/** Exceeds the number of commands in an entry, and its product with a log index is still a safe integer. */
 const PLACES_PER_ENTRY = 2 ** 20
 
-/** The commands of an entry from the ordinal `from` on. */
+/** The commands of an entry, starting at ordinal `from`. */
 export type Upcoming<Command> = {
   readonly index: number
   readonly payload: { readonly commands: readonly Command[]; readonly seed: number; readonly timeMs: number }
   readonly from: number
 }
 
-/** Commands remembered as needing nothing: a few trips' worth. */
+/** The limit on commands remembered as needing no data: enough for a few fetches. */
 const COMPLETE_MAX = 4 * AHEAD_COMMANDS_MAX
 
 /**
- * Keys that memory does not hold; ranges are left to their command. `complete` collects the places of
- * commands that wanted nothing: the next trips pass them over.
+ * Returns the needed keys that are not in memory; ranges are not prefetched. `complete` collects the positions of
+ * commands that needed nothing, which later calls skip.
  */
 export function keysAhead<Command, Reply>(
   machine: Machine<Command, Reply>,
@@ -60,7 +60,7 @@ export function keysAhead<Command, Reply>(
       if (complete.has(place)) continue
       const context = { timeMs, seed: commandSeed(payload.seed, ordinal), machineVersion, scope }
       const command = payload.commands[ordinal] as Command
-      // Of a large command only the first step runs.
+      // Only the first step of a large command runs.
       const steps = machine.executeInSteps?.(view, command, context) ?? null
       const outcome = steps === null ? machine.execute(view, command, context) : steps.next().value
       const wanted = outcome === null ? null : wantedBy(outcome, store, view)
@@ -71,7 +71,7 @@ export function keysAhead<Command, Reply>(
   return keys
 }
 
-/** Null: nothing, neither keys nor ranges. */
+/** Returns null if the command needs neither keys nor ranges. */
 function wantedBy(
   outcome: Done<unknown> | Need,
   store: StateStore,
@@ -82,13 +82,13 @@ function wantedBy(
   return unknown.length === 0 ? null : unknown
 }
 
-/** After a trip that brought `bytes`: twice as many keys next time, or, after too much, a quarter. */
+/** The key limit after a fetch of `bytes`: doubled, or quartered if the fetch was too large. */
 export function nextKeysMax(keysMax: number, bytes: number): number {
   assert(bytes >= 0)
   return bytes > TRIP_BYTES_MAX ? fewerKeys(keysMax) : Math.min(AHEAD_KEYS_MAX, keysMax * 2)
 }
 
-/** A quarter: to look ahead costs as much as to execute, so what brings nothing is soon given up. */
+/** Quarters the limit. Look-ahead costs as much as execution, so it backs off quickly when it does not help. */
 export function fewerKeys(keysMax: number): number {
   return Math.max(1, keysMax >> 2)
 }

@@ -108,7 +108,7 @@ async function recordsOf(engine: Engine): Promise<string[]> {
   return all.filter(({ key }) => key !== APPLIED_KEY).map(({ value }) => value)
 }
 
-/** What was opened must be what consensus can start from. */
+/** Checks that Raft can start from the opened state. */
 function start(state: OpenedState) {
   const raft = createRaft({ id: SELF, ...DEFAULT_GROUP_OPTIONS, random: () => 0.5 }, state.raft)
   raft.checkInvariants()
@@ -123,7 +123,7 @@ function start(state: OpenedState) {
 const recover = (engine: Engine, group: RecoveredGroup): Promise<OpenedState> =>
   recoverGroupState(engine, group, SELF, SILENT_LOGGER)
 
-test('a new group starts from nothing, whatever an earlier life left in its folder', async () => {
+test('a new group starts empty, even if its engine holds old data', async () => {
   const engine = await engineWith(appliedAt(50))
   const state = await createGroupState(engine, GROUP, THREE)
   assert.deepEqual(await engine.range({ from: '\x00', to: '\xff', limit: 10 }), [])
@@ -135,7 +135,7 @@ test('a new group starts from nothing, whatever an earlier life left in its fold
   assert.equal(start(state).lastIndex, 0)
 })
 
-test('a new group on a node whose log has lost something of groups that can not be told does not vote at once', async () => {
+test('a new group does not vote at once if the WAL has lost records of unknown groups', async () => {
   const loss = { path: 'log/3', offset: 0, lastSyncedIndex: null, isVoteLost: true, detail: 'it is gone' }
   const state = await createDoubtfulState(await engineWith(appliedAt(50)), GROUP, loss)
   assert.deepEqual(
@@ -148,7 +148,7 @@ test('a new group on a node whose log has lost something of groups that can not 
   assert.equal(raft.role, 'follower')
 })
 
-test('log ahead of the engine: the entries between are applied again, garbage is removed', async () => {
+test('log ahead of the engine: the missing entries are reapplied and garbage is removed', async () => {
   const engine = await engineWith(appliedAt(12))
   const state = await recover(
     engine,
@@ -165,7 +165,7 @@ test('log ahead of the engine: the entries between are applied again, garbage is
   assert.deepEqual(await recordsOf(engine), ['current', '\x00current'])
 })
 
-test('engine exactly at the base, and no engine under a log that begins at the start: all is applied again', async () => {
+test("engine at the log's base, or empty under an uncompacted log: all entries are kept", async () => {
   const atBase = await recover(await engineWith(appliedAt(10)), found(at(10), entriesOf(11, 12)))
   assert.equal(start(atBase).lastIndex, 12)
   const fresh = await recover(await engineWith(null), found(at(0, 0), entriesOf(1, 12)))
@@ -174,7 +174,7 @@ test('engine exactly at the base, and no engine under a log that begins at the s
   assert.equal(fresh.raft.mayVoteFrom, null)
 })
 
-test('engine ahead of the log (a crash while a snapshot was installed): the log starts anew behind it', async () => {
+test('engine ahead of the log after an interrupted snapshot install: the log restarts there', async () => {
   const state = await recover(await engineWith(appliedAt(30, 6), true), found(at(10), entriesOf(11, 20)))
   const [base] = state.logRepair
   assert(base?.kind === 'base' && base.discardsTail)
@@ -186,8 +186,8 @@ test('engine ahead of the log (a crash while a snapshot was installed): the log 
   assert.equal(state.raft.hardState.term, 7, 'term and vote are kept')
 })
 
-test('engine ahead of the log: its state is durable before the log starts anew behind it', async () => {
-  // A crash keeps nothing of what was not persisted.
+test('engine ahead of the log: the state is made durable before the log restarts', async () => {
+  // A crash loses everything that was not persisted.
   const store = createMemoryEngineStore({ random: { u32: () => 0, next: () => 0 } })
   const engine = await store.open('group-1')
   await engine.write([{ kind: 'put', key: APPLIED_KEY, value: encodeApplied(appliedAt(30, 6)) }])
@@ -198,7 +198,7 @@ test('engine ahead of the log: its state is durable before the log starts anew b
   assert(applied !== null && applied !== undefined, 'the log has nothing before entry 31, and now nobody has')
 })
 
-test('an entry of another term at the applied index is not what was applied', async () => {
+test('the log is discarded if its entry at the applied index has a different term', async () => {
   const state = await recover(await engineWith(appliedAt(15, 6), true), found(at(10), entriesOf(11, 20)))
   assert.deepEqual(state.raft.base, at(15, 6))
   assert.deepEqual(state.raft.entries, [])
@@ -209,7 +209,7 @@ for (const [what, applied] of [
   ['ends before what was applied', appliedAt(30, 6)],
   ['has another entry than was applied', appliedAt(15, 6)],
 ] as const) {
-  test(`a log that ${what}, although nothing in it is damaged, lost its tail, and perhaps a vote`, async () => {
+  test(`an intact log that ${what} has lost its tail, and perhaps a vote`, async () => {
     const state = await recover(await engineWith(applied), found(at(10), entriesOf(11, 20)))
     assert.equal(state.raft.mayVoteFrom, Math.max(20, applied.position.index))
     assert.equal(state.raft.isVoteLost, true)
@@ -221,7 +221,7 @@ for (const [what, applied] of [
   })
 }
 
-test('a log that has its base record again is measured against the state that a snapshot left', async () => {
+test("once the log has a snapshot's base record, a shorter log counts as a lost tail", async () => {
   const engine = await engineWith(appliedAt(30, 7), true)
   const state = await recover(engine, found(at(30), []))
   assert.deepEqual(state.logRepair, [])
@@ -233,7 +233,7 @@ for (const [what, applied] of [
   ['missing', null],
   ['behind the start of the log', appliedAt(5)],
 ] as const) {
-  test(`engine ${what}: starts empty, and counts for nobody, now and after every restart`, async () => {
+  test(`engine ${what}: the replica starts empty and is durably marked as under repair`, async () => {
     const engine = await engineWith(applied)
     const state = await recover(
       engine,
@@ -253,21 +253,21 @@ for (const [what, applied] of [
   })
 }
 
-test('a sole voter without its engine has nobody to ask: nothing is thrown away', async () => {
+test('a sole voter whose engine is behind its log fails to open and deletes nothing', async () => {
   const engine = await engineWith(appliedAt(5))
   const alone = found(at(10), entriesOf(11, 20), { membership: encodeMembership(ALONE) })
   await assert.rejects(recover(engine, alone), /only one|engine/)
   assert.deepEqual((await recordsOf(engine)).includes('current'), true)
 })
 
-test('nor has one whose log still tells of those that have left; one that has got a learner since may have had more', async () => {
+test('the last membership in the log decides on peers; a new learner counts as a peer', async () => {
   const endingWith = (membership: Membership): RecoveredGroup =>
     found(at(10), [{ ...at(11), kind: EntryKind.membership, payload: encodeMembership(membership) }])
   await assert.rejects(recover(await engineWith(appliedAt(5)), endingWith(ALONE)), /only one/)
   await recover(await engineWith(appliedAt(5)), endingWith({ ...ALONE, learners: [makeReplicaId(2)] }))
 })
 
-test('an entry of which the state has a part is given up only where the state, too, knows of no peer', async () => {
+test("a partly applied entry is abandoned only if the state's membership has no peer either", async () => {
   const aheadWith = async (membership: Membership): Promise<number> => {
     const applied = { ...appliedAt(30), commandsAhead: 2, membership: encodeMembership(membership) }
     const early = found(at(10), entriesOf(11, 20), { damage: {}, membership: encodeMembership(ALONE) })
@@ -276,7 +276,7 @@ test('an entry of which the state has a part is given up only where the state, t
   assert.deepEqual([await aheadWith(ALONE), await aheadWith(THREE)], [0, 2])
 })
 
-test('a damaged log: the replica counts for nobody, and keeps what it has', async () => {
+test('a corrupt log puts the replica under repair and keeps its remaining data', async () => {
   const damage = { lastSyncedIndex: makeLogIndex(25) }
   const covered = await recover(await engineWith(appliedAt(12)), found(at(10), entriesOf(11, 20), { damage }))
   assert.equal(covered.raft.mayVoteFrom, 25)
@@ -292,7 +292,7 @@ test('a damaged log: the replica counts for nobody, and keeps what it has', asyn
   assert.equal(unknown.raft.mayVoteFrom, 21, 'one more than is left, at least')
 })
 
-test('a log that lost even its base: with a state it goes on behind it, without one it starts empty', async () => {
+test('a log without a base restarts at the applied index, or empty if there is no state', async () => {
   const lost = found(at(0, 0), [], { damage: {}, membership: new Uint8Array(0) })
   const withState = await recover(await engineWith(appliedAt(12)), lost)
   assert.deepEqual(withState.raft.base, at(12))
@@ -301,19 +301,19 @@ test('a log that lost even its base: with a state it goes on behind it, without 
   assert.equal(start(without).isRepairing, true)
 })
 
-test('a whole log always names its members', async () => {
+test('an intact log must contain a membership', async () => {
   const nameless = found(at(0, 0), [], { membership: new Uint8Array(0) })
   await assert.rejects(recover(await engineWith(null), nameless), /names its members/)
 })
 
-test('folders of engines are told by their names', () => {
+test("an engine's group is parsed from its directory name", () => {
   assert.equal(groupOfEngine(groupEngineName(GROUP)), GROUP)
   assert.equal(groupOfEngine('group-'), null)
   assert.equal(groupOfEngine('group-1x'), null)
   assert.equal(groupOfEngine('lost+found'), null)
 })
 
-test('older damage of the log is no reason to doubt a group that was founded after it (seed 546294)', async () => {
+test('earlier WAL corruption does not affect a group bootstrapped after it (seed 546294)', async () => {
   const random = createSimRandom('founded after damage')
   const sim = createSimDisk({ random })
   const open = () =>

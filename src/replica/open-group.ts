@@ -1,15 +1,13 @@
 /**
- * Brings one group back from disk: engine and log are put together so that what is applied, what is
- * logged and what may be voted agree (docs/internals/formats/recovery.md).
+ * Recovers one group from disk. Reconciles the engine with the log, so that the applied state, the log and the right to
+ * vote are consistent (docs/internals/formats/recovery.md).
  *
- * - The log starts at its base and the engine knows its applied index; the entries between them
- *   are applied again.
- * - The engine is ahead of the log. What is applied was committed, so the log starts anew right behind it.
- *   If a snapshot had just been installed, a crash came before the log's base record. If not, the log lost
- *   its tail, whether it shows or not: that is damage, and a vote may be lost with it.
- * - The engine is behind the log's base, or missing: entries are gone that only a peer has. The
- *   replica starts empty, waits for a snapshot, and neither votes nor acknowledges before it. Where
- *   there is no peer it refuses instead, and touches nothing.
+ * - The engine's applied index is within the log: the entries after it are applied again.
+ * - The engine is ahead of the log: applied entries were committed, so the log restarts at the applied index. After a
+ *   snapshot install, this means a crash before the log's base record was written. Otherwise the log has lost its tail,
+ *   detectably or not. That counts as corruption, and a vote may be lost with it.
+ * - The engine is behind the log's base, or missing: only a peer has the compacted entries. The replica starts empty,
+ *   and neither votes nor acknowledges until it has a snapshot. Without a peer, recovery fails and changes nothing.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
@@ -50,7 +48,7 @@ export type OpenedState = {
   readonly raft: RaftState
   readonly applied: AppliedRecord
   readonly hash: StoredHash
-  /** To append to the log before anything else of this group: the log as it was found no longer holds. */
+  /** Records that correct the recovered log. They must be appended before any other record of this group. */
   readonly logRepair: readonly LogRecord[]
   /** It is catching up after it moved back to this node, which is a repair but no corruption (replica-tombstone.ts). */
   readonly isReturning?: boolean
@@ -61,15 +59,15 @@ export const NO_MEMBERSHIP: Membership = { voters: [], votersOutgoing: [], learn
 const FIRST_EPOCHS = { data: 1, meta: 1 }
 const ORIGIN: LogPosition = { term: TERM_ZERO, index: INDEX_ZERO }
 
-/** A replica that never existed here: a founding voter, or a new one that waits to hear from a leader. */
+/** The state of a new replica: an initial voter, or a new member that waits for a leader. */
 export async function createGroupState(
   engine: Engine,
   group: GroupId,
   membership: Membership,
 ): Promise<OpenedState> {
   const applied = emptyApplied(encodeMembership(membership))
-  // Durable before the log says that this group starts from nothing: what stood here would be taken
-  // for the state after entries that only look the same.
+  // Clear the engine durably before the WAL records an empty group, or old data could be mistaken for the result of
+  // applying the new log.
   await engine.write([{ kind: 'deleteRange', ...EVERYTHING }])
   await engine.persist()
   const hardState: HardState = { term: TERM_ZERO, vote: null, commit: INDEX_ZERO }
@@ -82,14 +80,14 @@ export async function createGroupState(
     mayVoteFrom: null,
     isVoteLost: false,
   }
-  // That there is no vote yet is written too: otherwise any older damage of the log might hide one.
+  // Record the absence of a vote too. Otherwise, earlier WAL corruption would suggest a lost vote.
   const logRepair: readonly LogRecord[] = [restart(group, raft), { kind: 'hardState', group, hardState }]
   return { raft, applied, hash: new StoredHash(), logRepair }
 }
 
 /**
- * As `createGroupState`, where the log has lost something of groups that can't be told: this one may have been
- * here, and voted, and whoever moved its engine away has left no other trace. It asks its peers before it votes.
+ * Like `createGroupState`, for a node whose WAL has lost records of unknown groups. This group may have existed and
+ * voted here, with no sign left if its engine was moved away. The replica consults its peers before it votes.
  */
 export async function createDoubtfulState(
   engine: Engine,
@@ -104,7 +102,7 @@ export async function createDoubtfulState(
   }
 }
 
-/** Null: nothing was ever applied in it. */
+/** Returns null if nothing was ever applied to the engine. */
 export async function readApplied(engine: Engine): Promise<AppliedRecord | null> {
   const [encoded] = await engine.getMany([APPLIED_KEY])
   return encoded === null || encoded === undefined ? null : decodeApplied(encoded)
@@ -126,7 +124,7 @@ export async function recoverGroupState(
   const hash = stored === null ? new StoredHash() : await StoredHash.read(engine)
   const isCovered = covers(found, applied.position)
   const wasInstalled = stored !== null && isInstalled(encoded as ByteString)
-  // The log has its base record: from here on it is measured against the state like any other.
+  // The log has the snapshot's base record, so clear the install flag: from now on a shorter log is a lost tail.
   if (isCovered && wasInstalled)
     await engine.write([{ kind: 'put', key: APPLIED_KEY, value: encodeApplied(applied) }])
   const damage = found.damage ?? (isCovered || wasInstalled ? null : lostTail(found, applied.position))
@@ -135,39 +133,39 @@ export async function recoverGroupState(
     await engine.write([{ kind: 'put', key: APPLIED_KEY, value: encodeApplied(applied) }])
     await engine.persist()
   }
-  // The log is about to forget what leads to this state: from then on only the engine has it.
+  // The log is about to drop the entries that produced this state, so the engine must be durable first.
   if (!isCovered) await engine.persist()
   const raft = reconcile({ ...found, damage }, applied, isCovered, logger)
   const logRepair = isCovered ? [] : restartBehindState(found, raft, damage)
   return { raft, applied, hash, logRepair, isReturning: damage?.detail === RETURNING_DETAIL }
 }
 
-/** The entry of which the state has a part is gone, and nobody sends it again: the next one will be another. */
+/** Whether the partly applied entry is lost and no peer can resend it, so that a different entry will take its index. */
 function isNextLost(
   found: RecoveredGroup,
   applied: AppliedRecord,
   isCovered: boolean,
   self: ReplicaId,
 ): boolean {
-  // The state is ahead of the log, and knows better who the members are.
+  // The state is ahead of the log, so its membership is the newer one.
   if (!isCovered) return hasNoPeers({ ...found, membership: applied.membership, entries: [] }, self)
   return found.base.index + found.entries.length === applied.position.index && hasNoPeers(found, self)
 }
 
-/** The log holds what the state has applied. */
+/** Whether the log contains the applied position. */
 export function covers({ membership, base, entries }: RecoveredGroup, applied: LogPosition): boolean {
   if (membership.length === 0) return false
   return applied.index === base.index || entries[applied.index - base.index - 1]?.term === applied.term
 }
 
-/** No record is missing that another would tell of, and yet the log once had what the state has. */
+/** Describes a lost tail: the WAL shows no gap, but it lacks an entry that the state has applied. */
 function lostTail(found: RecoveredGroup, applied: LogPosition): LogDamage {
   const last = found.base.index + found.entries.length
   const detail = `the log of group ${found.group} ends at entry ${last}, but entry ${applied.index} of term ${applied.term} was applied`
   return { ...UNKNOWN_PLACE, lastSyncedIndex: applied.index, isVoteLost: true, detail }
 }
 
-/** In one append: a crash leaves the old log or the new one, never one that votes without its past. */
+/** Written in one append, so a crash cannot leave a restarted log without its corruption record. */
 function restartBehindState(
   { group, damage: known }: RecoveredGroup,
   raft: RaftState,
@@ -211,7 +209,7 @@ function reconcile(
   }
 }
 
-/** What was lost had perhaps been acknowledged: until the log is there again, this replica counts for nobody. */
+/** Lost entries may have been acknowledged, so the replica counts towards no quorum until its log reaches this index. */
 function voteBarrier(found: RecoveredGroup, applied: LogIndex): LogIndex | null {
   if (found.damage === null) return null
   const last = (found.base.index + found.entries.length) as LogIndex
@@ -245,7 +243,7 @@ async function startEmpty(
     isVoteLost,
     detail: `the engine lost what was cut from the log up to entry ${found.base.index}`,
   }
-  // In one append: a crash leaves the old log or the new one, never one that votes without its past.
+  // Written in one append, so a crash cannot leave a restarted log without its vote and corruption record.
   const logRepair: readonly LogRecord[] = [
     { kind: 'dropGroup', group },
     restart(group, raft),
@@ -255,17 +253,17 @@ async function startEmpty(
   return { ...empty, raft, logRepair }
 }
 
-/** The newest that the log shows, committed or not, encoded. Empty: the replica was never filled, and has no members at all. */
+/** The latest encoded membership in the log, committed or not. Empty if the replica has never received one. */
 export function lastMembership({ membership, entries }: RecoveredGroup): Uint8Array {
   return entries.findLast(({ kind }) => kind === EntryKind.membership)?.payload ?? membership
 }
 
-/** As far as the log knows: then nobody has what is missing, and what is left must not be thrown away. */
+/** Whether the log shows no peer. If so, lost data cannot be restored and the remaining data must not be deleted. */
 export function hasNoPeers(found: RecoveredGroup, self: ReplicaId): boolean {
   const encoded = lastMembership(found)
   if (encoded.length === 0) return false
   const last = decodeMembership(encoded)
-  // The entry that made voters of them may be what the log has lost.
+  // The entry that promoted these learners may be among the lost ones.
   if (encoded !== found.membership && last.learners.length > 0) return false
   const voters = allVoters(last)
   return voters.length === 1 && voters[0] === self
@@ -292,7 +290,7 @@ async function removeGarbage(engine: Engine, applied: AppliedRecord): Promise<vo
   await engine.write(garbageRanges(applied.epochs).map((range) => ({ kind: 'deleteRange', ...range })))
 }
 
-/** Of an engine in which nothing was ever applied. */
+/** The applied record of an empty engine. */
 export function emptyApplied(membership: Uint8Array): AppliedRecord {
   const position = { position: ORIGIN, commandsAhead: 0 }
   return { ...position, timeMs: 0, machineVersion: 1, epochs: FIRST_EPOCHS, membership, scope: '' }
@@ -306,7 +304,7 @@ export function groupEngineName(group: GroupId): string {
   return `group-${group}`
 }
 
-/** While it is being filled, to take the place of a damaged one. */
+/** The name of an engine that is being filled to replace a corrupt one. */
 export function refillEngineName(group: GroupId): string {
   return `refill-${group}`
 }
@@ -315,27 +313,27 @@ export function isRefill(name: string): boolean {
   return /^refill-\d+$/.test(name)
 }
 
-/** All that a damaged engine held, while that one still has its place. */
+/** The name of a complete replacement engine, until the corrupt one has been moved aside. */
 export function successorEngineName(group: GroupId): string {
   return `next-${group}`
 }
 
-/** While the group it belonged to is being forgotten. */
+/** The name of an engine whose group is being deleted. */
 export function droppedEngineName(group: GroupId): string {
   return `dropped-${group}`
 }
 
-/** Null: not the engine of a group. */
+/** Returns null if the name is not that of a group's engine. */
 export function groupOfEngine(name: string): GroupId | null {
   return groupIn(ENGINE_NAME, name)
 }
 
-/** Null: not one that is to take the place of another. */
+/** Returns null if the name is not that of a replacement engine. */
 export function groupOfSuccessor(name: string): GroupId | null {
   return groupIn(SUCCESSOR_NAME, name)
 }
 
-/** Null: not that of a group that was dropped. */
+/** Returns null if the name is not that of a dropped group's engine. */
 export function groupOfDroppedEngine(name: string): GroupId | null {
   return groupIn(DROPPED_NAME, name)
 }

@@ -8,7 +8,7 @@ import { Persister } from './persister.ts'
 
 const GROUP = makeGroupId(1)
 
-/** A log whose appends wait until the test says what became of them. */
+/** A fake WAL whose appends complete or fail when the test says so. */
 function makeWorld() {
   const appends: { readonly records: readonly LogRecord[]; readonly onDurable: (error?: Error) => void }[] =
     []
@@ -49,7 +49,7 @@ function readyOf(index: number | null): Ready {
   }
 }
 
-test('what is durable is reported in order; what had nothing to write waits for what came before', () => {
+test('durability is reported in order, and an empty Ready waits for earlier ones', () => {
   const world = makeWorld()
   world.persist(null)
   assert.deepEqual(world.events, ['nothing'], 'nothing to wait for')
@@ -63,7 +63,7 @@ test('what is durable is reported in order; what had nothing to write waits for 
   assert.deepEqual(world.events.at(-1), 'durable 2')
 })
 
-test('one failure is told once, and nothing is reported durable after it', () => {
+test('a failure is reported once, and nothing is reported durable after it', () => {
   const world = makeWorld()
   world.persist(1)
   world.persist(2)
@@ -75,7 +75,7 @@ test('one failure is told once, and nothing is reported durable after it', () =>
   assert.equal(world.persister.hasFailed, true)
 })
 
-test('after the log was reopened exactly what was not durable is appended again, in order', () => {
+test('after the WAL is reopened, exactly the non-durable records are appended again, in order', () => {
   const world = makeWorld()
   for (const index of [1, 2, 3]) world.persist(index)
   world.appends[0]?.onDurable()
@@ -96,7 +96,7 @@ test('after the log was reopened exactly what was not durable is appended again,
   ])
 })
 
-test('answers of the abandoned file that come late mean nothing', () => {
+test('late completions from the abandoned segment are ignored', () => {
   const world = makeWorld()
   world.persist(1)
   world.persist(2)
@@ -110,7 +110,7 @@ test('answers of the abandoned file that come late mean nothing', () => {
   assert.deepEqual(world.events, ['failed: EIO', 'durable 1', 'failed: again'])
 })
 
-test('a snapshot, entries and hard state of one Ready are one append: base first', () => {
+test('the snapshot, entries and hard state of a Ready form one append, base record first', () => {
   const world = makeWorld()
   const position = { term: makeTerm(2), index: makeLogIndex(9) }
   const membership = { voters: [], votersOutgoing: [], learners: [], learnersNext: [] }

@@ -22,7 +22,7 @@ export class Persister {
   readonly #group: GroupId
   readonly #log: SharedLog
   readonly #onFailure: (error: Error) => void
-  /** In order; the head is the oldest that is not durable or not reported yet. */
+  /** In order. The head is the oldest step that is not yet durable or not yet reported. */
   #steps: Step[] = []
   #lastNumber = 0
   #generation = 0
@@ -35,7 +35,7 @@ export class Persister {
     this.#onFailure = onFailure
   }
 
-  /** Why the log takes nothing at the moment. */
+  /** Why the WAL rejects appends at present. */
   get failure(): Error | null {
     return this.#failure
   }
@@ -44,7 +44,7 @@ export class Persister {
     return this.#failure !== null
   }
 
-  /** Names the oldest write that is not durable; null: all are. */
+  /** The number of the oldest write that is not durable, or null if all are. */
   get oldestWaiting(): number | null {
     return this.#steps[0]?.number ?? null
   }
@@ -56,24 +56,24 @@ export class Persister {
     return bytes
   }
 
-  /** `onDurable` runs in the order of the calls, and at once when there is nothing to write or wait for. */
+  /** `onDurable` callbacks run in call order, synchronously if there is nothing to write or wait for. */
   persist(ready: Ready, onDurable: () => void): void {
     for (const { payload } of ready.entries)
       this.#largestEntryBytes = Math.max(this.#largestEntryBytes, payload.length)
     this.#add(recordsOf(this.#group, ready), onDurable)
   }
 
-  /** The log of this group starts after `position` from now on. */
+  /** Records that this group's log now starts after `position`. */
   setBase(position: LogPosition, membership: Uint8Array): void {
     this.#add([{ kind: 'base', group: this.#group, position, membership, discardsTail: false }], () => {})
   }
 
-  /** What the log holds from here on is all that this replica answers for: its damage is undone. */
+  /** Records that the log again holds everything that this replica is responsible for. */
   markRepaired(onDurable: () => void): void {
     this.#add([{ kind: 'repaired', group: this.#group }], onDurable)
   }
 
-  /** After the log was reopened: everything not known to be durable goes into the new segment. */
+  /** Call after the WAL was reopened. Appends every record not known to be durable to the new segment. */
   resume(): void {
     assert(this.#failure !== null)
     this.#failure = null
@@ -83,15 +83,15 @@ export class Persister {
     for (const step of steps) this.#add(step.records, step.onDurable)
   }
 
-  /** Nothing is appended until `restore`, as after a failure of its own. */
+  /** Suspends appends until `restore`, as after a failed append. */
   hold(loss: Error): void {
     this.#failure ??= loss
   }
 
   /**
-   * As `resume`, for a log that lost what had been durable: what this replica holds in memory is all that it ever
-   * acknowledged, and stands for everything handed over so far. `damage`: its peers have yet to fill an earlier gap,
-   * and the record that told of it may be lost too.
+   * Like `resume`, for a WAL that lost durable records. `written`, the state in memory, holds everything that this
+   * replica ever acknowledged, and replaces all earlier appends. `damage`: an earlier gap that peers have yet to
+   * repair, whose record may be lost too.
    */
   restore(written: WrittenState, damage: LogDamage | null): void {
     this.#failure = null
@@ -102,17 +102,14 @@ export class Persister {
     for (const step of steps) this.#add([], step.onDurable)
   }
 
-  /**
-   * Writes `written`, as it is now, behind everything that was handed over before, in one piece. False: it may not be
-   * durable, and is not tried again.
-   */
+  /** Appends `written` as one record, after all earlier appends. Returns false if it may not be durable; there is no retry. */
   async rewrite(written: WrittenState): Promise<boolean> {
     return this.#failure === null && this.#appendOnce([wholeOf(this.#group, written)])
   }
 
   /**
-   * As `rewrite`, for a replica that has stopped. Nobody tells it when the log is reopened: the failure that it saw may be over,
-   * and the log may have noted damage of its group meanwhile. `damage`: as for `restore`.
+   * Like `rewrite`, for a stopped replica, which is not notified when the WAL is reopened. The failure that it saw may
+   * be over, and the WAL may have recorded corruption of its group since. `damage`: as for `restore`.
    */
   rewriteStopped(written: WrittenState, damage: LogDamage | null): Promise<boolean> {
     return this.#appendOnce([wholeOf(this.#group, written), verdictOf(this.#group, damage)])

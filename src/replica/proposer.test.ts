@@ -24,7 +24,7 @@ const machine = {
 
 const NOBODY: Responder<string> = { reply: () => {}, fail: () => {} }
 
-/** A log that takes what it is given, until the test says otherwise. */
+/** A proposer over a fake Raft log that accepts every proposal unless `refusal` is set. */
 function makeWorld(limits = LIMITS) {
   const outcomes: string[] = []
   const world = {
@@ -39,7 +39,7 @@ function makeWorld(limits = LIMITS) {
     add(name: string, bytes = 10): boolean {
       return world.proposer.add({ kind: 'set', key: name, value: '' }, bytes, responder(name))
     },
-    /** Applies the entry at this position, if it is known here answers its commands. */
+    /** Applies the entry at this position, and replies to its commands if it was proposed here. */
     apply(index: number, term: number): void {
       const local = world.proposer.takeLocal(at(index, term))
       if (local === null || local.payload.kind !== 'commands') return
@@ -83,7 +83,7 @@ function at(index: number, term: number): LogPosition {
   return { index: makeLogIndex(index), term: makeTerm(term) }
 }
 
-test('what is proposed in one turn travels in one entry, and each command gets its own reply', () => {
+test('commands proposed together share one entry, and each gets its own reply', () => {
   const world = makeWorld()
   for (const name of ['a', 'b', 'c']) world.add(name)
   world.proposer.proposePending()
@@ -94,7 +94,7 @@ test('what is proposed in one turn travels in one entry, and each command gets i
   assert.equal(world.proposer.inflightEntries, 0)
 })
 
-test('entries are cut by commands and by bytes; a command larger than an entry travels alone', () => {
+test('entries are split by count and size, and an oversized command gets its own entry', () => {
   const world = makeWorld()
   const sizes: [string, number][] = [
     ['a', 10],
@@ -116,14 +116,14 @@ test('entries are cut by commands and by bytes; a command larger than an entry t
   assert.deepEqual(keys, [['a', 'b', 'c'], ['d'], ['big'], ['e'], ['f']])
 })
 
-test('more than may wait is refused', () => {
+test('commands beyond the pending limit are rejected', () => {
   const world = makeWorld()
   world.refusal = { kind: 'refused', reason: 'uncommittedLimit' }
   for (let count = 0; count < 10; count++) assert.equal(world.add(`k${count}`), true)
   assert.equal(world.add('one too many'), false)
 })
 
-test('what the log does not take now stays, in order, and goes when it does', () => {
+test('refused commands stay pending and are proposed later, in order', () => {
   const world = makeWorld()
   for (const name of ['a', 'b', 'c', 'd']) world.add(name)
   world.refusal = { kind: 'refused', reason: 'transferring' }
@@ -140,7 +140,7 @@ test('what the log does not take now stays, in order, and goes when it does', ()
   )
 })
 
-test('without leadership nothing was done, and the caller learns who leads', () => {
+test('a proposal on a non-leader fails as notLeader', () => {
   const world = makeWorld()
   world.add('a')
   world.refusal = { kind: 'notLeader', leader: makeReplicaId(2) }
@@ -148,7 +148,7 @@ test('without leadership nothing was done, and the caller learns who leads', () 
   assert.deepEqual(world.outcomes, ['a: notLeader'])
 })
 
-test("another leader's entry in its place: it was not done", () => {
+test("a proposal replaced by another leader's entry fails as notCommitted", () => {
   const world = makeWorld()
   world.add('a')
   world.proposer.proposePending()
@@ -156,19 +156,19 @@ test("another leader's entry in its place: it was not done", () => {
   assert.deepEqual(world.outcomes, ['a: notCommitted'])
 })
 
-test('an entry of a later term ends everything of earlier terms, also what stood behind it', () => {
+test('an entry of a later term fails all proposals of earlier terms, even at higher indexes', () => {
   const world = makeWorld()
   for (const name of ['a', 'b', 'c']) {
     world.add(name)
     world.proposer.proposePending()
   }
   world.apply(1, 1)
-  // The new leader's log ends at index 2 and stays quiet: 3 will not be applied for a long time.
+  // The new leader's log ends at index 2 and is idle, so index 3 will not be applied for a long time.
   world.apply(2, 2)
   assert.deepEqual(world.outcomes, ['a: did a', 'b: notCommitted', 'c: notCommitted'])
 })
 
-test('leading again over a shorter log: the old entries wait, and end when theirs is decided', () => {
+test('after re-election with a shorter log, old proposals wait until their outcome is known', () => {
   const world = makeWorld()
   for (const name of ['old 1', 'old 2', 'old 3']) {
     world.add(name)
@@ -194,7 +194,7 @@ test('leading again over a shorter log: the old entries wait, and end when their
   assert.equal(world.proposer.inflightEntries, 0)
 })
 
-test('a displaced entry that another leader brings back is answered by its replies (Raft, figure 8)', () => {
+test('a displaced entry that another leader commits gets its replies (Raft, figure 8)', () => {
   const world = makeWorld()
   for (const name of ['old 1', 'old 2']) {
     world.add(name)
@@ -211,7 +211,7 @@ test('a displaced entry that another leader brings back is answered by its repli
   assert.deepEqual(world.outcomes, ['new 1: notCommitted', 'old 1: did old 1', 'old 2: did old 2'])
 })
 
-test('entries of others between its own are none of its business', () => {
+test('entries from other proposers do not affect local proposals', () => {
   const world = makeWorld()
   world.lastIndex = 4
   world.add('a')
@@ -222,7 +222,7 @@ test('entries of others between its own are none of its business', () => {
   assert.deepEqual(world.outcomes, ['a: did a'])
 })
 
-test('a snapshot that covers entries leaves their fate unknown; later ones go on', () => {
+test('proposals covered by a snapshot fail as unknown, and later ones complete', () => {
   const world = makeWorld()
   for (const name of ['a', 'b', 'c']) {
     world.add(name)
@@ -234,7 +234,7 @@ test('a snapshot that covers entries leaves their fate unknown; later ones go on
   assert.deepEqual(world.outcomes.slice(2), ['c: did c'])
 })
 
-test('an entry that is given up half way tells those it did not come to', () => {
+test('the remaining commands of an abandoned entry fail as unknown', () => {
   const world = makeWorld()
   for (const name of ['a', 'b', 'c']) world.add(name)
   world.proposer.proposePending()
@@ -244,7 +244,7 @@ test('an entry that is given up half way tells those it did not come to', () => 
   assert.deepEqual(world.outcomes, ['a: done', 'b: unknown', 'c: unknown'])
 })
 
-test('everybody is told when the replica stops: what was not logged, and what was', () => {
+test('stopping fails both pending and in-flight proposals', () => {
   const world = makeWorld({ ...LIMITS, entryCommandsMax: 1 })
   for (const name of ['a', 'b']) world.add(name)
   world.proposer.proposePending()
@@ -273,7 +273,7 @@ test('a version entry precedes the first command that requires it, again in each
   assert.deepEqual(logged('newer'), ['version', 'commands'])
 })
 
-test('stamps never run backwards: not with the clock, not behind what is applied', () => {
+test('timestamps never decrease, nor fall behind the applied time', () => {
   const world = makeWorld()
   const stamps = (): number[] => world.payloads.map((payload) => decodePayload(machine, payload).timeMs)
   world.proposer.proposeCheck()
@@ -287,7 +287,7 @@ test('stamps never run backwards: not with the clock, not behind what is applied
   assert.deepEqual(stamps(), [1000, 1000, 2000, 3000])
 })
 
-test('what another node sent for one term is not appended in a later one, and is marked when it is', () => {
+test('a remote proposal is appended with a mark, and only in the term that it was sent for', () => {
   const world = makeWorld()
   const add = (key: string, term: number, place: number) => {
     const from = { gateway: makeReplicaId(2), incarnation: 5, term, stream: term }
@@ -331,7 +331,7 @@ test('what another node sent for one term is not appended in a later one, and is
   ])
 })
 
-test('what the log has not taken can be taken back, and makes room', () => {
+test('pending commands can be withdrawn, which frees their share of the byte limit', () => {
   const world = makeWorld({ ...LIMITS, pendingBytesMax: 30 })
   const { proposer } = world
   const [first, second]: readonly Responder<string>[] = [NOBODY, { ...NOBODY }]
@@ -349,7 +349,7 @@ test('what the log has not taken can be taken back, and makes room', () => {
   assert.equal(world.payloads.length, 2)
 })
 
-test('what waits is bounded in bytes too; one command always fits', () => {
+test('pending commands are limited in bytes, but a single command always fits', () => {
   const world = makeWorld({ ...LIMITS, pendingBytesMax: 100 })
   assert.ok(world.add('huge', 1_000))
   assert.ok(!world.add('more', 1))

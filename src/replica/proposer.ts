@@ -20,13 +20,13 @@ import type { Failure, Responder } from './outcome.ts'
 import { type EntryStamp, Preparation, type PreparationHost } from './preparation.ts'
 
 export type ProposerLimits = {
-  /** Commands of one entry; more in one turn become several entries. */
+  /** The limit on commands per entry. A larger batch is split into several entries. */
   readonly entryCommandsMax: number
   /** An entry is closed once its commands hold this many bytes. */
   readonly entryBytesMax: number
-  /** Commands that wait because the log is not taking more; beyond it they are refused. */
+  /** The limit on commands waiting to be appended. Further commands are rejected. */
   readonly pendingCommandsMax: number
-  /** The same in bytes; a single command always fits. */
+  /** The same limit in bytes. A single command always fits. */
   readonly pendingBytesMax: number
 }
 
@@ -40,9 +40,9 @@ type Pending<Command, Reply> = {
   readonly command: Command
   readonly bytes: number
   readonly responder: Responder<Reply>
-  /** Another node's gateway sent it, for this term only. */
+  /** Set if a gateway on another node sent the command. It is valid only in that stream's term. */
   readonly from: StreamId | null
-  /** In that stream. */
+  /** The command's position in that stream. */
   readonly place: number
 }
 
@@ -64,20 +64,20 @@ export class Proposer<Command, Reply> {
   #proposedVersion = { term: 0, version: 1 }
   #pending: Pending<Command, Reply>[] = []
   #pendingBytes = 0
-  /** The term that those of them were sent for which came from other nodes: the present one, or one that is over. */
+  /** The term that the pending remote commands were sent for: the current term or an earlier one. */
   #foreignTerm: number | null = null
   /** Ascending by index and by term. */
   #inflight: Inflight<Command, Reply>[] = []
   #inflightHead = 0
   /**
-   * What stood where this replica, leading again, has appended since. Not lost for certain: another
-   * replica may still hold it and win a later election.
+   * In-flight entries that this replica overwrote after it became leader again. They may still commit: another replica
+   * may hold them and win a later election.
    */
   #displaced: Inflight<Command, Reply>[] = []
   #lastStampMs = 0
   /** Null: the machine's commands are logged as they are. */
   readonly #preparationHost: PreparationHost<Command> | null
-  /** Of the first pending commands. Nothing else is proposed meanwhile. */
+  /** The running preparation of the first pending commands. No other commands are proposed meanwhile. */
   #preparing: {
     readonly work: Preparation<Command>
     readonly batch: readonly Pending<Command, Reply>[]
@@ -113,14 +113,15 @@ export class Proposer<Command, Reply> {
     return this.#inflight.length - this.#inflightHead + this.#displaced.length
   }
 
-  /** `bytes`: the command's size in the log, roughly; it decides where entries are cut. */
+  /** `bytes`: the command's approximate size in the log, used to split entries. */
   add(command: Command, bytes: number, responder: Responder<Reply>): boolean {
     return this.#push({ command, bytes, responder, from: null, place: 0 })
   }
 
   /**
-   * From a gateway on another node. It learns from its own log what came of it, so nobody is told here; and it goes
-   * into the log in the term it was sent for or never, since with the first entry of a later one it is sent again.
+   * Adds a command from a gateway on another node. The gateway learns the outcome from its own log, so there is no
+   * responder. The command is appended only in the term that it was sent for, because the gateway resends it when it
+   * sees the first entry of a later term.
    */
   addForeign(command: Command, bytes: number, from: StreamId, place: number): boolean {
     this.#dropStale(from.term)
@@ -129,7 +130,8 @@ export class Proposer<Command, Reply> {
   }
 
   /**
-   * Takes commands back that the log has not taken yet, and answers which: they never happen. The others may, or have. Nobody is told.
+   * Withdraws the commands that are still pending, and returns their responders without calling them. Those commands
+   * will never execute; the others may, or already have.
    */
   withdraw(responders: ReadonlySet<Responder<Reply>>): ReadonlySet<Responder<Reply>> {
     const withdrawn = new Set<Responder<Reply>>()
@@ -154,7 +156,7 @@ export class Proposer<Command, Reply> {
     return true
   }
 
-  /** Appends what is pending to the log; what the log does not take now stays pending. */
+  /** Appends the pending commands to the log. Those that Raft refuses stay pending. */
   proposePending(): void {
     if (this.#pending.length === 0) return
     this.#dropStale(this.#raft.term)
@@ -182,7 +184,7 @@ export class Proposer<Command, Reply> {
     if (unprepared !== null) this.#prepare(unprepared)
   }
 
-  /** On a replica that does not lead, the log refuses the batch, which tells its callers. */
+  /** False on a non-leader: Raft then rejects the batch, which fails its callers. */
   #needsPreparation(batch: readonly Pending<Command, Reply>[]): boolean {
     const preparer = this.#preparationHost?.preparer
     if (preparer === undefined || this.#raft.role !== 'leader') return false
@@ -223,7 +225,7 @@ export class Proposer<Command, Reply> {
     return true
   }
 
-  /** Forgets what was sent for another term than this. */
+  /** Drops remote commands that were sent for a different term. */
   #dropStale(term: number): void {
     if (this.#foreignTerm === null || this.#foreignTerm === term) return
     this.#foreignTerm = null
@@ -260,7 +262,7 @@ export class Proposer<Command, Reply> {
     return required
   }
 
-  /** What was proposed here for this position; tells those who can't come any more. */
+  /** Returns the entry proposed here for this position, if any, and fails proposals that can no longer commit. */
   takeLocal(position: LogPosition): LocalEntry<Command, Reply> | null {
     const displaced = this.#displaced.length === 0 ? null : this.#takeDisplaced(position)
     for (;;) {
@@ -279,7 +281,7 @@ export class Proposer<Command, Reply> {
     return displaced === null ? null : localEntry(displaced)
   }
 
-  /** A snapshot replaced the log up to `index`: whether these were part of it can't be told. */
+  /** A snapshot replaced the log up to `index`, so the outcome of the proposals up to there is unknown. */
   skipTo(index: LogIndex): void {
     const isSkipped = (entry: Inflight<Command, Reply>): boolean => entry.position.index <= index
     const skipped = [...this.#inflight.slice(this.#inflightHead), ...this.#displaced].filter(isSkipped)
@@ -289,7 +291,7 @@ export class Proposer<Command, Reply> {
     for (const entry of skipped) failFrom(entry, 0, { kind: 'unknown' })
   }
 
-  /** Fails what was not given to the log yet. */
+  /** Fails the commands that are not in the log yet. */
   failPending(failure: Failure): void {
     const pending = this.#pending
     this.#pending = []
@@ -297,7 +299,7 @@ export class Proposer<Command, Reply> {
     for (const { responder } of pending) responder.fail(failure)
   }
 
-  /** The replica stops: what is in the log may still commit elsewhere. */
+  /** Fails the commands that are in the log, when the replica stops. They may still commit elsewhere. */
   failInflight(failure: Failure): void {
     const inflight = [...this.#displaced, ...this.#inflight.slice(this.#inflightHead)]
     this.#displaced = []
@@ -364,7 +366,7 @@ export class Proposer<Command, Reply> {
 
   #dropHead(): void {
     this.#inflightHead += 1
-    // Soon, because the array holds on to whole entries and all who waited for them; seldom enough for O(1).
+    // Trim early, because the array retains whole entries and their callers. Trimming at half keeps it amortised O(1).
     if (this.#inflightHead * 2 >= this.#inflight.length) {
       this.#inflight = this.#inflight.slice(this.#inflightHead)
       this.#inflightHead = 0

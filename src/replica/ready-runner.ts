@@ -38,9 +38,9 @@ export type ReadyRunnerCallbacks = {
   readonly isStopped: () => boolean
   /** The replica has neither failed nor been stopped. */
   readonly isRunning: () => boolean
-  /** The core got news: there may be more to carry out. */
+  /** The Raft core has new input, so it may have more output. */
   readonly schedule: () => void
-  /** The state jumped to a snapshot's. */
+  /** A snapshot has replaced the state. */
   readonly onInstalled: () => void
   readonly onError: (what: string, error: unknown, hasStopped: boolean) => void
 }
@@ -114,7 +114,7 @@ export class ReadyRunner<Command, Reply> {
 
   #install(ready: Ready, snapshot: SnapshotPosition): void {
     this.#isInstalling = true
-    // Before the store changes under it: everything it still had to apply is in the snapshot.
+    // Pause before the store changes. The snapshot covers every entry that the applier has queued.
     this.#applier.pause()
     const received = this.#receiver.take(snapshot.position)
     this.#store.install(received.applied, received.hash).then(

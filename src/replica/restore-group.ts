@@ -1,6 +1,6 @@
 /**
- * Makes a group out of a state that was kept outside: its engine, and what its log must begin with. The replica
- * here is its only voter, and goes on behind the entry after which the state was taken.
+ * Creates a group from a backed-up state: fills its engine and returns the first records of its log. The local replica
+ * is the only voter, and its log continues after the state's applied index.
  */
 import type { ByteString } from '../base/bytes.ts'
 import type { GroupId } from '../base/ids.ts'
@@ -22,11 +22,11 @@ const EPOCHS = { data: 1, meta: 1 }
 
 export type RestoredState = {
   readonly group: GroupId
-  /** Of the state when it was taken. */
+  /** The applied record at the time of the backup. */
   readonly applied: AppliedRecord
   readonly members: Membership
   readonly partitionOf: (key: ByteString) => number
-  /** Machine keys, each once. */
+  /** State machine records, with no duplicate keys. */
   readonly batches: AsyncIterable<readonly KeyValue[]>
 }
 
@@ -37,7 +37,7 @@ export type RestoredGroup = {
   readonly logRecords: readonly LogRecord[]
 }
 
-/** Durable when it returns. The engine must belong to nobody: what is in it goes. */
+/** Durable on return. The engine must not be in use: its contents are deleted. */
 export async function restoreGroup(engine: Engine, restored: RestoredState): Promise<RestoredGroup> {
   const { group, applied, members, partitionOf, batches } = restored
   const keys = makeEngineKeys(EPOCHS)

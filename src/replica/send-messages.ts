@@ -1,4 +1,4 @@
-/** Hands the messages of consensus to the transport: those of one turn to one peer travel together. */
+/** Passes Raft messages to the transport, batched by peer. */
 import type { GroupId } from '../base/ids.ts'
 import type { Message } from '../raft/message.ts'
 import { encodeMessage } from '../raft/message-codec.ts'

@@ -23,7 +23,7 @@ function watch() {
   return { world, stall, tick }
 }
 
-test('a second without progress is told, once a second, and only by a leader', () => {
+test('a leader reports a stall once for every second without progress', () => {
   const { world, tick } = watch()
   tick(10 * TICKS)
   world.waiting = 1
@@ -38,7 +38,7 @@ test('a second without progress is told, once a second, and only by a leader', (
   assert.equal(world.stalls, 2, 'it went on')
 })
 
-test('who begins to lead is given a second, however long it stood still before', () => {
+test('a new leader gets a full second, however long it was stalled as a follower', () => {
   const { world, stall, tick } = watch()
   world.waiting = 1
   tick(3 * TICKS, false)
@@ -49,7 +49,7 @@ test('who begins to lead is given a second, however long it stood still before',
   assert.equal(world.stalls, 1)
 })
 
-test('leadership goes around among those that have all that is committed', () => {
+test('leadership rotates among the voters that have all committed entries', () => {
   const raftOf = (id: number, matches: Record<number, number>, silent: readonly number[] = []): Raft => {
     const progress = new Map(
       Object.entries(matches).map(([peer, match]) => [

@@ -1,6 +1,6 @@
 /**
- * Notices something that stands still without failing: the log, the applying of what is committed, or the engine
- * that a full log waits for. A leader in which one does would stop everybody, so its leadership is offered to another.
+ * Detects components that stall without failing: the WAL, apply, or an engine flush that a full log waits for. A
+ * stalled leader would block the whole group, so it transfers leadership.
  */
 import type { Applier } from './applier.ts'
 import type { LogCompactor } from './log-compactor.ts'
@@ -14,29 +14,29 @@ const STALL_MS = 1_000
  */
 const GRACE_BYTES = 512 * 1024
 const GRACE_MS_MAX = 9_000
-/** Where the disk is nearly full on all machines, whoever leads is as good as any other. */
+/** A longer interval, because no leader is better than another if every node's disk is nearly full. */
 const SHORTAGE_MS = 10_000
 
-/** What is waited for at present, as a number that changes with all progress; null: nothing is. */
+/** Returns a number that changes whenever the awaited work progresses, or null if nothing is awaited. */
 export type Waiting = () => number | null
 
 export class StallWatch {
   readonly #waiting: Waiting
   readonly #onStall: () => void
-  /** Time of ticks, since a process that stood still can't say that its disk did. */
+  /** Measured in ticks, so that a paused process does not mistake its pause for a disk stall. */
   readonly #ticksMax: number
   #watched: number | null = null
   #ticks = 0
   #wasLeader = false
 
-  /** `onStall` comes again after as long: a transfer may fail, and other machines may be no better. */
+  /** `onStall` repeats every `stallMs`, because a transfer may fail and other nodes may be stalled too. */
   constructor(waiting: Waiting, tickMs: number, onStall: () => void, stallMs = STALL_MS) {
     this.#waiting = waiting
     this.#ticksMax = Math.ceil(stallMs / tickMs)
     this.#onStall = onStall
   }
 
-  /** How long the same has been waited for, in ticks. */
+  /** The number of ticks without progress. */
   get ticks(): number {
     return this.#ticks
   }
@@ -45,7 +45,7 @@ export class StallWatch {
     const waiting = this.#waiting()
     const isNewLeader = isLeader && !this.#wasLeader
     this.#wasLeader = isLeader
-    // Who begins to lead has a second too, whatever it waited for before.
+    // A new leader gets the full timeout, however long it had been waiting.
     if (waiting === null || waiting !== this.#watched || isNewLeader) {
       this.#watched = waiting
       this.#ticks = 0
@@ -62,14 +62,14 @@ export type StallParts = {
   readonly persister: Pick<Persister, 'oldestWaiting' | 'takeLargestEntryBytes'>
   readonly applier: Pick<Applier<unknown, unknown>, 'queuedEntries' | 'progress'>
   readonly compactor: Pick<LogCompactor, 'isFull' | 'cuts'>
-  /** Asked of a leader: a follower has written entries that its own log has not. */
+  /** Leader only. A follower has persisted entries that the leader has not. */
   readonly isOvertaken: () => boolean
   readonly isUnfit: () => boolean
-  /** Disk or memory are short: see `GroupWorld.shortage`. */
+  /** Disk space or memory is low: see `GroupWorld.shortage`. */
   readonly isShort: () => boolean
 }
 
-/** What may stand still in a replica. */
+/** All the stall detectors of a replica. */
 export class Stalls {
   readonly #tickMs: number
   readonly #log: StallWatch
@@ -81,7 +81,7 @@ export class Stalls {
   #graceMs = 0
   #graceAgeMs = 0
 
-  /** `onStall` is told what a leader has not done for a while. */
+  /** `onStall` receives a description of what has stalled on the leader. */
   constructor(
     { persister, applier, compactor, isOvertaken, isUnfit, isShort }: StallParts,
     tickMs: number,
@@ -91,7 +91,7 @@ export class Stalls {
       new StallWatch(waiting, tickMs, () => onStall(what), stallMs)
     this.#tickMs = tickMs
     this.#persister = persister
-    // Where all disks are as slow, leadership would go round and round, and each election costs more syncs.
+    // If all disks are equally slow, leadership would rotate forever, and each election costs more syncs.
     this.#log = new StallWatch(
       () => persister.oldestWaiting,
       tickMs,
@@ -108,7 +108,7 @@ export class Stalls {
     this.#shortage = watch(() => (isShort() ? 0 : null), 'disk space or memory has been low', SHORTAGE_MS)
   }
 
-  /** How long what is committed has waited to become part of the state, without any progress. */
+  /** How long the WAL or apply has been waiting without progress. */
   get behindMs(): number {
     return Math.max(this.#log.ticks, this.#applying.ticks) * this.#tickMs
   }

@@ -1,8 +1,8 @@
 /**
- * A replica's part in the comparison of states: when one is worth asking for, what it found itself, and
- * what it makes of a disagreement.
+ * A replica's side of the state check: decides when one is due, publishes its digest and acts on the verdict.
  *
- * Failure model: a state that a majority contradicts is filled anew; one that nobody can vouch for ends the replica.
+ * Failure model: a state that a majority contradicts is rebuilt from a snapshot. If no majority agrees, the replica
+ * stops.
  */
 import type { GroupId, ReplicaId } from '../base/ids.ts'
 import type { LogIndex } from '../base/log-entry.ts'
@@ -11,9 +11,9 @@ import type { Raft } from '../raft/raft.ts'
 import { DivergenceDetector, type Verdict } from './divergence-detector.ts'
 
 export type StateCheckCallbacks = {
-  /** This replica's own digest, for the others. */
+  /** Publishes this replica's digest to its peers. */
   readonly onDigest: (index: LogIndex, digest: string) => void
-  /** `isOurs`: a majority agrees on another state. */
+  /** `isOurs`: this replica is in the minority. */
   readonly onDivergence: (reason: string, isOurs: boolean) => void
 }
 
@@ -32,17 +32,17 @@ export class StateCheck {
     this.#callbacks = callbacks
   }
 
-  /** Something was applied since the states were compared last. */
+  /** Whether anything was applied since the last check. */
   isDue(applied: LogIndex): boolean {
     return applied !== this.#lastIndex
   }
 
-  /** A replica came back, perhaps with a state that differed before: it is worth a comparison though nothing changed. */
+  /** A restarted peer may have a diverged state, so a check is due even if nothing was applied. */
   peerRestarted(): void {
     this.#lastIndex = null
   }
 
-  /** The entry at `index` asks for a comparison; `digest` is this replica's. */
+  /** Records this replica's digest for the check entry at `index`. */
   takeOwn(index: LogIndex, digest: string): void {
     this.#lastIndex = index
     this.record(index, this.#raft.id, digest)
@@ -63,7 +63,7 @@ export class StateCheck {
     }
     this.#logger.error('replica states have diverged', { group: this.#group, ...verdict })
     if (!verdict.minority.includes(this.#raft.id)) {
-      // Who differs has to hear it from a majority, and may have been starting when they spoke: they speak again.
+      // The diverged replica needs a majority's digests, and may have missed them while starting. Repeat the check.
       this.#lastIndex = null
       return
     }

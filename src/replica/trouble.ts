@@ -1,14 +1,13 @@
 /**
- * What keeps a replica from using its engine, told from mistakes of the program
+ * Classifies the faults that keep a replica from using its engine, as distinct from bugs
  * (docs/internals/design/0009-storage-trouble.md).
  */
 import { type StorageError, storageError, toStorageError } from '../base/errors/errors.ts'
 import { EngineFault } from '../env/engine.ts'
 
 /**
- * `refused`: the engine takes no writes, or gives no answers; opened again it may.
- * `damaged`: it has bytes that are not those that were written.
- * `diverged`: a majority agrees on another state.
+ * `refused`: the engine fails reads or writes, and reopening may help. `damaged`: its data is corrupt. `diverged`: a
+ * majority agrees on a different state.
  */
 export type TroubleKind = 'refused' | 'damaged' | 'diverged'
 
@@ -20,7 +19,7 @@ export function isWorse(trouble: Trouble, than: Trouble): boolean {
   return GRAVITY[trouble.kind] > GRAVITY[than.kind]
 }
 
-/** Null: `error` is no engine's, so that a new beginning would meet it again. */
+/** Returns null if `error` is not an engine fault, so it would recur after recovery. */
 export function engineTrouble(what: string, error: unknown): Trouble | null {
   if (!(error instanceof EngineFault)) return null
   const context = { path: error.path }
