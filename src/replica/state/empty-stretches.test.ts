@@ -21,7 +21,7 @@ function digestOfSingle(key: string): string {
   return hash.digest()
 }
 
-test('a stretch is skipped until something is put into it', () => {
+test('an empty stretch is skipped until a record is written into it', () => {
   const stretches = new EmptyStretches()
   stretches.learn('x', 'x5')
   assert.equal(stretches.beginOf('x', 'y'), 'x5')
@@ -34,7 +34,7 @@ test('a stretch is skipped until something is put into it', () => {
   assert.equal(stretches.beginOf('x', 'y'), 'x')
 })
 
-test('the latest stretches are kept, the others forgotten', () => {
+test('only the most recent stretches are kept', () => {
   const stretches = new EmptyStretches()
   for (let at = 0; at < 10; at++) stretches.learn(`x${at}`, 'y')
   assert.equal(stretches.beginOf('x9', 'z'), 'y')
@@ -51,7 +51,7 @@ async function readRange(store: StateStore, range: KeyRange) {
   }
 }
 
-/** As an entry does it: reads the first records of a range and deletes them. */
+/** Reads the first records of a range and deletes them, as a command would. */
 async function takeFirst(store: StateStore, range: KeyRange): Promise<readonly KeyValue[]> {
   for (;;) {
     const { records, view } = await readRange(store, range)
@@ -70,7 +70,7 @@ function finish(store: StateStore): void {
   store.finishEntry({ term: makeTerm(1), index }, 1, 1, Uint8Array.of(1))
 }
 
-test('what an entry has read in a range it may write without asking for it again', async () => {
+test('keys that a command read in a range can be written without another fetch', async () => {
   const engine = await createMemoryEngineStore().open('e')
   const found = { applied: { ...FRESH_APPLIED }, hash: new StoredHash() }
   const store = new StateStore(engine, found, { ...STORE_LIMITS, cacheBytes: 0 }, IGNORED)
@@ -89,7 +89,7 @@ test('what an entry has read in a range it may write without asking for it again
   assert.equal(store.digest(), digestOfSingle('x3'))
 })
 
-test('whatever is put and taken in which order, a range has what a map of everything has', async () => {
+test('range reads match a model after any sequence of puts and deletes', async () => {
   const action = fc.oneof(
     fc.record({ kind: fc.constant('put' as const), at: fc.integer({ min: 0, max: 99 }) }),
     fc.record({ kind: fc.constant('take' as const), limit: fc.integer({ min: 1, max: 9 }) }),
@@ -129,7 +129,7 @@ test('whatever is put and taken in which order, a range has what a map of everyt
   await fc.assert(property, { seed: 20261121, numRuns: 300 })
 })
 
-test('taking from the beginning does not read what was taken before', async () => {
+test('consuming a range from its start does not rescan deleted records', async () => {
   const engine = await createMemoryEngineStore().open('e')
   const begins: string[] = []
   const watched: Engine = {

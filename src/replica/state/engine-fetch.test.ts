@@ -7,7 +7,7 @@ import { makeEngineKeys } from './engine-records.ts'
 
 const RECORDS = 1_000
 
-/** Reads a range of records of which the first `deleted` are to be deleted; `reads`: how many records each page asked for. */
+/** Reads a range whose first `deleted` records have unflushed deletions. `reads`: the limit of each page. */
 async function readBehind(deleted: number, limit: number) {
   const engine = await createMemoryEngineStore().open('e')
   const keys = makeEngineKeys({ data: 1, meta: 1 })
@@ -39,12 +39,12 @@ async function readBehind(deleted: number, limit: number) {
   return { reads, isWhole: found.exhausted }
 }
 
-test('a range is read as far as it is asked for, whatever was written since', async () => {
+test('a range with few unflushed deletions is read in one page', async () => {
   assert.deepEqual(await readBehind(0, 10), { reads: [26], isWhole: false })
   assert.deepEqual(await readBehind(16, 10), { reads: [26], isWhole: false })
 })
 
-test('behind many deletions it takes few pages', async () => {
+test('pages grow when a range has many unflushed deletions', async () => {
   assert.deepEqual(await readBehind(700, 10), { reads: [26, 26, 52, 104, 208, 416], isWhole: false })
   assert.deepEqual((await readBehind(RECORDS, 10)).isWhole, true)
 })
@@ -65,6 +65,6 @@ test('when two reads of one fetch fail, neither is an unhandled rejection', asyn
     [{ from: 'k', to: 'l', limit: 1 }],
   )
   await assert.rejects(fetched, /unreadable/)
-  // One that nobody handled by the end of this turn fails the test, as it would end a node.
+  // An unhandled rejection would fail the test here, as it would crash a node.
   await settled()
 })

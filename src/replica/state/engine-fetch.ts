@@ -1,6 +1,6 @@
 /**
- * One trip to the engine for what memory could not answer. What it brings is good only while nothing was
- * flushed since the trip began (`StateStore.isCurrent`).
+ * One fetch from the engine, for data that is not in memory. The result is valid only if no flush has happened since
+ * the fetch began (`StateStore.isCurrent`).
  */
 import type { ByteString } from '../../base/bytes.ts'
 import type { KeyRange, KeyValue } from '../../base/machine.ts'
@@ -8,19 +8,19 @@ import type { Engine } from '../../env/engine.ts'
 import type { EngineKeys } from './engine-records.ts'
 
 export type TripLimits = {
-  /** What is wanted is read so many at a time, twice as many each time: how large it is shows only then. */
+  /** The number of reads in the first batch, which then doubles. Value sizes are unknown until they are read. */
   readonly firstReads: number
-  /** Once a trip has brought more, it leaves the rest for the next: what is wanted may have been wanted ahead. */
+  /** A fetch stops once it exceeds this size. The remaining keys may only be prefetches, and can be fetched later. */
   readonly bytesMax: number
 }
 
 export const TRIPS: TripLimits = { firstReads: 16, bytesMax: 32 * 1024 * 1024 }
-/** Read beyond a range's limit, so that a few deletions that the engine has not heard of don't cost a second trip. */
+/** Extra records read beyond a range's limit, so that a few unflushed deletions do not cost a second read. */
 const RANGE_SLACK = 16
 
-/** Answers from the engine to one round of needs, or to the first of them; see `StateStore.fetch`. */
+/** The engine's results for the requested keys and ranges, or for a prefix of them: see `StateStore.fetch`. */
 export type Fetched = {
-  /** Belongs to whoever asked, who may add what later trips bring. */
+  /** Owned by the caller, which may add the results of later fetches. */
   readonly values: Map<ByteString, ByteString | null>
   readonly ranges: readonly FetchedRange[]
   readonly flushCount: number
@@ -31,20 +31,20 @@ export type FetchedRange = {
   readonly range: KeyRange
   readonly records: readonly KeyValue[]
   readonly exhausted: boolean
-  /** It ends where it had more than `range.bytesMax`, and there may be more. */
+  /** The read stopped after exceeding `range.bytesMax`, and the range may hold more records. */
   readonly isCut: boolean
-  /** The value of one of its records. */
+  /** Looks up one of `records`. */
   readonly valueOf: (key: ByteString) => ByteString | undefined
 }
 
-/** Under which names the engine has the state now, and what is newer than the engine. */
+/** The current engine keys of the state, and the changes that the engine does not have yet. */
 export type FetchedFor = {
   readonly keys: EngineKeys
-  /** How many records from `from` to `last` at most the engine has and the state has not. */
+  /** An upper bound on the unflushed deletions in [from, last]. */
   deletionsIn(from: ByteString, last: ByteString): number
-  /** Whether something newer is to be written there. */
+  /** Whether the key has an unflushed write. */
   isChanged(key: ByteString): boolean
-  /** Where reading a range may begin: what the engine has before that is deleted. */
+  /** Where a read of the range can start. The engine's records before that key are deleted. */
   beginOf(range: KeyRange): ByteString
 }
 
@@ -77,7 +77,7 @@ export async function fetchOnce(
   return { values, bytes, ranges: read.parts, flushCount, keys: engineKeys }
 }
 
-/** In the order of `wanted`; fewer where they are large. */
+/** Returns results in the order of `wanted`, and stops early once they exceed `bytesMax`. */
 async function fetchFirst<Wanted, Found>(
   wanted: readonly Wanted[],
   fetch: (part: readonly Wanted[]) => Promise<readonly Found[]>,
@@ -113,7 +113,7 @@ async function fetchRange(
     const exhausted = isExhausted(asked, found)
     let isCut = !exhausted && bytesOf(records) > bytesMax
     if (isCut) {
-      // What was replaced or deleted since does not count, and may be most of it.
+      // Overwritten and deleted records do not count towards the limit, and may be most of the bytes.
       isCut = bytesOf(records.filter(({ key }) => !state.isChanged(key))) > bytesMax
       records = records.map((record) =>
         state.isChanged(record.key) ? { key: record.key, value: '' } : record,
@@ -122,13 +122,13 @@ async function fetchRange(
     const last = records.at(-1)?.key ?? range.from
     if (exhausted || isCut || records.length - state.deletionsIn(begin, last) >= range.limit)
       return { range, records, exhausted, isCut, valueOf: lookUpIn(records) }
-    // Much was deleted here, as by whoever takes from the beginning: pages grow, so that there are few.
+    // Many records were deleted, as when a range is consumed from its start. Grow the pages to keep them few.
     from = `${last}\x00`
     limit = Math.max(limit, records.length)
   }
 }
 
-/** The map is made when it is asked for: most ranges are only read. */
+/** Builds the map lazily, because most ranges are only iterated. */
 function lookUpIn(records: readonly KeyValue[]): (key: ByteString) => ByteString | undefined {
   let values: ReadonlyMap<ByteString, ByteString> | null = null
   return (key) => {
@@ -137,7 +137,7 @@ function lookUpIn(records: readonly KeyValue[]): (key: ByteString) => ByteString
   }
 }
 
-/** What the engine had for a key, among all that was fetched; undefined when it was not asked. */
+/** The engine's value for a key, from the fetched keys or ranges. Undefined if it was not fetched. */
 export function fetchedValue(fetched: Fetched, key: ByteString): ByteString | null | undefined {
   const value = fetched.values.get(key)
   if (value !== undefined) return value
@@ -157,7 +157,7 @@ export function isSameRange(left: KeyRange, right: KeyRange): boolean {
   )
 }
 
-/** The engine has no more than what it has found there. */
+/** Whether `found` holds all the engine's records in the range. */
 export function isExhausted(
   { limit, bytesMax = Number.POSITIVE_INFINITY }: KeyRange,
   found: readonly KeyValue[],

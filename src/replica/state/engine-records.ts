@@ -10,20 +10,20 @@ export const APPLIED_KEY: ByteString = 'A'
 const HASH_PREFIX = 'H'
 const META_SPACE = 'M'
 const DATA_SPACE = 'D'
-/** The first byte of an applied record: the state as entries left it, or as a snapshot did. */
+/** The first byte of an applied record: whether the state came from applying entries or from a snapshot. */
 const AppliedOrigin = { entries: 1, snapshot: 2 } as const
 const EPOCH_MAX = 0xffff_ffff
 
 export type AppliedRecord = {
   readonly position: LogPosition
-  /** Commands of the entry behind `position` that are applied as well: one that writes much reaches the engine in parts. */
+  /** How many commands of the entry after `position` are also applied. An entry with many writes is flushed in parts. */
   readonly commandsAhead: number
   readonly timeMs: number
   readonly machineVersion: number
   readonly epochs: Epochs
-  /** In raft's encoding. */
+  /** Encoded by the Raft layer. */
   readonly membership: Uint8Array
-  /** The machine's own words (base/machine.ts). */
+  /** Opaque data that belongs to the state machine (base/machine.ts). */
   readonly scope: ByteString
 }
 
@@ -34,7 +34,7 @@ export type Epochs = { readonly data: number; readonly meta: number }
 export type EngineKeys = {
   readonly epochs: Epochs
   of(machineKey: ByteString): ByteString
-  /** The machine key inside an engine key of this epoch. */
+  /** Extracts the state machine key from an engine key of these epochs. */
   machineKeyOf(engineKey: ByteString): ByteString
 }
 
@@ -58,12 +58,12 @@ export function dataEpochs(from: number, to: number): EngineKeyRange {
   return { from: DATA_SPACE + epochBytes(from), to: DATA_SPACE + epochBytes(to) }
 }
 
-/** Bookkeeping records of epochs in [from, to). */
+/** Metadata records of epochs in [from, to). */
 export function metaEpochs(from: number, to: number): EngineKeyRange {
   return { from: META_SPACE + epochBytes(from), to: META_SPACE + epochBytes(to) }
 }
 
-/** Everything that is not of these epochs. */
+/** The records of all other epochs. */
 export function garbageRanges(epochs: Epochs): readonly EngineKeyRange[] {
   return [
     dataEpochs(0, epochs.data),
@@ -74,12 +74,12 @@ export function garbageRanges(epochs: Epochs): readonly EngineKeyRange[] {
 }
 
 /**
- * What a state under `next` makes garbage while the process runs: the state of now, and older epochs.
- * Newer ones are being received: they may be the state after that.
+ * The ranges that become garbage when the state moves to `next` at run time: the current epochs and older ones. Newer
+ * epochs are kept, because a later snapshot may be arriving in them.
  */
 export function supersededRanges(now: Epochs, next: Epochs): readonly EngineKeyRange[] {
   const ranges = [dataEpochs(0, next.data), metaEpochs(0, next.meta)]
-  // A clear may have moved the data to an epoch younger than the snapshot's.
+  // A clear may have moved the data to a later epoch than the snapshot's.
   if (now.data > next.data) ranges.push(dataEpochs(now.data, now.data + 1))
   if (now.meta > next.meta) ranges.push(metaEpochs(now.meta, now.meta + 1))
   return ranges
@@ -89,7 +89,7 @@ export function hashChunkKey(chunk: number): ByteString {
   return HASH_PREFIX + String.fromCharCode(chunk >>> 8, chunk & 0xff)
 }
 
-/** `isInstalled`: the log's base record, which follows the installing of a snapshot, may not be written yet. */
+/** `isInstalled`: the state comes from a snapshot whose base record may not be in the WAL yet. */
 export function encodeApplied(record: AppliedRecord, isInstalled = false): ByteString {
   const writer = new ByteWriter(64 + record.membership.length)
   writer.u8(isInstalled ? AppliedOrigin.snapshot : AppliedOrigin.entries)

@@ -1,10 +1,9 @@
 /**
- * The whole state as it was at one applied index, for reads that take longer than a turn
- * (base/machine.ts, `Walk`). All of it is in a snapshot of the engine, so nothing that is applied,
- * flushed, cleared or installed meanwhile can overtake it.
+ * The state at one applied index, for reads that span event loop iterations (base/machine.ts, `Walk`). It reads only
+ * from an engine snapshot, so concurrent applies, flushes, clears and installs do not affect it.
  *
- * Failure model: errors of the engine reach the caller. Whoever opens one must close it: until then
- * the engine keeps what it covers on disk.
+ * Failure model: engine errors propagate to the caller. The caller must close it; until then the engine retains the
+ * snapshot's data on disk.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import {
@@ -44,7 +43,7 @@ export class FrozenState implements MachineView {
     this.#keys = makeEngineKeys(applied.epochs)
   }
 
-  /** The snapshot is closed with it, also when this fails. */
+  /** Takes ownership of the snapshot, and closes it on failure too. */
   static async open(snapshot: EngineSnapshot): Promise<FrozenState> {
     try {
       const [encoded] = await snapshot.getMany([APPLIED_KEY])
@@ -65,14 +64,14 @@ export class FrozenState implements MachineView {
     return records === undefined ? undefined : partOf(records, range)
   }
 
-  /** Reads what a query needs; what earlier rounds have read stays. */
+  /** Fetches the given keys and ranges, and keeps the results of earlier rounds. */
   async fulfil(keys: readonly ByteString[], ranges: readonly KeyRange[]): Promise<void> {
     const fetched = await fetchOnce(this.#snapshot, { keys: this.#keys, ...NOTHING_NEWER }, 0, keys, ranges)
     for (const [key, value] of fetched.values) this.#values.set(key, value)
     this.#ranges.push(...fetched.ranges)
   }
 
-  /** `isLast`: the range has no more. */
+  /** `isLast`: the range has no more records. */
   async page(range: KeyRange): Promise<{ readonly records: readonly KeyValue[]; readonly isLast: boolean }> {
     const keys = this.#keys
     const asked = { ...range, from: keys.of(range.from), to: keys.of(range.to) }
@@ -83,11 +82,11 @@ export class FrozenState implements MachineView {
     }
   }
 
-  /** Of the first of them, where they are large. */
+  /** Returns only a prefix of the keys if the values are large. */
   async values(keys: readonly ByteString[]): Promise<readonly Found[]> {
     const { values } = await fetchOnce(this.#snapshot, { keys: this.#keys, ...NOTHING_NEWER }, 0, keys, [])
     const found: Found[] = []
-    // A key may be wanted twice.
+    // A key may be requested twice.
     for (const key of keys) {
       const value = values.get(key)
       if (value === undefined) break

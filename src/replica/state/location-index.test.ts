@@ -5,14 +5,14 @@ import { hashOf, LocationIndex, NOWHERE } from './location-index.ts'
 
 const SEED = 20260121
 
-/** Location n is that of the n-th key. */
+/** The location of the n-th key is n. */
 function withKeys(keys: readonly string[], tableBits: number): LocationIndex {
   return new LocationIndex({ isKeyAt: (location, key) => keys[location] === key }, tableBits)
 }
 
-test('finds what was inserted and not removed, however the hashes fall on each other', () => {
+test('finds exactly the inserted keys, regardless of hash collisions', () => {
   const keys = Array.from({ length: 60 }, (_, at) => `key ${at}`)
-  // Few hashes, close together and at both ends: long runs, around the end of a table too.
+  // A few adjacent hashes at both ends of the range cause long probe sequences, including ones that wrap around.
   const hash = fc.constantFrom(0, 1, 2, 6, 7, 0xffff_ffff, 0x8000_0000)
   const acts = fc.array(fc.record({ at: fc.integer({ min: 1, max: 59 }), isRemoval: fc.boolean() }), {
     maxLength: 300,
@@ -46,7 +46,7 @@ test('finds what was inserted and not removed, however the hashes fall on each o
   )
 })
 
-test('keys that all have one hash are refused beyond a limit, and the others are not slowed down', () => {
+test('keys with the same hash are rejected beyond a limit, and lookups stay bounded', () => {
   const keys = Array.from({ length: 5_000 }, (_, at) => `key ${at}`)
   let compared = 0
   const index = new LocationIndex(
@@ -70,7 +70,7 @@ test('keys that all have one hash are refused beyond a limit, and the others are
   assert(compared <= 64, `${compared}`)
 })
 
-test('keys that differ in little fall on all tables and places alike', () => {
+test('similar keys are distributed evenly over tables and slots', () => {
   const tables = new Uint32Array(256)
   const places = new Uint32Array(256)
   const keys = 256 * 200
@@ -82,7 +82,7 @@ test('keys that differ in little fall on all tables and places alike', () => {
   for (const count of [...tables, ...places]) assert(count > 120 && count < 280, `${count} instead of 200`)
 })
 
-test('no key is left out by chance', () => {
+test('chance collisions never cause an insert to be rejected', () => {
   const keys = Array.from({ length: 200_000 }, (_, at) => `d\x12\x34\x00\x00\x00\x16key:${at}`)
   const index = withKeys(keys, 8)
   for (let at = 1; at < keys.length; at++) {

@@ -1,17 +1,17 @@
 /**
- * Where the value cache has the record of a key: open addressing from a key's hash to a location, in
- * memory that the garbage collector does not look into.
+ * The value cache's index: an open-addressing hash table from a key to its record's location, in typed arrays that the
+ * garbage collector does not scan.
  *
- * Many small tables instead of a large one, chosen by the upper bits of the hash: each doubles on its
- * own, so that no insert pays for all. Entries move up when one before them is removed (no tombstones).
+ * It consists of many small tables, selected by the upper bits of the hash. Each doubles independently, so no insert
+ * rehashes everything. Removal shifts entries back, without tombstones.
  *
- * Failure model: it may refuse an insert (`PROBES_MAX` keys whose hashes fall on one place, which an
- * opponent can arrange): a cache may forget, and no lookup ever takes longer than that many steps.
+ * Failure model: an insert is rejected after `PROBES_MAX` collisions, which an attacker can arrange. That is safe for a
+ * cache, and bounds every lookup to that many probes.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 
-/** Tells which key lies at a location. */
+/** Checks which key is stored at a location. */
 type KeyedLocations = { isKeyAt(location: number, key: ByteString): boolean }
 
 export const NOWHERE = 0
@@ -20,10 +20,10 @@ const TABLE_SLOTS_FIRST = 8
 /** Hash and location. */
 const SLOT_WORDS = 2
 const SLOT_BYTES = 8
-/** Fuller tables are doubled. */
+/** The load factor above which a table is doubled. */
 const FULL_NUMERATOR = 3
 const FULL_DENOMINATOR = 4
-/** Runs as long as `PROBES_MAX` come by chance only in tables that are filled beyond one part in so many. */
+/** A run of `PROBES_MAX` occurs by chance only in a table whose load factor exceeds 1 / `CHANCE_DIVISOR`. */
 const CHANCE_DIVISOR = 3
 
 const MULTIPLIER = 0x2c1b3c6d
@@ -31,7 +31,7 @@ const MULTIPLIER_END = 0x297a2d39
 const START = 0x3c6ef372
 const NO_TABLE = new Uint32Array(0)
 
-/** Four chars a word. 32 bits, signed: V8 makes an object of each number that does not fit into 31 bits and a sign. */
+/** Hashes four characters at a time. The result is a signed 32-bit integer, because V8 boxes larger numbers. */
 export function hashOf(key: ByteString): number {
   const { length } = key
   const whole = length & ~3
@@ -80,7 +80,7 @@ export class LocationIndex {
     return slot < 0 ? NOWHERE : (table[slot * SLOT_WORDS + 1] as number)
   }
 
-  /** What the next insert of this hash takes in addition. */
+  /** The additional bytes that the next insert of this hash would allocate. */
   growthBytes(hash: number): number {
     const at = this.#tableOf(hash)
     const table = this.#tables[at] as Uint32Array
@@ -89,15 +89,15 @@ export class LocationIndex {
       : 0
   }
 
-  /** Before an insert: makes the table larger where it is full. */
+  /** Call before an insert. Grows the table if it is full. */
   prepare(hash: number): void {
     const at = this.#tableOf(hash)
     if (isFull(this.#tables[at] as Uint32Array, (this.#counts[at] as number) + 1)) this.#grow(at)
   }
 
   /**
-   * The key must not be there. False when there is no place for it: in a table that is hardly filled somebody chose
-   * the keys. In another it is chance, which a larger one ends; each lookup of a key left out would be a trip to the engine.
+   * The key must be absent. Returns false if no slot is found. In a sparse table that indicates adversarial keys. In a
+   * fuller one it is chance, so the table grows: every lookup of an uncached key would cost an engine read.
    */
   insert(hash: number, location: number): boolean {
     assert(location > NOWHERE && location >>> 0 === location)
@@ -113,7 +113,7 @@ export class LocationIndex {
     return true
   }
 
-  /** The key is there. */
+  /** The key must be present. */
   move(hash: number, key: ByteString, location: number): void {
     const table = this.#tables[this.#tableOf(hash)] as Uint32Array
     const slot = this.#slotOf(table, hash, key)
@@ -121,7 +121,7 @@ export class LocationIndex {
     table[slot * SLOT_WORDS + 1] = location
   }
 
-  /** False when it was not there. */
+  /** Returns false if the key was absent. */
   remove(hash: number, key: ByteString): boolean {
     const at = this.#tableOf(hash)
     const table = this.#tables[at] as Uint32Array
@@ -139,7 +139,7 @@ export class LocationIndex {
   }
 
   #tableOf(hash: number): number {
-    // A shift by 32 would be one by 0.
+    // JavaScript treats a shift by 32 as a shift by 0.
     return this.#shift === 32 ? 0 : hash >>> this.#shift
   }
 
@@ -155,7 +155,7 @@ export class LocationIndex {
     return -1
   }
 
-  /** Twice the places; who finds none there either is forgotten. */
+  /** Doubles a table. Entries that find no slot in the new table are dropped. */
   #grow(at: number): void {
     const before = this.#tables[at] as Uint32Array
     const table = new Uint32Array(nextSlots(before) * SLOT_WORDS)
@@ -189,13 +189,13 @@ function place(table: Uint32Array, hash: number, location: number): boolean {
   return false
 }
 
-/** Moves up who was pushed away from their own place by the one that is gone. */
+/** Backward-shift deletion: moves displaced entries into the gap that a removal left. */
 function closeGap(table: Uint32Array, removed: number): void {
   const mask = table.length / SLOT_WORDS - 1
   let gap = removed
   for (let slot = (gap + 1) & mask; table[slot * SLOT_WORDS + 1] !== NOWHERE; slot = (slot + 1) & mask) {
     const hash = table[slot * SLOT_WORDS] as number
-    // Its own place lies cyclically in (gap, slot]: it has to stay behind the gap.
+    // Its home slot lies cyclically in (gap, slot], so it must stay after the gap.
     if (((slot - hash) & mask) < ((slot - gap) & mask)) continue
     table[gap * SLOT_WORDS] = hash
     table[gap * SLOT_WORDS + 1] = table[slot * SLOT_WORDS + 1] as number

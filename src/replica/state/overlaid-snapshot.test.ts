@@ -4,7 +4,7 @@ import { createSimRandom } from '../../../sim/world/random.ts'
 import { createMemoryEngineStore } from '../../storage/memory-engine.ts'
 import { overlaySnapshot } from './overlaid-snapshot.ts'
 
-test('an overlaid snapshot reads like an engine that has taken the changes', async () => {
+test('an overlaid snapshot reads like an engine with the changes applied', async () => {
   const keys = 'abcdefghijklmnop'.split('')
   for (let seed = 0; seed < 200; seed++) {
     const random = createSimRandom(seed)

@@ -1,4 +1,4 @@
-/** An engine snapshot with unflushed changes laid over it, for long reads while the engine takes no writes. */
+/** An engine snapshot overlaid with unflushed changes, for long reads while the engine rejects writes. */
 import type { ByteString } from '../../base/bytes.ts'
 import type { KeyRange, KeyValue } from '../../base/machine.ts'
 import type { EngineSnapshot } from '../../env/engine.ts'

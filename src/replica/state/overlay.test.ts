@@ -25,7 +25,7 @@ const act: fc.Arbitrary<Act> = fc.oneof(
   { weight: 2, arbitrary: fc.record({ kind: fc.constantFrom('begin' as const, 'end' as const) }) },
 )
 
-/** The engine below: what is flushed arrives at the end of the flush; clearing moves the data out of sight. */
+/** Models the engine under the overlay. Flushed writes arrive when the flush ends, and a clear hides the data. */
 class World {
   readonly overlay = new Overlay()
   readonly truth = new Map<string, string>()
@@ -42,7 +42,7 @@ class World {
       this.overlay.clearData()
       this.wasCleared = true
       for (const key of KEYS) if (!key.startsWith('\x00')) this.truth.delete(key)
-      // The engine answers for the new epoch from here on.
+      // From here on, engine reads use the new epoch.
       this.engine = new Map([...this.engine].filter(([key]) => key.startsWith('\x00')))
     } else if (act.kind === 'begin' && this.flushing === null) {
       const layer = this.overlay.beginFlush()
@@ -81,7 +81,7 @@ class World {
   }
 }
 
-test('overlay over engine reads like one map, through flushes and clearings', () => {
+test('the overlay and the engine read like one map, across flushes and clears', () => {
   fc.assert(
     fc.property(
       fc.array(act, { maxLength: 60 }),
@@ -98,7 +98,7 @@ test('overlay over engine reads like one map, through flushes and clearings', ()
             ['\x00m', '\x00n'],
           ] as const) {
             const found = world.range(from, to, limit, limit + slack)
-            // Undefined: deletions ate what was read of the engine. Then a longer read must answer.
+            // Undefined means that deletions cancelled the records read from the engine. A longer read must succeed.
             if (found !== undefined) assert.deepEqual(found, world.expected(from, to, limit))
             const enough = limit + world.overlay.deletionsIn(from, to)
             assert.deepEqual(world.range(from, to, limit, enough), world.expected(from, to, limit))
@@ -110,7 +110,7 @@ test('overlay over engine reads like one map, through flushes and clearings', ()
   )
 })
 
-test('the batch being written stays as it was when all data is cleared meanwhile', () => {
+test('a clear does not modify the batch that is being flushed', () => {
   const overlay = new Overlay()
   overlay.set('a', '1')
   overlay.set('\x00m', '2')
@@ -124,7 +124,7 @@ test('the batch being written stays as it was when all data is cleared meanwhile
   assert.equal(overlay.get('\x00m'), undefined)
 })
 
-test('counts what it holds, so that its owner can bound it', () => {
+test('tracks the number and size of its records', () => {
   const overlay = new Overlay()
   overlay.set('a', 'x'.repeat(100))
   overlay.set('\x00m', null)

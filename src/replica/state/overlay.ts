@@ -1,9 +1,9 @@
 /**
- * Writes that are applied and not yet in the engine.
+ * Writes that are applied but not yet in the engine.
  *
- * Two layers: `active` takes the writes; when a flush begins it becomes `flushing`, which still
- * answers reads until the engine has the batch. A newer layer always wins. Clearing all data
- * hides the data of both layers and of the engine (which moves to a new epoch); bookkeeping stays.
+ * There are two layers. `active` receives writes. When a flush begins it becomes `flushing`, which still serves reads
+ * until the engine has the batch. The newer layer takes precedence. A clear hides the data of both layers and of the
+ * engine (which moves to a new epoch), but keeps the metadata.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
@@ -11,7 +11,7 @@ import { type KeyRange, type KeyValue, META_PREFIX } from '../../base/machine.ts
 import { hashOf } from './location-index.ts'
 import { RecordTable, type RewrittenVisitor, type SetResult } from './record-table.ts'
 
-/** What one overlay entry costs besides its bytes. */
+/** The memory overhead of one overlay entry. */
 const ENTRY_OVERHEAD_BYTES = 96
 const META_CODE = META_PREFIX.charCodeAt(0)
 
@@ -36,7 +36,7 @@ export class Overlay {
     return this.#flushing !== null
   }
 
-  /** undefined: the overlay does not know the key. */
+  /** Returns undefined if the key is not in the overlay. */
   get(key: ByteString, hash = hashOf(key)): ByteString | null | undefined {
     const isMeta = isMetaKey(key)
     const active = (isMeta ? this.#active.meta : this.#active.data).get(key, hash)
@@ -59,17 +59,16 @@ export class Overlay {
 
   clearData(): void {
     this.#active.data = new RecordTable()
-    // The flush under way writes the old epoch, where this data is garbage already.
+    // The running flush writes to the old epoch, whose data is already garbage.
     if (this.#flushing !== null) this.#flushing.data = new RecordTable()
   }
 
-  /** The layer to write; it keeps answering reads until `endFlush`. */
+  /** Returns the layer to write. It keeps serving reads until `endFlush`. */
   beginFlush(): Layer {
     assert(this.#flushing === null, 'one flush at a time')
     const layer = this.#active
     this.#active = makeLayer()
-    // A copy of the tables' references: clearData replaces tables, it never empties them, so the
-    // batch that is being written stays as it was.
+    // Copy the references. `clearData` replaces tables and never empties them, so the batch being written is unaffected.
     this.#flushing = { data: layer.data, meta: layer.meta, bytes: layer.bytes }
     return layer
   }
@@ -79,7 +78,7 @@ export class Overlay {
     this.#flushing = null
   }
 
-  /** Everything forgotten: the engine got a different state underneath. */
+  /** Discards all writes, after the engine's state was replaced. */
   reset(): void {
     assert(this.#flushing === null)
     this.#active = makeLayer()
@@ -93,7 +92,7 @@ export class Overlay {
     }
   }
 
-  /** How many records from `from` to `last` are to be deleted, at most: what a read of the engine has to make up for. */
+  /** An upper bound on the deletions in [from, last], which an engine read must compensate for. */
   deletionsIn(from: ByteString, last: ByteString): number {
     let count = 0
     for (const records of this.#layersFor(from)) {
@@ -103,7 +102,7 @@ export class Overlay {
     return count
   }
 
-  /** The smallest key in [from, to) under which there is something to be written; `to` when there is none. */
+  /** The smallest key in [from, to) with an unflushed put, or `to` if there is none. */
   firstPutIn(from: ByteString, to: ByteString): ByteString {
     let first = to
     for (const records of this.#layersFor(from)) {

@@ -18,7 +18,7 @@ const range = (from: string, to: string, limit = 10, partition = 1): KeyRange =>
 })
 const recordsOf = (...keys: readonly string[]) => keys.map((key) => ({ key, value: '' }))
 
-test('keeps what is whole, until something in it is written', () => {
+test('caches a complete range until a key in it is written', () => {
   const cache = new RangeCache(100_000)
   cache.keep(range('a', 'b'), recordsOf('a1', 'a2'))
   assert.deepEqual(cache.get(range('a', 'b', 3)), recordsOf('a1', 'a2'))
@@ -34,7 +34,7 @@ test('keeps what is whole, until something in it is written', () => {
   assert.equal(cache.bytes, 0)
 })
 
-test('has a bound; what was used stays longer', () => {
+test('stays within its limit and evicts unused ranges first', () => {
   const cache = new RangeCache(10_000)
   for (let at = 100; at < 200; at++) {
     cache.keep(range(`k${at}`, `k${at}x`), recordsOf(`k${at}`))
@@ -47,7 +47,7 @@ test('has a bound; what was used stays longer', () => {
   assert.equal(cache.bytes, 0)
 })
 
-test('of one partition it keeps few: each write there looks at all of them', () => {
+test('caches few ranges per partition, because each write scans them', () => {
   const cache = new RangeCache(100_000_000)
   for (let at = 100; at < 900; at++) cache.keep(range(`k${at}`, `k${at}x`), recordsOf(`k${at}`))
   const kept = Array.from({ length: 800 }, (_, at) => cache.get(range(`k${at + 100}`, `k${at + 100}x`)))
@@ -65,7 +65,7 @@ async function read(store: StateStore, wanted: KeyRange) {
   }
 }
 
-test('a range of which most is deleted while it is read is read once more, not for ever', async () => {
+test('a range that is mostly deleted during a fetch needs only one more fetch', async () => {
   const store = freshStore(await createMemoryEngineStore().open('e'))
   const keys = Array.from({ length: 200 }, (_, at) => `a${100 + at}`)
   const put = (written: readonly string[], value: string | null): void => {
@@ -84,7 +84,7 @@ test('a range of which most is deleted while it is read is read once more, not f
   assert.deepEqual(view.range(first)?.records, recordsOf('a150', 'a151', 'a152'))
 })
 
-test('whatever is written, flushed and cleared: a range that is read again and again is as it is', async () => {
+test('repeated range reads match a model across writes, flushes and clears', async () => {
   const key = fc.constantFrom('a1', 'a2', 'a3', 'b1', 'b2')
   const action = fc.oneof(
     fc.record({ kind: fc.constant('put' as const), key, value: fc.option(fc.constantFrom('1', '2')) }),

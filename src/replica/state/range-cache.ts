@@ -1,19 +1,19 @@
 /**
- * Small ranges as they are now: to read one from the engine takes three trips of its threads, and the fields of a hash are
- * asked for again and again.
+ * Caches small, complete ranges. Reading one from the engine takes three round trips to its threads, and the fields of
+ * a hash are read repeatedly.
  *
- * Only ranges within one partition, so that a write finds those that it changes by looking at a few; it drops them. When
- * there is no room the oldest goes, unless it was used since it came or was last spared.
+ * Only ranges within one partition are cached, so a write has few ranges to check and invalidate. Eviction is
+ * second-chance FIFO: the oldest range goes, unless it was used since it was added or last spared.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import type { KeyRange, KeyValue } from '../../base/machine.ts'
 
 const RECORDS_MAX = 128
-/** Each write looks at those of its partition. */
+/** Each write scans the cached ranges of its partition. */
 const RANGES_PER_PARTITION_MAX = 32
-/** Of all that may be kept, at most this part is for one range. */
+/** One range may take at most 1 / `RANGE_DIVISOR` of the cache. */
 const RANGE_DIVISOR = 16
-/** What a record, and a range, take besides their bytes. */
+/** The memory overhead of a record, and of a range. */
 const OVERHEAD_BYTES = 100
 
 type Kept = {
@@ -28,7 +28,7 @@ type Kept = {
 export class RangeCache {
   #bytesMax: number
   #bytes = 0
-  /** By `from`, the oldest first. */
+  /** Keyed by `from`, oldest first. */
   readonly #kept = new Map<ByteString, Kept>()
   readonly #byPartition = new Map<number, Kept[]>()
 
@@ -52,9 +52,9 @@ export class RangeCache {
     return kept.records.length > limit ? kept.records.slice(0, limit) : kept.records
   }
 
-  /** `records`: what the range has at this moment. */
+  /** `records`: the range's current contents. */
   keep({ from, to, limit, partition }: KeyRange, records: readonly KeyValue[]): void {
-    // As many as were asked for: there may be more.
+    // A result that reaches the limit may be incomplete.
     if (partition === undefined || records.length >= limit || records.length > RECORDS_MAX) return
     let bytes = OVERHEAD_BYTES
     for (const { key, value } of records) bytes += key.length + value.length + OVERHEAD_BYTES
@@ -92,14 +92,14 @@ export class RangeCache {
         this.#drop(kept)
         continue
       }
-      // Once more from the end.
+      // Second chance: move it to the back of the queue.
       kept.isUsed = false
       this.#kept.delete(kept.from)
       this.#kept.set(kept.from, kept)
     }
   }
 
-  /** As `#makeRoom` does: the first that was not used. */
+  /** Evicts the first unused range, like `#makeRoom`. */
   #dropOneOf(ranges: Kept[]): void {
     let first = ranges[0] as Kept
     while (first.isUsed) {

@@ -6,8 +6,8 @@ import { RecordTable } from './record-table.ts'
 const SEED = 20260211
 const KEYS = 300
 
-test('reads like a map, in the order of the first writes, however the hashes fall on each other', () => {
-  // Few hashes: runs longer than the table looks at, so that some keys find no place of their own.
+test('behaves like an insertion-ordered map, regardless of hash collisions', () => {
+  // Few distinct hashes make runs exceed the probe limit, so that some keys get no slot.
   const hash = fc.constantFrom(0, 1, 7, 15, 0xffff_ffff)
   const write = fc.tuple(fc.integer({ min: 0, max: KEYS - 1 }), fc.option(fc.string({ maxLength: 2 })))
   fc.assert(
@@ -36,12 +36,12 @@ test('reads like a map, in the order of the first writes, however the hashes fal
   )
 })
 
-test('keys chosen to have one hash cost no more than a map does', () => {
+test('keys with identical hashes cost no more than in a Map', () => {
   const table = new RecordTable()
   const keys = 50_000
   const start = process.cpuUsage().user
   for (let at = 0; at < keys; at++) table.set(`key ${at}`, 42, '')
   for (let at = 0; at < keys; at++) assert.equal(table.get(`key ${at}`, 42), '')
-  // Steps through all of them would take minutes.
+  // Probing all of them linearly would take minutes.
   assert(process.cpuUsage().user - start < 10_000_000)
 })

@@ -1,11 +1,11 @@
 /**
- * Records by key, in the order in which their keys came: a `Map` for keys whose hash is known already.
+ * An insertion-ordered map for keys whose hash is already known.
  *
- * V8 hashes every string that it has not seen before, and that costs more than all else that a lookup does.
- * Who asks for a record has hashed its key for the value cache anyway.
+ * V8 hashes every new string, which costs more than the rest of a `Map` lookup. Callers have already hashed the key for
+ * the value cache.
  *
- * Open addressing without removal. The hash is no secret, so that somebody may choose keys which all fall on
- * one place: what finds none within `PROBES_MAX` steps goes into a map of V8's, whose hash is a secret.
+ * It uses open addressing without removal. The hash is not seeded, so an attacker can choose colliding keys. A key that
+ * finds no slot within `PROBES_MAX` probes overflows into a `Map`, whose hash is seeded.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
@@ -13,7 +13,7 @@ import { KeyOrder } from '../../base/key-order.ts'
 
 const PROBES_MAX = 64
 const SLOTS_FIRST = 16
-/** Hash and place; places count from 1, 0 is a free slot. */
+/** A slot holds a hash and a 1-based record position; position 0 marks a free slot. */
 const SLOT_WORDS = 2
 const NO_SLOTS = new Uint32Array(0)
 
@@ -32,11 +32,11 @@ export class RecordTable {
   readonly #keys: ByteString[] = []
   readonly #hashes: number[] = []
   readonly #values: (ByteString | null)[] = []
-  /** By place: the partition of a record that was rewritten since `takeRewritten`, or `NOT_REWRITTEN`. */
+  /** By position: the partition of a record that was rewritten since `takeRewritten`, or `NOT_REWRITTEN`. */
   readonly #partitions: number[] = []
   #rewritten: number[] = []
   #slots = NO_SLOTS
-  /** Places of the keys that found no slot. */
+  /** The positions of the keys that found no slot. */
   #crowded: Map<ByteString, number> | null = null
   readonly #order = new KeyOrder(this.#keys)
 
@@ -44,7 +44,7 @@ export class RecordTable {
     return this.#keys.length
   }
 
-  /** undefined: there is no such key. */
+  /** Returns undefined if the key is absent. */
   get(key: ByteString, hash: number): ByteString | null | undefined {
     const place = this.#find(key, hash)
     return place === 0 ? undefined : this.#values[place - 1]
@@ -63,7 +63,7 @@ export class RecordTable {
     this.#hashes.push(hash)
     this.#values.push(value)
     this.#partitions.push(NOT_REWRITTEN)
-    // Never more than half full: runs stay short, and most keys that are not there are told from one look.
+    // Keep the table at most half full, so that runs stay short and most misses take one probe.
     if (this.#keys.length * SLOT_WORDS * 2 > this.#slots.length) this.#grow()
     else this.#place(this.#keys.length)
     return 'added'
@@ -84,7 +84,7 @@ export class RecordTable {
     this.#rewritten = []
   }
 
-  /** No iterator: one takes three times as long. */
+  /** Takes a callback, because an iterator is three times slower. */
   forEach(visit: (key: ByteString, value: ByteString | null, hash: number) => void): void {
     for (let at = 0; at < this.#keys.length; at++)
       visit(this.#keys[at] as ByteString, this.#values[at] as ByteString | null, this.#hashes[at] as number)
@@ -95,7 +95,7 @@ export class RecordTable {
     return this.#order.rankOf(key)
   }
 
-  /** Of the key that `rank` others are smaller than; good until the next new key. */
+  /** The key at `rank` in sorted order. Ranks are valid until the next key is added. */
   keyAt(rank: number): ByteString {
     return this.#keys[this.#order.placeOf(rank)] as ByteString
   }
@@ -104,7 +104,7 @@ export class RecordTable {
     return this.#values[this.#order.placeOf(rank)] as ByteString | null
   }
 
-  /** Its place, or 0. */
+  /** Returns the key's 1-based position, or 0 if it is absent. */
   #find(key: ByteString, hash: number): number {
     const slots = this.#slots
     if (slots.length === 0) return 0

@@ -21,7 +21,7 @@ function digestOf(value: string | null): string {
   return hash.digest()
 }
 
-test('what a write says that it replaces is not looked up, and counts in the hash', () => {
+test('a write that supplies its old value needs no lookup and updates the hash', () => {
   const memory = new StateMemory({ applied: FRESH, hash: new StoredHash() }, 0)
   const replace = (value: string | null, before?: string | null) => [
     { partition: 7, key: 'a', value, before },
@@ -31,7 +31,7 @@ test('what a write says that it replaces is not looked up, and counts in the has
   for (const value of ['1', '2', null, '3']) {
     assert.deepEqual(memory.unknownOldValues(replace(value, before), false, null), [])
     memory.write(replace(value, before), false, null)
-    // Nothing but the engine would know it now.
+    // After the flush, only the engine has the value.
     memory.endBatch(memory.beginBatch(FRESH))
     assert.equal(memory.digest(), digestOf(value))
     before = value

@@ -1,13 +1,13 @@
 /**
- * What is known of the applied state without asking the engine: the writes that are not in it yet, the values
- * that were read or written lately, the state hash, and under which epochs the engine has the rest.
+ * The part of the applied state that is held in memory: unflushed writes, recently used values, the state hash, and the
+ * epochs under which the engine stores the rest.
  *
- * Counters, tree roots and the last page of a queue are rewritten many times per batch. Only their first write
- * updates the state hash and the cache at once. `#catchUp` adds the last value when the hash is read or a batch begins;
- * until then the overlay hides the stale cache entry.
+ * Counters, tree roots and the last page of a queue are rewritten many times per batch. Only their first write updates
+ * the state hash and the cache at once. `#catchUp` adds the last value when the hash is read or a batch begins; until
+ * then the overlay hides the stale cache entry.
  *
- * Synchronous: it makes the engine's batches as data; `state-store.ts` decides when one may be written and
- * what may happen meanwhile.
+ * This class is synchronous and only builds batches. `state-store.ts` decides when to write one and what may run
+ * meanwhile.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
@@ -30,14 +30,14 @@ import { RangeCache } from './range-cache.ts'
 import type { StoredHash } from './stored-hash.ts'
 import { ValueCache } from './value-cache.ts'
 
-/** One write of the engine: what was applied up to an entry's end. */
+/** One atomic engine write, which holds everything applied since the previous one. */
 export type Batch = {
   readonly operations: readonly EngineOperation[]
   readonly layer: Layer
 }
 
 const CACHED_META_BYTES_MAX = 65_536
-/** The part of the cache that holds whole ranges. */
+/** The range cache gets 1 / `RANGES_DIVISOR` of the cache budget. */
 const RANGES_DIVISOR = 8
 
 const NO_KEYS: readonly ByteString[] = []
@@ -78,7 +78,7 @@ export class StateMemory {
     return this.#overlay.activeBytes + this.#cache.bytes + this.#ranges.bytes
   }
 
-  /** Of what the next batch will hold. */
+  /** The size of the writes that the next batch will hold. */
   get activeBytes(): number {
     return this.#overlay.activeBytes
   }
@@ -103,7 +103,7 @@ export class StateMemory {
     return this.#clearedEpochs.length > 0
   }
 
-  /** A batch was begun and has not ended. */
+  /** A batch has begun and not yet ended. */
   get isFlushing(): boolean {
     return this.#overlay.isFlushing
   }
@@ -118,19 +118,19 @@ export class StateMemory {
     return this.#hash.lanesOf(from, to)
   }
 
-  /** undefined: not known in memory. */
+  /** Returns undefined on a cache miss. */
   get(key: ByteString): ByteString | null | undefined {
     const hash = hashOf(key)
     const value = this.#overlay.get(key, hash)
     return value !== undefined ? value : this.#cache.get(key, hash)
   }
 
-  /** undefined: not known in memory. */
+  /** Returns undefined on a cache miss. */
   range(range: KeyRange): readonly KeyValue[] | undefined {
     return this.#ranges.get(range)
   }
 
-  /** A range that was fetched, as it is now; undefined when the fetch does not cover it any more. */
+  /** The current contents of a fetched range, or undefined if the fetch no longer covers it. */
   mergeRange(range: KeyRange, fetched: Fetched, isCurrent: boolean): readonly KeyValue[] | undefined {
     const found = fetched.ranges.find((candidate) => isSameRange(candidate.range, range))
     if (found === undefined) return undefined
@@ -152,7 +152,7 @@ export class StateMemory {
     return this.#emptyStretches.beginOf(range.from, range.to)
   }
 
-  /** Only what is current: no flush began since the fetch. */
+  /** Caches fetched values. The fetch must be current: no flush has begun since. */
   keep(fetched: Fetched): void {
     for (const [key, value] of fetched.values) {
       if (this.#overlay.get(key) === undefined) this.#cache.set(key, value)
@@ -172,7 +172,7 @@ export class StateMemory {
       const isCached = before === write.value || this.#replace(write, hash, before)
       if (isCached && write.partition !== META_PARTITION) toCache.push([write, hash])
     }
-    // After all of them: room for one may cost the old value of another.
+    // Cache only after all writes, because an insert may evict the old value that another write needs.
     for (const [{ key, value }, hash] of toCache) this.#cache.set(key, value, hash)
     if (!clearsData) for (const range of fetched?.ranges ?? []) this.#learnStretch(range)
   }
@@ -192,20 +192,20 @@ export class StateMemory {
     return unknown ?? NO_KEYS
   }
 
-  /** For records that are not part of the state yet, and for the data after a clear. */
+  /** Returns a new epoch, for staged records or for the data after a clear. */
   allocateEpoch(): number {
     this.#nextEpoch += 1
     return this.#nextEpoch - 1
   }
 
-  /** What the engine lacks of the state at `applied`, by engine key. */
+  /** The changes that the engine lacks of the state at `applied`, by engine key. */
   unflushedChanges(applied: AppliedRecord): ReadonlyMap<ByteString, ByteString | null> {
     const changes = new Map<ByteString, ByteString | null>([[APPLIED_KEY, encodeApplied(applied)]])
     this.#overlay.forEach((key, value) => changes.set(this.#keys.of(key), value))
     return changes
   }
 
-  /** Everything written since the last batch; it keeps answering reads until `endBatch`. */
+  /** Builds a batch of all writes since the last one. They remain readable until `endBatch`. */
   beginBatch(applied: AppliedRecord): Batch {
     this.#catchUp()
     const layer = this.#overlay.beginFlush()
@@ -213,9 +213,9 @@ export class StateMemory {
   }
 
   /**
-   * The engine has it. The cache got the data when it was written, while the processor had its place at hand;
-   * bookkeeping, which nearly every command writes anew, comes once for each batch. Large records of it are written once
-   * and read by whoever walks over all of them: here they would take the place of what is read again.
+   * Call once the engine has the batch. Data was cached when it was written, while its slot was in the CPU cache.
+   * Metadata, which nearly every command rewrites, is cached once per batch. Large metadata records are not cached:
+   * they are written once and read only by scans, and would evict hot values.
    */
   endBatch({ layer }: Batch): void {
     layer.meta.forEach((key, value, hash) => {
@@ -225,7 +225,7 @@ export class StateMemory {
     this.#overlay.endFlush()
   }
 
-  /** What makes the records under `applied.epochs` the state, and removes what is then garbage. */
+  /** The operations that make the records under `applied.epochs` the state and delete the superseded ones. */
   installOperations(applied: AppliedRecord, hash: StoredHash): readonly EngineOperation[] {
     const operations: EngineOperation[] = supersededRanges(this.#keys.epochs, applied.epochs).map(
       (range) => ({ kind: 'deleteRange', ...range }),
@@ -235,7 +235,7 @@ export class StateMemory {
     return operations
   }
 
-  /** The engine holds another state now: nothing that is known of the old one counts. */
+  /** Call once the engine holds the new state. Discards everything known about the old one. */
   install(applied: AppliedRecord, hash: StoredHash): void {
     this.#overlay.reset()
     this.#cache.clear()
@@ -246,7 +246,7 @@ export class StateMemory {
     this.#clearedEpochs = []
   }
 
-  /** Undefined: what was deleted since it was fetched leaves fewer bytes than it may end with. */
+  /** Returns undefined if deletions since the fetch leave too few bytes to end the range at its size limit. */
   #mergeCut(range: KeyRange, records: readonly KeyValue[]): readonly KeyValue[] | undefined {
     const to = `${records.at(-1)?.key ?? range.from}\x00`
     const merged = this.#overlay.merge({ ...range, to }, records, true)
@@ -294,7 +294,7 @@ export class StateMemory {
     clearsData: boolean,
     fetched: Fetched | null,
   ): ByteString | null | undefined {
-    // After a clear nothing is left of the data but what this very command has written again.
+    // After a clear, the only data is what this command has written since.
     if (clearsData && write.partition !== META_PARTITION) return this.#overlay.get(write.key, hash) ?? null
     const changed = this.#overlay.get(write.key, hash)
     if (write.before !== undefined) {
@@ -304,19 +304,19 @@ export class StateMemory {
       )
       return write.before
     }
-    // Looking one up must not make room for it at the cost of another that was found known before.
+    // A lookup must not evict another old value that `unknownOldValues` found in the cache.
     const known = changed !== undefined ? changed : this.#cache.peek(write.key, hash)
     return known !== undefined || fetched === null ? known : fetchedValue(fetched, write.key)
   }
 
-  /** Of a range that an entry has read: entries delete what they have read. */
+  /** Records the empty prefix of a range that a command read. Commands often delete what they read. */
   #learnStretch({ range, records, exhausted }: FetchedRange): void {
     const left = records.find(({ key }) => this.#overlay.get(key) !== null)
     const end = left?.key ?? (exhausted ? range.to : (records.at(-1)?.key ?? range.from))
     this.#emptyStretches.learn(range.from, this.#overlay.firstPutIn(range.from, end))
   }
 
-  /** Bookkeeping outlives a clearing, but the cache, which may be all that knows it, does not. */
+  /** Reads old metadata values before a clear. Metadata survives a clear, but the cache that holds it does not. */
   #metaValues(
     writes: readonly Write[],
     fetched: Fetched | null,

@@ -48,7 +48,7 @@ function open(engine: Engine, limits = LIMITS, found = { applied: FRESH, hash: n
   return opened
 }
 
-/** What a crash and a start find: the state of the engine, and whether its hash is the hash of its records. */
+/** Reads the state as a restart would, and checks that the stored hash matches the records. */
 async function readState(
   engine: Engine,
 ): Promise<{ applied: AppliedRecord; hash: StoredHash; records: KeyValue[] }> {
@@ -125,7 +125,7 @@ const command: fc.Arbitrary<Command> = fc.record({
 })
 const entries = fc.array(fc.array(command, { minLength: 1, maxLength: 3 }), { minLength: 1, maxLength: 25 })
 
-test('state and hash are those of a naive model, and every crash leaves a state that some entry left', async () => {
+test('state and hash match a model, and a crash leaves the state at an entry boundary', async () => {
   await fc.assert(
     fc.asyncProperty(entries, fc.integer({ min: 1, max: 1e9 }), async (log, seed) => {
       const random = createSimRandom(seed)
@@ -152,7 +152,7 @@ test('state and hash are those of a naive model, and every crash leaves a state 
   )
 })
 
-test('old values that were known are not forgotten while they are looked up', async () => {
+test('cached old values are not evicted while a write looks them up', async () => {
   const random = createSimRandom(SEED)
   const engine = await createMemoryEngineStore().open('e')
   const { store, failures } = open(engine)
@@ -197,7 +197,7 @@ async function checkReads(store: StateStore, truth: ReadonlyMap<string, string>)
   }
 }
 
-/** Lets the engine answer now and then while something else is under way, and whenever nothing else happens. */
+/** Releases engine calls at random while `work` runs, until it has finished. */
 function pumpAtRandom(gated: GatedEngine, random: { next(): number }) {
   return {
     async during<Result>(work: Promise<Result>): Promise<Result> {
@@ -216,7 +216,7 @@ function pumpAtRandom(gated: GatedEngine, random: { next(): number }) {
   }
 }
 
-test('half an entry is never flushed, whoever asks', async () => {
+test('persist does not flush a partly applied entry', async () => {
   const engines = createMemoryEngineStore()
   const { store } = open(await engines.open('e'))
   await applyEntry(store, [put('a', '1')])
@@ -229,7 +229,7 @@ test('half an entry is never flushed, whoever asks', async () => {
   void persisted
 })
 
-test('a flush that was asked for in the middle of an entry begins at its end', async () => {
+test('a flush requested in the middle of an entry begins at its end', async () => {
   const engines = createMemoryEngineStore()
   const { store } = open(await engines.open('e'))
   await applyEntry(store, [put('a', '1')], false)
@@ -241,7 +241,7 @@ test('a flush that was asked for in the middle of an entry begins at its end', a
   assert.equal((await persisted).position.index, 2)
 })
 
-test('a frozen state has all that was written before, also of an entry that was not at its end', async () => {
+test('a frozen state includes all earlier writes, even those of an unfinished entry', async () => {
   const engines = createMemoryEngineStore()
   const { store } = open(await engines.open('e'))
   await applyEntry(store, [put('a', '1')])
@@ -254,7 +254,7 @@ test('a frozen state has all that was written before, also of an entry that was 
   assert.equal(applied.position.index, 2)
 })
 
-test('stopping in the middle of an entry leaves it to the log, and tells who waits for a flush', async () => {
+test('a stop in the middle of an entry flushes nothing and rejects pending flushes', async () => {
   const engines = createMemoryEngineStore()
   const engine = await engines.open('e')
   const { store } = open(engine)
@@ -280,7 +280,7 @@ test('stopping at an entry boundary flushes everything', async () => {
   assert.deepEqual(sorted(found.records), [{ key: 'a', value: '1' }])
 })
 
-test('a fetch that flushes keep overtaking holds the next one back, and then succeeds', async () => {
+test('a fetch that flushes keep invalidating blocks the next flush and succeeds', async () => {
   const gated = createGatedEngine(await createMemoryEngineStore().open('e'), false)
   const { store } = open(gated.engine, { ...LIMITS, flushRecords: 1 })
   const fetching = store.fetch(['cold'], [])
@@ -307,7 +307,7 @@ function KNOWN_ABSENT(store: StateStore) {
     : null
 }
 
-test('applying must wait when the engine is slow: by records and by bytes', async () => {
+test('the store is full while the engine is slow, by record count and by size', async () => {
   const gated = createGatedEngine(await createMemoryEngineStore().open('e'), false)
   const { store } = open(gated.engine)
   const fill = (from: number, count: number, value: string): void => {
@@ -338,7 +338,7 @@ test('applying must wait when the engine is slow: by records and by bytes', asyn
   assert.equal(store.isFull, false)
 })
 
-test('an engine that fails gets nothing more, and the state goes on in memory', async () => {
+test('a failed engine receives no more writes, and the state continues in memory', async () => {
   let fault: EngineFault | null = null
   let writes = 0
   const engines = createMemoryEngineStore({
@@ -360,7 +360,7 @@ test('an engine that fails gets nothing more, and the state goes on in memory', 
   assert.deepEqual([store.get('a'), writes, store.isFull], ['2', before, false])
 })
 
-test('a persist that fails stops the store as well', async () => {
+test('a failed persist also fails the store', async () => {
   const fault = new EngineFault('io', 'e', 'sync failed')
   const engines = createMemoryEngineStore({ faultFor: (call) => (call === 'persist' ? fault : null) })
   const { store, failures } = open(await engines.open('e'))
@@ -389,7 +389,7 @@ const SNAPSHOT: readonly KeyValue[] = [
   { key: 'z', value: 'received' },
 ]
 
-test('a snapshot is installed whole or not at all, at whatever point the process dies', async () => {
+test('a snapshot install is atomic, wherever the process crashes', async () => {
   const outcomes = new Set<number>()
   for (let seed = 1; seed <= 60; seed++) {
     const random = createSimRandom(seed)
@@ -427,7 +427,7 @@ async function receiveAndInstall(store: StateStore): Promise<void> {
   await store.install(applied, hash)
 }
 
-test('a snapshot that comes in while an earlier one is installed keeps its records', async () => {
+test('installing a snapshot keeps the staged records of a later one', async () => {
   const engines = createMemoryEngineStore()
   const engine = await engines.open('e')
   const { store } = open(engine)
@@ -442,7 +442,7 @@ test('a snapshot that comes in while an earlier one is installed keeps its recor
   assert.deepEqual(sorted(found.records), sorted(SNAPSHOT))
 })
 
-test("the confirmation of a snapshot that another one replaces, or has replaced, leaves the other's state alone", async () => {
+test('confirming a superseded snapshot does not affect the newer state', async () => {
   for (const isLate of [false, true]) {
     const engines = createMemoryEngineStore()
     const engine = await engines.open('e')
@@ -467,7 +467,7 @@ test("the confirmation of a snapshot that another one replaces, or has replaced,
   }
 })
 
-test('after an install reads see the snapshot, and flushes go on from there', async () => {
+test('after an install, reads see the snapshot and flushes continue from it', async () => {
   const engines = createMemoryEngineStore()
   const engine = await engines.open('e')
   const { store } = open(engine)
@@ -490,7 +490,7 @@ test('after an install reads see the snapshot, and flushes go on from there', as
   )
 })
 
-test('a flush asked for while a snapshot is installed does not put the old state over the new one', async () => {
+test('a flush requested during an install does not overwrite the new state', async () => {
   const engines = createMemoryEngineStore()
   const gated = createGatedEngine(await engines.open('e'), true)
   const { store } = open(gated.engine)
@@ -508,7 +508,7 @@ test('a flush asked for while a snapshot is installed does not put the old state
   assert.deepEqual(sorted((await readState(await engines.open('e'))).records), sorted(SNAPSHOT))
 })
 
-test('a snapshot that is given up leaves nothing behind', async () => {
+test('a discarded snapshot leaves no records behind', async () => {
   const engine = await createMemoryEngineStore().open('e')
   const { store } = open(engine)
   const { epoch } = await receive(store, SNAPSHOT, 9)
@@ -517,7 +517,7 @@ test('a snapshot that is given up leaves nothing behind', async () => {
   assert.equal((await engine.range({ from: 'D', to: 'N', limit: 100 })).length, 0)
 })
 
-/** Readings that the test lets through when it likes, whatever else the engine does meanwhile. */
+/** Blocks `getMany` until the test releases it. Other engine calls run normally. */
 function withSlowReads(engine: Engine, isLate: boolean): { engine: Engine; release: () => void } {
   let release: () => void = () => undefined
   const gate = new Promise<void>((resolve) => {
@@ -549,7 +549,7 @@ function putKnown(store: StateStore, key: string, value: string, before: string 
 }
 
 for (const isLate of [true, false]) {
-  test(`a read that a write and its flush overtook answers with the write (read ${isLate ? 'late' : 'early'})`, async () => {
+  test(`a read overtaken by a write and its flush returns the write (read ${isLate ? 'late' : 'early'})`, async () => {
     const slow = withSlowReads(await createMemoryEngineStore().open('e'), isLate)
     const { store } = open(slow.engine, { ...LIMITS, cacheBytes: 0 })
     putKnown(store, 'a', '1', null)
@@ -561,7 +561,7 @@ for (const isLate of [true, false]) {
     assert.equal((await fetching).values.get('a'), '2')
   })
 
-  test(`a read during an install sees the old state or the new one, never the gap (read ${isLate ? 'late' : 'early'})`, async () => {
+  test(`a read during an install sees the old state or the new one (read ${isLate ? 'late' : 'early'})`, async () => {
     const gated = createGatedEngine(await createMemoryEngineStore().open('e'), true)
     const slow = withSlowReads(gated.engine, isLate)
     const { store } = open(slow.engine, { ...LIMITS, cacheBytes: 0 })
@@ -580,7 +580,7 @@ for (const isLate of [true, false]) {
   })
 }
 
-test('what was fetched is not current any more once a flush has ended', async () => {
+test('a completed flush invalidates fetched values', async () => {
   const { store } = open(await createMemoryEngineStore().open('e'), { ...LIMITS, cacheBytes: 0 })
   putKnown(store, 'a', '1', null)
   await store.flushAll()

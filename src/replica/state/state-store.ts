@@ -44,20 +44,20 @@ export type StateStoreLimits = {
   readonly flushRecords: number
   readonly flushBytes: number
   /**
-   * Applying waits when a flush is under way and the overlay holds this much, or twice
-   * `flushRecords`: what piles up meanwhile is the next batch, and a batch is one call of the engine.
+   * During a flush, apply waits once the overlay holds this many bytes or twice `flushRecords`. The overlay becomes the
+   * next batch, which is a single engine call.
    */
   readonly overlayBytesMax: number
   readonly cacheBytes: number
-  /** How much is read from the engine at a time. */
+  /** Limits on a single fetch from the engine. */
   readonly trips?: TripLimits
 }
 
-/** A fetch that was overtaken by a flush this often makes the flushes wait for it. */
+/** After flushes have invalidated a fetch this many times, it blocks further flushes. */
 const FREE_ATTEMPTS = 3
-/** After that only a clearing of all data can overtake it. */
+/** While flushes are blocked, only a clear can invalidate a fetch. */
 const FETCH_ATTEMPTS_MAX = 100
-/** Records of one batch when atomicity does not matter. */
+/** Records per batch when atomicity is not needed. */
 const STAGED_RECORDS_PER_BATCH = 1_000
 
 export type FlushPoint = { readonly position: LogPosition; readonly membership: Uint8Array }
@@ -69,30 +69,30 @@ export class StateStore {
   readonly #onFlushed: () => void
   readonly #onFailure: (error: unknown) => void
   #applied: AppliedRecord
-  /** Of the newest command that has written, which may be of the entry after `#applied`. */
+  /** The time of the latest command that wrote, which may belong to the entry after `#applied`. */
   #timeMs: number
   #scope: ByteString
-  /** What the newest batch in the engine covers. */
+  /** The position that the last completed flush covers. */
   #flushed: FlushPoint
   #flushCount = 0
-  /** Some commands of the entry after `#applied` have written: nothing may be flushed now. */
+  /** The entry after `#applied` is partly applied, so no regular flush may begin. */
   #isMidEntry = false
   /** Only some writes of a command are in memory (stepped-command.ts). */
   #isPartlyWritten = false
-  /** Why that entry will never be finished. */
+  /** Why the partly applied entry will never be finished. */
   #abandoned: Error | null = null
-  /** A flush was asked for and could not begin. */
+  /** A flush was requested but could not begin. */
   #isFlushWanted = false
-  /** Fetches that no flush may overtake. */
+  /** The number of fetches that are blocking flushes. */
   #holds = 0
   #isInstalling = false
-  /** In the engine with the mark of an installed snapshot; null once a batch without the mark was begun. */
+  /** The applied record that the engine holds with the install flag. Null once a batch without the flag has begun. */
   #installed: AppliedRecord | null = null
   #isStopped = false
   #failure: Error | null = null
   #idle: (() => void)[] = []
   readonly #watchers = new WriteWatchers()
-  /** `TripLimits.firstReads` of the next trip. */
+  /** `TripLimits.firstReads` for the next fetch. */
   #firstReads = 1
 
   constructor(
@@ -121,12 +121,12 @@ export class StateStore {
     return this.#applied
   }
 
-  /** Logical time of the state as reads see it: that of the newest command in it. */
+  /** The logical time that reads see: that of the latest applied command. */
   get timeMs(): number {
     return this.#timeMs
   }
 
-  /** As the newest command left it. */
+  /** The scope after the latest applied command. */
   get scope(): ByteString {
     return this.#scope
   }
@@ -172,9 +172,9 @@ export class StateStore {
     this.#fail(fault)
   }
 
-  /** True when applying must wait for the flush under way, or for a fetch that holds it back. */
+  /** True if apply must wait for the running flush, or for a fetch that blocks flushes. */
   get isFull(): boolean {
-    // What is still to be applied was committed before the failure: the replica takes nothing new.
+    // After a failure the replica accepts no new writes, so only entries committed earlier remain to apply.
     if (this.#failure !== null) return this.#memory.activeBytes >= this.#limits.overlayBytesMax
     if (!this.#memory.isFlushing && this.#holds === 0) return false
     return (
@@ -183,27 +183,27 @@ export class StateStore {
     )
   }
 
-  /** Of everything by which replicas could differ. */
+  /** Covers everything in which replicas could differ. */
   digest(): string {
     return this.#memory.digest() + this.#scope
   }
 
-  /** Of the partitions in [from, to), as the newest command left them: base/hash64.ts. */
+  /** The current hashes of the partitions in [from, to): see base/hash64.ts. */
   hashes(from: number, to: number): ByteString {
     return this.#memory.hashes(from, to)
   }
 
-  /** undefined: not known in memory. */
+  /** Returns undefined on a cache miss. */
   get(key: ByteString): ByteString | null | undefined {
     return this.#memory.get(key)
   }
 
-  /** undefined: not known in memory. */
+  /** Returns undefined on a cache miss. */
   range(range: KeyRange): readonly KeyValue[] | undefined {
     return this.#memory.range(range)
   }
 
-  /** A range that was fetched, as it is now; undefined when the fetch does not cover it any more. */
+  /** The current contents of a fetched range, or undefined if the fetch no longer covers it. */
   mergeRange(range: KeyRange, fetched: Fetched): readonly KeyValue[] | undefined {
     return this.#memory.mergeRange(range, fetched, this.isCurrent(fetched))
   }
@@ -214,7 +214,7 @@ export class StateStore {
     return fetched.flushCount === this.#flushCount && fetched.keys === this.#memory.keys
   }
 
-  /** Reads from the engine until no flush came between. What it returns is current when it resolves. */
+  /** Reads from the engine, and retries if a flush intervenes. The result is current when the promise resolves. */
   async fetch(keys: readonly ByteString[], ranges: readonly KeyRange[]): Promise<Fetched> {
     for (let attempt = 0; attempt < FREE_ATTEMPTS; attempt++) {
       await this.#installEnd()
@@ -240,20 +240,20 @@ export class StateStore {
     const { firstReads, bytesMax } = this.#limits.trips ?? TRIPS
     const trips = { firstReads: this.#firstReads, bytesMax }
     const fetched = await fetchOnce(this.#engine, this.#memory, this.#flushCount, keys, ranges, trips)
-    // Large values are seldom alone.
+    // Large values tend to come together, so start the next fetch small.
     if (fetched.bytes > bytesMax) this.#firstReads = 1
     else this.#firstReads = Math.min(firstReads, this.#firstReads * 2)
     return fetched
   }
 
-  /** False when it is outdated already. */
+  /** Caches a fetch. Returns false if it is already stale. */
   #keep(fetched: Fetched): boolean {
     if (!this.isCurrent(fetched)) return false
     this.#memory.keep(fetched)
     return true
   }
 
-  /** The last hold ended: applying may go on, and flushes. */
+  /** Resumes flushes and apply once the last blocking fetch has ended. */
   #release(): void {
     if (this.#holds > 0 || this.#isStopped || this.#failure !== null) return
     if (this.#isFlushWanted) this.flush()
@@ -298,7 +298,7 @@ export class StateStore {
     }
   }
 
-  /** Hears of what is written from now on, at once and in order. Ends with the returned call. */
+  /** Notifies `watcher` of later writes, synchronously and in order. Returns a function that unsubscribes it. */
   watch(watcher: WriteWatcher): () => void {
     return this.#watchers.add(watcher)
   }
@@ -331,8 +331,8 @@ export class StateStore {
   }
 
   /**
-   * Call between two commands of an entry of which `done` are carried out. False: what they have written fills the memory, and the
-   * next one has to wait until the engine has it.
+   * Call between two commands of an entry, after `done` commands. Returns false if their writes fill the overlay, in
+   * which case the next command must wait for a flush.
    */
   pauseEntry(done: number): boolean {
     if (this.#memory.activeBytes < this.#limits.overlayBytesMax) return true
@@ -349,7 +349,7 @@ export class StateStore {
     return true
   }
 
-  /** Nothing is applied any more. What was written of an entry can be read, and will never be in the engine. */
+  /** Call when apply has stopped. The writes of a partly applied entry stay readable but are never flushed. */
   abandonEntry(error: unknown): void {
     if (!this.#isMidEntry) return
     this.#abandoned = toError(error)
@@ -381,7 +381,7 @@ export class StateStore {
   }
 
   async #flushTo(target: number): Promise<void> {
-    // Nothing is flushed in the middle of an entry; at its end it is.
+    // A flush cannot begin in the middle of an entry, so request one for its end.
     if (target > this.#applied.position.index) this.#isFlushWanted = true
     while (this.#obstacle === null && !this.#isStopped && this.#flushed.position.index < target) {
       this.flush()
@@ -391,7 +391,7 @@ export class StateStore {
     if (this.#flushed.position.index < target) throw new Error('the state store was stopped')
   }
 
-  /** Makes everything in the engine durable; what it covers may leave the log. */
+  /** Makes the applied state durable. The log may be compacted up to the returned position. */
   async persist(): Promise<FlushPoint> {
     await this.flushAll()
     const point = this.#flushed
@@ -405,16 +405,16 @@ export class StateStore {
     return point
   }
 
-  /** A frozen view of the engine together with what it covers, for sending a snapshot. */
+  /** An engine snapshot of the applied state, for sending a Raft snapshot. */
   async snapshot(): Promise<{ readonly view: EngineSnapshot; readonly keys: EngineKeys }> {
     await this.flushAll()
-    // The applied record inside the view tells what it covers: a flush may have come between.
+    // Another flush may intervene, so only the applied record inside the view tells its position.
     return { view: await this.#engine.snapshot(), keys: this.#memory.keys }
   }
 
   /**
-   * As `snapshot`, to be read under the epochs of what it covers: at least all that watchers have heard of until now, the beginning of an
-   * entry included, which has to end first.
+   * Like `snapshot`, but reads under the snapshot's own epochs. It covers every write that watchers have seen so far,
+   * so a partly applied entry must finish first.
    */
   async freeze(): Promise<FrozenState> {
     await this.#flushTo(this.#applied.position.index + (this.#isMidEntry ? 1 : 0))
@@ -435,7 +435,7 @@ export class StateStore {
     }
   }
 
-  /** For records that are not part of the state yet: see `install`. */
+  /** Returns a new epoch for staged records: see `install`. */
   allocateEpoch(): number {
     return this.#memory.allocateEpoch()
   }
@@ -449,7 +449,7 @@ export class StateStore {
     }
   }
 
-  /** Removes what was staged under an epoch that will never become the state. */
+  /** Deletes the records staged under an epoch that will never be installed. */
   async discardStaged(epoch: number): Promise<void> {
     assert(
       epoch !== this.#memory.keys.epochs.data && epoch !== this.#memory.keys.epochs.meta,
@@ -462,14 +462,14 @@ export class StateStore {
   }
 
   /**
-   * Makes what was staged under `applied.epochs` the state: one batch, durable when it returns.
-   * Nothing may be applied from the call until it settles; what was applied in part is forgotten.
+   * Makes the records staged under `applied.epochs` the state, in one batch that is durable on return. Nothing may be
+   * applied until it settles. A partly applied entry is discarded.
    */
   async install(applied: AppliedRecord, hash: StoredHash): Promise<void> {
     assert(applied.position.index > this.#applied.position.index, 'a snapshot never takes the state back')
     assert(!this.#isInstalling, 'one snapshot at a time')
     this.#isInstalling = true
-    // A confirmation that comes from now on would take the engine back to a state that is about to go.
+    // A later `confirmInstall` must not write the applied record of the state that is being replaced.
     this.#installed = null
     await this.#flushEnd()
     if (this.#failure !== null) throw this.#failure
@@ -484,20 +484,20 @@ export class StateStore {
   }
 
   /**
-   * The log has the base record of the snapshot at `index`: a log that ends before it from now on has lost
-   * something. Syncs take their time: meanwhile the state may be another snapshot's.
+   * Call once the WAL has the base record of the snapshot at `index`. From then on, a log that ends earlier has lost
+   * data. Another snapshot may have been installed during the sync, in which case this does nothing.
    */
   confirmInstall(index: LogIndex): void {
     const installed = this.#installed
     if (installed?.position.index !== index || this.#failure !== null || this.#isStopped) return
     this.#installed = null
-    // Its failure is kept, and told.
+    // `#write` records and reports a failure.
     this.#write([{ kind: 'put', key: APPLIED_KEY, value: encodeApplied(installed) }]).catch(() => undefined)
   }
 
   /**
-   * Call when nothing is applied any more. Writes what was applied whole; a part of an entry stays
-   * out, the log has it. Afterwards nothing is flushed, and whoever waits for a flush is told.
+   * Call after apply has stopped. Flushes unless an entry is partly applied, which is left to WAL replay. Nothing is
+   * flushed afterwards, and callers that wait for a flush are rejected.
    */
   async stop(): Promise<void> {
     if (this.#failure === null && !this.#isMidEntry && !this.#isInstalling) await this.flushAll()
@@ -506,7 +506,7 @@ export class StateStore {
     await this.#flushEnd()
   }
 
-  /** Why the engine will never have what memory has. */
+  /** Why the unflushed writes will never reach the engine. */
   get #obstacle(): Error | null {
     return this.#failure ?? this.#abandoned
   }
@@ -520,7 +520,7 @@ export class StateStore {
     if (this.#failure !== null && this.#isInstalling) throw this.#failure
   }
 
-  /** A flush or an install ended, or will not. */
+  /** Resolves when a flush or an install ends or fails. */
   #nextChange(): Promise<void> {
     return new Promise((resolve) => this.#idle.push(resolve))
   }
@@ -541,7 +541,7 @@ export class StateStore {
     this.#wakeIdle()
   }
 
-  /** Whatever it is that the engine refuses: it takes nothing more. */
+  /** Any write error fails the store, which then writes no more batches. */
   async #write(operations: readonly EngineOperation[]): Promise<void> {
     try {
       await this.#engine.write(operations)

@@ -1,6 +1,6 @@
 /**
- * The state hash as a group's engine holds it: 64 partitions a record, so that a batch rewrites
- * only what changed (docs/internals/formats/engine-records.md).
+ * The state hash as stored in a group's engine. Each record holds 64 partitions, so a batch rewrites only the changed
+ * chunks (docs/internals/formats/engine-records.md).
  */
 import { ByteReader } from '../../base/byte-reader.ts'
 import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
@@ -49,7 +49,7 @@ export class StoredHash {
     return puts
   }
 
-  /** Puts for all chunks: what the engine held before is another state's. */
+  /** Puts for all chunks, to overwrite the hash of a previous state. */
   takeAll(): EngineOperation[] {
     this.#isDirty.fill(1)
     return this.takeChanges()

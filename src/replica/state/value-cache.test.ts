@@ -23,7 +23,7 @@ const KEYS = [
   'abcde',
 ]
 
-test('what it knows is always the last value it was told, and never more than its bound', () => {
+test('a hit always returns the last value set, and the size stays within the limit', () => {
   const key = fc.constantFrom(...KEYS)
   const length = fc.option(fc.oneof(fc.constantFrom(0, 7, 8), fc.integer({ min: 0, max: 400 })))
   const act = fc.oneof(
@@ -63,7 +63,7 @@ test('what it knows is always the last value it was told, and never more than it
   )
 })
 
-test('many times more than fits: what is found is right, the bound holds, most of it is in use', () => {
+test('under heavy eviction, hits are correct, the limit holds and most of the space is used', () => {
   const bytesMax = 4 * KIB * KIB
   const cache = new ValueCache(bytesMax)
   const truth = new Map<string, string | null>()
@@ -92,11 +92,11 @@ test('many times more than fits: what is found is right, the bound holds, most o
     assert(cache.bytes <= bytesMax)
   }
   assert(cache.bytes > bytesMax * 0.9, `${cache.bytes}`)
-  // About a third of the keys fit, and each is as likely to be asked for as any other.
+  // About a third of the keys fit, and accesses are uniform.
   assert(found > 40_000, `${found}`)
 })
 
-test('a million short values take little more than their bytes', () => {
+test('short values have under 40 bytes of overhead each', () => {
   const cache = new ValueCache(1_024 * KIB * KIB)
   const keys = 100_000
   const value = 'v'.repeat(137)
@@ -108,7 +108,7 @@ test('a million short values take little more than their bytes', () => {
   assert(each < 40, `${each} bytes for each value besides its own and its key's`)
 })
 
-test('a value that was overwritten is not found again in its old form', () => {
+test('an overwritten value never reappears', () => {
   const cache = new ValueCache(4_000)
   cache.set('k', 'old')
   cache.set('filler', 'x'.repeat(300))
@@ -120,7 +120,7 @@ test('a value that was overwritten is not found again in its old form', () => {
   }
 })
 
-test('a value too large to be kept makes what was known before unknown', () => {
+test('setting an oversized value evicts the old value of its key', () => {
   const cache = new ValueCache(1_000)
   cache.set('k', 'small')
   assert.equal(cache.get('k'), 'small')
@@ -132,7 +132,7 @@ for (const [what, bytes] of [
   ['short', 30],
   ['long', 100],
 ] as const) {
-  test(`a value that is used stays, one that is not used goes: beside ${what} values`, () => {
+  test(`used values survive and unused ones are evicted, among ${what} values`, () => {
     const cache = new ValueCache(4_000)
     cache.set('hot', 'h')
     cache.set('hot and long', 'h'.repeat(150))
@@ -146,7 +146,7 @@ for (const [what, bytes] of [
   })
 }
 
-test('absence is remembered, and forgotten by clear', () => {
+test('the absence of a key is cached until a clear', () => {
   const cache = new ValueCache(1_000)
   cache.set('k', null)
   assert.equal(cache.get('k'), null)

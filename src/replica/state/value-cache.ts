@@ -1,43 +1,43 @@
 /**
- * Values read from or written to the engine, bounded by what they really take: the bytes lie packed in
- * segments outside of the JavaScript heap, and a lookup makes the one string that was asked for. As strings
- * in a map they would take three times as much, and the garbage collector would walk through all of them.
+ * Caches engine values within a limit on real memory use. Records are packed into segments outside the JavaScript heap,
+ * and a lookup creates only the requested string. A `Map` of strings would take three times the memory, and the garbage
+ * collector would scan all of it.
  *
- * Segments are filled one after the other. When the bound is reached the oldest is taken again: records that
- * were used since they were written move together at its front, up to half of it, and the rest is forgotten.
- * What was overwritten or deleted stays as dead bytes until then. A value of another length is written anew,
- * one of the same length in its old place. A long value is a segment of its own, and stays a string.
+ * Segments are filled in order. At the limit, the oldest is recycled: records that were used since they were written
+ * move to its front, up to half the segment, and the rest are evicted. Overwritten and deleted records remain as dead
+ * bytes until then. A value of the same length is overwritten in place; any other is appended. A long value counts as
+ * its own segment and stays a string.
  *
- *   record (8-byte aligned) = u32 key length | USED, u32 value length or ABSENT, key, value
+ * record (8-byte aligned) = u32 key length | USED, u32 value length or ABSENT, key, value
  *
- * Failure model: it may forget at any time. What it knows is always the last value it was told.
+ * Failure model: any value may be evicted at any time. A hit always returns the last value that was set.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../base/bytes.ts'
 import { hashOf, LocationIndex, NOWHERE } from './location-index.ts'
 
-/** A location is a segment's number and a place in it, in units, together 32 bits: 32 GiB of short values. */
+/** A location packs a segment number and an offset in units into 32 bits, which addresses 32 GiB of short values. */
 const UNIT_BYTES = 8
 const UNIT_BITS = 15
 const SEGMENT_BYTES_MAX = UNIT_BYTES << UNIT_BITS
 const SEGMENT_BYTES_MIN = 256
 const SEGMENTS_MAX = 2 ** (32 - UNIT_BITS) - 1
-/** A small cache has smaller segments, so that it does not forget half of itself at once. */
+/** A small cache uses smaller segments, so that it does not evict half of its contents at once. */
 const SEGMENTS_MIN = 8
-/** What a segment takes besides its bytes. */
+/** The memory overhead of a segment. */
 const SEGMENT_OVERHEAD_BYTES = 256
-/** Records larger than this part of a segment get their own. */
+/** Records larger than 1 / `SHARED_DIVISOR` of a segment get their own segment. */
 const SHARED_DIVISOR = 4
-/** Records larger than this part of the cache are not kept. */
+/** Records larger than 1 / `KEPT_DIVISOR` of the cache are not cached. */
 const KEPT_DIVISOR = 4
-/** At once, where the limit became lower. */
+/** The most that one call of `limit` releases. */
 const GIVEN_UP_BYTES = 2 * SEGMENT_BYTES_MAX
 const HEADER_BYTES = 8
 const USED = 0x8000_0000
 const LENGTH_MASK = 0x7fff_ffff
 const ABSENT = 0xffff_ffff
-/** Keys up to this length are copied char by char: a call would take longer. */
+/** Keys up to this length are copied in a loop, which is faster than a native call. */
 const SHORT_KEY_BYTES = 48
 const TABLE_BITS_MAX = 8
 const BYTES_PER_TABLE_LOG2 = 16
@@ -62,14 +62,14 @@ export class ValueCache {
   #limitBytes: number
   readonly #segmentBytes: number
   readonly #index: LocationIndex
-  /** By number; numbers begin with 1, so that no location is NOWHERE. */
+  /** Indexed by segment number. Numbers start at 1, so that no location equals NOWHERE. */
   #segments: (Segment | LongValue | null)[] = [null]
   #freeNumbers: number[] = []
   /** Oldest first. */
   readonly #order = new Set<Segment | LongValue>()
   #current: Segment | null = null
   #segmentsBytes = 0
-  /** The last answer: a command that writes asks for a value again and again. */
+  /** The last lookup. A write command reads the same key several times. */
   #lastKey: ByteString | null = null
   #lastValue: ByteString | null = null
 
@@ -82,14 +82,14 @@ export class ValueCache {
     this.#index = new LocationIndex(this, Math.min(TABLE_BITS_MAX, Math.max(0, tableBits)))
   }
 
-  /** To be called until all is given up that is too much: each time a little, so that nobody waits for it. */
+  /** Call repeatedly to shrink the cache. Each call releases only a little, to avoid blocking the event loop. */
   limit(bytes: number): void {
     assert(bytes >= 0)
     this.#limitBytes = Math.max(bytes, Math.min(this.#limitBytes, this.bytes - GIVEN_UP_BYTES))
     this.#makeRoom(0)
   }
 
-  /** All that is allocated, filled or not. */
+  /** All allocated bytes, including unused ones. */
   get bytes(): number {
     return this.#segmentsBytes + this.#index.bytes
   }
@@ -98,12 +98,12 @@ export class ValueCache {
     return this.#look(key, hash, true)
   }
 
-  /** As `get`, but it is no reason to keep the value for longer. */
+  /** Like `get`, but does not mark the value as used. */
   peek(key: ByteString, hash = hashOf(key)): ByteString | null | undefined {
     return this.#look(key, hash, false)
   }
 
-  /** Neither `get` nor `has` makes anything be forgotten: what several looks in a row find is there together. */
+  /** Neither `get` nor `has` evicts, so all values found by consecutive lookups are cached at the same time. */
   has(key: ByteString, hash = hashOf(key)): boolean {
     return key === this.#lastKey || this.#index.find(hash, key) !== NOWHERE
   }
@@ -117,7 +117,7 @@ export class ValueCache {
       this.#drop(location)
     }
     const bytes = recordBytes(key.length, value)
-    // Whatever was known about the key is stale, and it is too large to be worth so much.
+    // Too large to cache. The stale value has already been removed.
     if (bytes > this.#limitBytes / KEPT_DIVISOR) return
     if (!this.#makeRoom(this.#index.growthBytes(hash))) return
     this.#index.prepare(hash)
@@ -146,7 +146,7 @@ export class ValueCache {
     this.#segmentsBytes = 0
   }
 
-  /** For the index. */
+  /** Called by the index. */
   isKeyAt(location: number, key: ByteString): boolean {
     const segment = this.#segmentAt(location)
     if (segment.kind === 'long') return segment.key === key
@@ -180,7 +180,7 @@ export class ValueCache {
     return value
   }
 
-  /** False when it does not fit exactly. A write is a use. */
+  /** Overwrites in place and marks the value as used. Returns false if the size differs. */
   #overwrite(location: number, key: ByteString, value: ByteString | null): boolean {
     const segment = this.#segmentAt(location)
     if (segment.kind === 'long') {
@@ -202,7 +202,7 @@ export class ValueCache {
     if (segment === null || segment.end + bytes > this.#segmentBytes) segment = this.#nextSegment()
     if (segment === null) return NOWHERE
     const at = segment.end
-    // Half of a segment that was taken again is free at least, and a shared record is smaller than that.
+    // At least half of a recycled segment is free, and a shared record is smaller than that.
     assert(at + bytes <= this.#segmentBytes)
     segment.end += bytes
     segment.words[at >>> 2] = key.length
@@ -221,7 +221,7 @@ export class ValueCache {
     return locationOf(number, 0)
   }
 
-  /** A new one while the bound allows it, else the oldest; null when not even one is allowed. */
+  /** Allocates a segment if the limit allows, and otherwise recycles the oldest. Returns null if not even one fits. */
   #nextSegment(): Segment | null {
     const takes = this.#segmentBytes + SEGMENT_OVERHEAD_BYTES
     while (this.bytes + takes > this.#limitBytes || !this.#hasNumber) {
@@ -243,7 +243,7 @@ export class ValueCache {
     return segment
   }
 
-  /** False when all was forgotten and it is still too much. */
+  /** Evicts until `bytes` fit. Returns false if they do not fit in the empty cache. */
   #makeRoom(bytes: number): boolean {
     while (this.bytes + bytes > this.#limitBytes || !this.#hasNumber) {
       const oldest = this.#takeOldest()
@@ -254,7 +254,7 @@ export class ValueCache {
     return true
   }
 
-  /** Forgets a long value, unless it was used: then it has another turn. */
+  /** Evicts a long value, or gives it a second chance if it was used. */
   #passOver(oldest: LongValue): void {
     if (oldest.isUsed) {
       oldest.isUsed = false
@@ -265,12 +265,12 @@ export class ValueCache {
     this.#release(oldest)
   }
 
-  /** As if the oldest were taken again, but nothing is written into it: the rest goes to the present one. */
+  /** Frees a segment instead of recycling it. Its used records move to the current segment. */
   #retire(segment: Segment): void {
     const isCurrent = segment === this.#current
     this.#moveUsed(segment, this.#current)
     if (isCurrent && segment.end > 0) {
-      // Nothing in it counts as used now.
+      // The move cleared its used flags, so the next pass frees it.
       this.#order.add(segment)
       return
     }
@@ -279,8 +279,8 @@ export class ValueCache {
   }
 
   /**
-   * Moves the records that were used to another segment as long as that has room, or to the segment's own front,
-   * as many as half of it holds. The rest is forgotten.
+   * Moves the used records to another segment while they fit, or to the front of the same segment, up to half of it.
+   * Evicts the rest.
    */
   #moveUsed(segment: Segment, target: Segment | null): void {
     const { words, buffer, number, end } = segment
@@ -295,7 +295,7 @@ export class ValueCache {
       const hash = hashOf(key)
       if (this.#index.find(hash, key) === locationOf(number, at)) {
         if (head >= USED && target !== null && target.end + next - at <= endMax) {
-          // Before the bytes move: the index looks at the key to find its own entry.
+          // Update the index before the bytes move, because it compares the key at the old location.
           this.#index.move(hash, key, locationOf(target.number, target.end))
           words[at >>> 2] = head & LENGTH_MASK
           buffer.copy(target.buffer, target.end, at, next)
@@ -306,7 +306,7 @@ export class ValueCache {
     }
   }
 
-  /** The index has it no more. A place in a shared segment stays dead until that is taken again. */
+  /** Frees a record that was removed from the index. In a shared segment, its bytes stay dead until recycling. */
   #drop(location: number): void {
     const segment = this.#segmentAt(location)
     if (segment.kind === 'shared') return

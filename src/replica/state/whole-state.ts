@@ -1,8 +1,7 @@
 /**
- * Everything a group has applied, as it was at one index: to be read from end to end by whoever keeps a copy
- * outside of the cluster. The group goes on meanwhile.
+ * A group's complete state at one applied index, for a sequential read by a backup. The group keeps running meanwhile.
  *
- * Must be closed: until then the engine keeps what it covers on disk.
+ * The caller must close it; until then the engine retains the snapshot's data on disk.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import type { KeyValue } from '../../base/machine.ts'
@@ -20,15 +19,15 @@ import type { StateStore } from './state-store.ts'
 import { StoredHash } from './stored-hash.ts'
 
 const PAGE_BYTES = 256 * 1024
-/** With one more the engine reads ahead in one trip, and sees where the range ends. */
+/** The engine reads one more record in the same I/O batch, to detect the end of the range. */
 const PAGE_RECORDS_MAX = 255
 
 export class WholeState {
   readonly #view: EngineSnapshot
-  /** As the engine has it. */
+  /** The applied record as stored in the engine. */
   readonly encoded: ByteString
   readonly applied: AppliedRecord
-  /** The state hash that the replica has kept. */
+  /** The state hash that the replica stored. */
   readonly digest: string
 
   private constructor(view: EngineSnapshot, encoded: ByteString, digest: string) {
@@ -50,20 +49,20 @@ export class WholeState {
     }
   }
 
-  /** One record. */
+  /** Reads one record. */
   async get(key: ByteString): Promise<ByteString | null> {
     const [value] = await this.#view.getMany([makeEngineKeys(this.applied.epochs).of(key)])
     return value ?? null
   }
 
-  /** Machine keys, ascending: bookkeeping first. From the start at every call. */
+  /** Yields all records by ascending state machine key, metadata first. Each call starts from the beginning. */
   async *pages(): AsyncGenerator<readonly KeyValue[]> {
     const { data, meta } = this.applied.epochs
     yield* this.#pagesOf(metaEpochs(meta, meta + 1))
     yield* this.#pagesOf(dataEpochs(data, data + 1))
   }
 
-  /** The next page is read while the last one is used. */
+  /** Prefetches the next page while the caller processes the current one. */
   async *#pagesOf({ from, to }: EngineKeyRange): AsyncGenerator<readonly KeyValue[]> {
     const keys = makeEngineKeys(this.applied.epochs)
     let reading = this.#view.range({ from, to, limit: 1 })
@@ -73,12 +72,12 @@ export class WholeState {
         const last = page.at(-1)
         if (last === undefined) return
         reading = this.#view.range({ from: `${last.key}\x00`, to, limit: nextLimit(page) })
-        // Met when it is awaited.
+        // The error surfaces when the promise is awaited.
         reading.catch(() => undefined)
         yield page.map(({ key, value }) => ({ key: keys.machineKeyOf(key), value }))
       }
     } finally {
-      // Whoever stops here closes the view, which must not happen under a read.
+      // A caller that stops early closes the view, which must not happen during a read.
       await reading.catch(() => undefined)
     }
   }
@@ -88,7 +87,7 @@ export class WholeState {
   }
 }
 
-/** As many as fit if they go on like these; after a large one, few. */
+/** Estimates how many records fit in the next page from the sizes in this one. */
 function nextLimit(page: readonly KeyValue[]): number {
   let bytes = 0
   for (const { key, value } of page) bytes += key.length + value.length

@@ -7,7 +7,7 @@ function writesOf(...keys: readonly string[]): readonly Write[] {
   return keys.map((key) => ({ partition: 0, key, value: '' }))
 }
 
-test('each hears of what it cares for, once for each command', () => {
+test('each watcher is notified of matching writes, once per command', () => {
   const heard: string[] = []
   const watchers = new WriteWatchers()
   const listen = (name: string, prefix?: string): (() => void) =>

@@ -1,21 +1,21 @@
 /**
- * Who hears of what is applied. Each command asks here, so that it costs what it writes, not how many there are that listen:
- * whoever cares for a few records is found by how their keys begin.
+ * Notifies watchers of applied writes. Every command passes through here, so watchers are indexed by key prefix: the
+ * cost depends on the number of writes, not on the number of watchers.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import type { Write } from '../../base/machine.ts'
 
-/** Must be quick. */
+/** Callbacks must be fast. */
 export type WriteWatcher = {
-  /** With it, only commands count that write records whose keys begin so, or that change the scope. All prefixes are as long. */
+  /** If set, reports only commands that write a key with this prefix or change the scope. All prefixes have equal length. */
   readonly prefix?: ByteString
   readonly onWrites: (writes: readonly Write[], clearsData: boolean) => void
-  /** The whole state was replaced by another one. */
+  /** A snapshot has replaced the state. */
   readonly onInstalled?: () => void
 }
 
-/** Nearly all keys differ from the prefixes so early. */
+/** Nearly all keys differ from the prefixes within this many characters. */
 const BEGIN_CHARS = 2
 
 export class WriteWatchers {
@@ -25,7 +25,7 @@ export class WriteWatchers {
   #prefixLength = 0
   #begin = ''
 
-  /** Ends with the returned call. */
+  /** Returns a function that removes the watcher. */
   add(watcher: WriteWatcher): () => void {
     const { prefix } = watcher
     this.#all.add(watcher)
