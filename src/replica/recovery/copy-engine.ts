@@ -1,13 +1,13 @@
 /**
- * Copies all records of an engine that has damage somewhere. Every block that is read is checked, so what arrives is what
- * was written, and the copy has all of it or there is none.
+ * Copies all records out of an engine that has corruption somewhere. Every block read is verified, so the copy is
+ * either complete and correct, or it fails.
  */
 import type { Engine } from '../../env/engine.ts'
 import { EVERYTHING } from '../state/engine-records.ts'
 
 const PAGE_RECORDS = 256
 
-/** What `from` holds at the call, durable in `to` on return. */
+/** Copies the contents of `from` at the time of the call. They are durable in `to` on return. */
 export async function copyEngine(from: Engine, to: Engine): Promise<void> {
   const frozen = await from.snapshot()
   try {

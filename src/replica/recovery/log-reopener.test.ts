@@ -12,7 +12,7 @@ const [whole, torn, gone] = [0, 1, 2].map(makeGroupId) as [GroupId, GroupId, Gro
 const damage: LogDamage = { path: 'p', offset: 0, lastSyncedIndex: null, isVoteLost: true, detail: 'rotten' }
 const loss: LogDamage = { ...damage, detail: 'no readable header' }
 
-/** What the groups are told after a log failed, and showed this of them when it read itself again. */
+/** Fails and reopens a WAL with these losses, and returns the corruption reported for each group. */
 async function reopened(losses: readonly LogDamage[]): Promise<DamageOf> {
   const scheduler = createScheduler()
   const recovered = [
@@ -42,20 +42,20 @@ async function reopened(losses: readonly LogDamage[]): Promise<DamageOf> {
   return told
 }
 
-test('a group that the log does not show any more has lost everything, if anything was lost', async () => {
+test('a group missing from the reopened WAL has lost everything if the WAL reports a loss', async () => {
   const damageOf = await reopened([loss])
   assert.deepEqual(damageOf(whole), null, 'later records prove it')
   assert.deepEqual(damageOf(torn), damage)
   assert.deepEqual(damageOf(gone), loss)
 })
 
-test('and had written nothing, if nothing was lost', async () => {
+test('a group missing from the reopened WAL is intact if the WAL reports no loss', async () => {
   const damageOf = await reopened([])
   assert.deepEqual(damageOf(torn), damage)
   assert.deepEqual(damageOf(gone), null)
 })
 
-test('two operators who ask at once make one attempt', async () => {
+test('concurrent manual retries share one attempt', async () => {
   const scheduler = createScheduler()
   let status: { readonly kind: string } = { kind: 'failed' }
   let attempts = 0
@@ -83,7 +83,7 @@ test('two operators who ask at once make one attempt', async () => {
   assert.deepEqual([attempts, told], [1, ['failed', 'well']])
 })
 
-test('what a group throws when it is told ends the process, also when an operator waits for the attempt', () => {
+test('an exception in onReopened crashes the process, even during a manual retry', () => {
   const script = `
     import { LogReopener } from '${import.meta.resolve('./log-reopener.ts')}'
     const clock = { setTimer: () => ({ cancel() {} }) }

@@ -9,7 +9,7 @@ import type { Logger } from '../../env/logger.ts'
 import type { LogDamage, SharedLog } from '../../storage/log/shared-log.ts'
 import type { RecoveryLimits, RecoveryStatus } from './recovery-scheduler.ts'
 
-/** Before the first attempt to start a new log segment after a failure; doubles. */
+/** The initial delay before reopening the WAL. It doubles with each attempt. */
 const REOPEN_MS_MIN = 100
 
 export type LogReopenerWorld = { readonly clock: Clock; readonly logger: Logger; readonly log: SharedLog }
@@ -17,13 +17,13 @@ export type LogReopenerWorld = { readonly clock: Clock; readonly logger: Logger;
 export type DamageOf = (group: GroupId) => LogDamage | null
 
 export type LogReopenerCallbacks = {
-  /** Null: it writes again. */
+  /** Called with null when the WAL is writable again. */
   readonly onLogHealth: (error: Error | null) => void
-  /** `damageOf`: what the log found when it read itself again; nothing if it did not have to. */
+  /** `damageOf`: the corruption found while the WAL was reread. Always null if no reread was needed. */
   readonly onReopened: (damageOf: DamageOf) => void
 }
 
-/** A chain from older ones to newer ones: what nobody asks for any more is collected. */
+/** A linked list from older to newer reopenings, so that nodes without a watcher are garbage-collected. */
 type Reopening = { readonly damageOf: DamageOf; next: Reopening | null }
 
 export class LogReopener {
@@ -49,7 +49,7 @@ export class LogReopener {
     return { attempts, needsOperator: attemptsMax > 0 && attempts >= attemptsMax }
   }
 
-  /** Each group reports the same failure once. */
+  /** Every group reports the same failure; only the first report counts. */
   onFailure(error: Error): void {
     if (this.#isReopening || this.#isStopped) return
     this.#isReopening = true
@@ -58,8 +58,8 @@ export class LogReopener {
   }
 
   /**
-   * For a replica that is being made from what the log shows now, and can't be told anything until it is there: the newest
-   * damage that is found from now on.
+   * Returns the latest corruption found after this call. For a replica that is being opened from the current WAL and
+   * cannot be notified yet.
    */
   watchDamage(): DamageOf {
     const from = this.#latest
@@ -90,8 +90,8 @@ export class LogReopener {
 
   #attempt(pauseMs: number): void {
     const attempt = this.#reopen()
-    // Nobody catches what a group throws when it is told, so the process ends: the groups behind it were told nothing,
-    // and a second attempt would find no damage to tell of.
+    // An exception from a group's callback deliberately crashes the process. The remaining groups have not been
+    // notified, and a second attempt would not report the corruption again.
     void attempt.then(
       (damageOf) => this.#onReopened(damageOf),
       (error: unknown) => this.#onAttemptFailed(error, pauseMs),
@@ -124,10 +124,10 @@ export class LogReopener {
     this.#retryLater(againInMs)
   }
 
-  /** A group that is not shown has lost everything, if there are losses whose groups can't be told; else it had nothing. */
+  /** A group missing from the WAL has lost everything if there are losses of unknown groups. Otherwise it had no records. */
   async #reopen(): Promise<DamageOf> {
     const { log } = this.#world
-    // A failure may be heard of twice, the second time after the log writes again.
+    // A failure may be reported again after the WAL has already recovered.
     if (log.status.kind !== 'failed') return () => null
     await log.reopen()
     const shown = new Map(log.takeRecovered().map(({ group, damage }) => [group, damage]))
@@ -135,7 +135,7 @@ export class LogReopener {
     return (group) => (shown.has(group) ? (shown.get(group) ?? null) : loss)
   }
 
-  /** The log is closed next: it must not begin a new segment after that. */
+  /** Waits for a running attempt, so that no segment is created after the WAL is closed. */
   async stop(): Promise<void> {
     this.#isStopped = true
     this.#timer?.cancel()

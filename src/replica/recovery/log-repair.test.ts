@@ -1,4 +1,4 @@
-/** A second loss amid a repair can uncover older records: the log is long enough then, and still not what the replica wrote. */
+/** A second loss during a repair can expose older records. The log is then long enough, but not what the replica wrote. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimDisk } from '../../../sim/disk/disk.ts'
@@ -43,7 +43,7 @@ function begin(position: WrittenState['base']): LogRecord[] {
   ]
 }
 
-/** A replica under repair that holds `entries`; the frame `lost` has gone bad, and its log shows `older`. */
+/** A replica under repair that holds `entries`. The WAL frame `lost` is corrupt, so its log shows `older`. */
 async function afterSecondLoss(older: LogRecord[], lost: LogRecord[], entries: readonly Entry[]) {
   const sim = createSimDisk({ random: createSimRandom('uncovered') })
   const before = await openLogOn(sim)
@@ -67,7 +67,7 @@ async function afterSecondLoss(older: LogRecord[], lost: LogRecord[], entries: r
   const world = { clock: STILL_CLOCK, logger: SILENT_LOGGER, log }
   const persister = new Persister(group, log, (error) => assert.fail(error))
   const repair = new LogRepair(group, raft as unknown as Raft, persister, world)
-  /** The replica goes on and ends its repair. Returns what the next start finds. */
+  /** Lets the replica finish its repair, and returns what the next start recovers. */
   const finish = async (): Promise<RecoveredGroup> => {
     repair.resume(shown.damage)
     raft.isRepairing = false
@@ -79,7 +79,7 @@ async function afterSecondLoss(older: LogRecord[], lost: LogRecord[], entries: r
   return { loss: repair.lossIn(shown), finish }
 }
 
-/** The lost frame had put entries of these terms in the place of three of term 1. */
+/** The lost frame had replaced three entries of term 1 with entries of these terms. */
 function afterLostReplacement(terms: readonly number[]) {
   const entries = entriesOf(terms)
   return afterSecondLoss(
@@ -89,12 +89,12 @@ function afterLostReplacement(terms: readonly number[]) {
   )
 }
 
-test('entries that were replaced do not come back as part of a repaired log', async () => {
+test('overwritten entries do not reappear in a repaired log', async () => {
   const found = await (await afterLostReplacement([1, 2, 2])).finish()
   assert.deepEqual([found.entries.map(({ term }) => term), found.damage], [[1, 2, 2], null])
 })
 
-test('nor does the base of a replica that has begun anew since', async () => {
+test('the base from before a replica was reset does not reappear in a repaired log', async () => {
   const entries = entriesOf([1, 1, 2])
   const { finish } = await afterSecondLoss(
     begin({ index: makeLogIndex(400), term: makeTerm(2) }),
@@ -105,12 +105,12 @@ test('nor does the base of a replica that has begun anew since', async () => {
   assert.deepEqual([found.base, found.entries.length, found.damage], [START, 3, null])
 })
 
-test('a replica does not begin anew on a log that shows other entries than it has acknowledged', async () => {
+test('recovery is refused if the log shows other entries than the replica acknowledged', async () => {
   assert.match(String((await afterLostReplacement([1, 2, 2])).loss), /the WAL lost records of this replica/)
   assert.equal((await afterLostReplacement([1, 1, 1])).loss, null, 'the damage alone is no reason')
 })
 
-test('nor on the base of its earlier life (seed 615984)', async () => {
+test('recovery is refused if the log shows the base from before a reset (seed 615984)', async () => {
   const earlier = begin({ index: makeLogIndex(400), term: makeTerm(2) })
   const { loss } = await afterSecondLoss(earlier, [{ kind: 'dropGroup', group }, ...begin(START)], [])
   assert.match(String(loss), /the WAL lost records of this replica/)

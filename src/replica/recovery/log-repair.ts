@@ -1,7 +1,7 @@
 /**
- * What a replica does about a log that lost some of what it had written. After a start its peers fill the gap,
- * and it has no vote until then (raft.ts, `isRepairing`). While its process lives it has forgotten nothing:
- * what is missing is written again from memory.
+ * Repairs a replica's log after the WAL has lost some of its records. After a restart, peers fill the gap, and the
+ * replica does not vote until then (raft.ts, `isRepairing`). While the process is running, the missing records are
+ * rewritten from memory.
  */
 import type { StorageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
@@ -30,9 +30,9 @@ export class LogRepair {
   readonly #logger: Logger
   readonly #reporter: RepairReporter
   #isRepairing: boolean
-  /** The log says that it lost something of this group, and will until `repaired` is durable. */
+  /** The WAL reports a loss for this group, and will until the `repaired` record is durable. */
   #isDamageKnown: boolean
-  /** What is still to be written again: that waits while a snapshot is on its way into the engine. */
+  /** A loss that has yet to be rewritten. The rewrite waits during a snapshot install. */
   #loss: LogDamage | null = null
 
   constructor(
@@ -57,23 +57,23 @@ export class LogRepair {
     if (!this.isReturning) this.#reporter.tick()
   }
 
-  /** What the log does not have any more, although this replica wrote it; null: all is there. */
+  /** Returns an error if the WAL has lost records that this replica wrote, and otherwise null. */
   lossIn(found: RecoveredGroup): StorageError | null {
     if (found.damage === null) return null
-    // Of damage that was known before, what was written since is still there, or this is more of it. That may also have
-    // taken a vote, or uncovered an earlier life of the replica, of which only the log knows.
+    // Known corruption is harmless if everything written since is intact. A further loss may also have removed a vote
+    // or exposed records from before the replica was reset, which only the WAL can detect.
     const isAllThere = this.#isDamageKnown && this.#log.isAsWritten(found) && this.#holdsLastPersisted(found)
     return isAllThere ? null : lostLog(found.damage.detail)
   }
 
-  /** Memory has something that the log has not. `found` is null where not one record of the group can be read. */
+  /** Whether memory holds records that the WAL lacks. `found` is null if no record of the group is readable. */
   hasMoreThan(found: RecoveredGroup | null): boolean {
     if (found === null) return true
-    // Amid a repair the log is damaged anyway, and stays so: what matters is whether it has lost more.
+    // During a repair the log is always marked corrupt, so check whether it has lost more.
     return (this.#raft.isRepairing ? this.lossIn(found) : found.damage) !== null
   }
 
-  /** Of a retired replica: writes all that memory has, in one piece. A repair under way goes on. False: it is not durable. */
+  /** Rewrites a retired replica's log from memory, as one record. A running repair continues. Returns whether it is durable. */
   async rewriteRetired(found: RecoveredGroup | null): Promise<boolean> {
     const written = this.#raft.written()
     if (written === null) return false
@@ -82,20 +82,21 @@ export class LogRepair {
     return this.#persister.rewriteStopped(written, damage)
   }
 
-  /** By index and term, since a loss may uncover entries that were replaced; equal there is equal before (Raft §5.3). */
+  /** Compares index and term, since a loss may expose overwritten entries. A match implies equal prefixes (Raft §5.3). */
   #holdsLastPersisted({ base, entries }: RecoveredGroup): boolean {
     const { persistedIndex } = this.#raft.status()
-    // A snapshot whose record was written last, and so is applied; or the base of an earlier life of the replica, uncovered.
+    // The base is either a snapshot that was just written, and so is applied, or an exposed base from before a reset.
     if (persistedIndex < base.index) return base.index <= this.#raft.appliedIndex
     const shown = persistedIndex === base.index ? base : entries[persistedIndex - base.index - 1]
-    // Memory knows no term below a snapshot that it has accepted.
+    // The terms of entries below an accepted snapshot are not in memory.
     const term = this.#raft.termAt(persistedIndex)
     return shown !== undefined && (term === null || term === shown.term)
   }
 
   /**
-   * The log was reopened, and shows this damage of the group. All is written again even if damage was known before:
-   * a further loss may have uncovered an older base, term or entry, and what waits to be appended would not follow it.
+   * Call after the WAL was reopened, with this group's corruption. Rewrites the whole log even if corruption was
+   * already known: a further loss may have exposed an older base, term or entry that the pending appends would not
+   * follow.
    */
   resume(damage: LogDamage | null): void {
     this.#loss ??= damage
@@ -103,16 +104,16 @@ export class LogRepair {
     else if (this.#persister.hasFailed) this.#persister.resume()
   }
 
-  /** Called after the core ran: a snapshot may be in the engine now, or its peers may have filled the gap. */
+  /** Call after the Raft core has run: a snapshot install may have ended, or peers may have filled the gap. */
   afterRun(): void {
     if (this.#loss !== null) this.#restoreOrWait(this.#loss)
-    // A log must not be called repaired while it lacks anything.
+    // Never mark the log repaired while a rewrite is pending.
     if (this.#loss === null) this.#endIfFilled()
   }
 
   #restoreOrWait(loss: LogDamage): void {
     const written = this.#raft.written()
-    // The snapshot's record must not come first: in a log that has nothing else of the group, it would look whole, without the vote.
+    // The snapshot's record must not be written first. Alone in the WAL, it would look like an intact log without the vote.
     if (written === null) return this.#persister.hold(lostLog(loss.detail))
     this.#loss = null
     this.#persister.restore(written, this.#isRepairing ? loss : null)

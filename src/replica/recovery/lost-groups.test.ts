@@ -5,7 +5,7 @@ import { tidyEngines } from './lost-groups.ts'
 
 const LOSS = { path: 'log/2', offset: 0, lastSyncedIndex: null, isVoteLost: true, detail: 'missing' }
 
-test('a crash amid the making of a replica, after a loss in the log, stops only a node that is alone', async () => {
+test('an interrupted replica creation after a WAL loss stops only a node without peers', async () => {
   const engines = createMemoryEngineStore()
   await (await engines.open('group-5')).close()
   await assert.rejects(tidyEngines(engines, new Set(), [LOSS], true), /lost all records of group 5/)

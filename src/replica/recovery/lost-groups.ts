@@ -1,6 +1,6 @@
 /**
- * What a start makes of groups that log and engines do not agree about: engines that nobody promised anything
- * for are removed; where a promise may be forgotten the node refuses to start (docs/internals/formats/recovery.md).
+ * Resolves mismatches between the WAL and the engines at startup. Engines without any acknowledged state are removed.
+ * If a vote or an acknowledgement may have been lost, the node refuses to start (docs/internals/formats/recovery.md).
  */
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
@@ -9,7 +9,7 @@ import type { LogDamage } from '../../storage/log/shared-log.ts'
 import { groupEngineName, groupOfEngine, groupOfSuccessor, isRefill } from '../open-group.ts'
 import { APPLIED_KEY } from '../state/engine-records.ts'
 
-/** Answers where the old engine is. May be called again after a failure. */
+/** Replaces a group's engine and returns the quarantine path of the old one. May be retried after a failure. */
 export async function replaceEngine(
   engines: EngineStore,
   group: GroupId,
@@ -23,12 +23,12 @@ export async function replaceEngine(
 }
 
 /**
- * Before anything is opened. Copies of damaged engines that were whole when the process died take their places: nobody else may
- * have what they hold.
+ * Call before any group is opened. Completes interrupted replacements of corrupt engines, because a finished copy may
+ * hold the only instance of its data.
  *
- * Engines of which the log knows nothing, and in which nothing was applied, are left from a creation that a crash cut short, if
- * the log is whole: nothing was ever promised in their name. If it is not, a vote or an acknowledgement may be forgotten: peers
- * make the replica again, and it begins in doubt. On a node that `isAlone` nobody would.
+ * Removes engines that are unknown to the WAL and have nothing applied. If the WAL is intact, they are left from an
+ * interrupted creation and nothing was acknowledged. Otherwise a vote or an acknowledgement may be lost, and peers
+ * recreate the replica under repair. If the node `isAlone`, no peer can do that, so this throws.
  */
 export async function tidyEngines(
   engines: EngineStore,
@@ -61,8 +61,8 @@ async function hasAppliedRecord(engines: EngineStore, name: string): Promise<boo
 }
 
 /**
- * The log and the peers could replace a damaged engine; whether they have all of it is not for the node to
- * guess: what it takes for damage on every machine at once must not be thrown away on every machine at once.
+ * Tells the operator how to rebuild a corrupt engine. The node does not discard it automatically: the WAL and the peers
+ * may be incomplete, and a false detection on every node at once would destroy every copy.
  */
 export function explainDamage(group: GroupId, error: unknown): unknown {
   if (!(error instanceof EngineFault) || error.kind !== 'corruption') return error
@@ -75,7 +75,7 @@ export function explainDamage(group: GroupId, error: unknown): unknown {
   })
 }
 
-/** A replica whose process lives on: its peers count on what it has forgotten. */
+/** The error for a running replica whose WAL has lost records that its peers rely on. */
 export function lostLog(detail: string): StorageError {
   return storageError('logDamaged', {
     message: `the WAL lost records of this replica: ${detail}`,

@@ -1,11 +1,12 @@
 /**
  * One attempt to recover a replica without a process restart (docs/internals/design/0009-storage-trouble.md).
  *
- * An engine that refused writes is closed and opened again, once the disk is known to take them. One that is damaged, or
- * holds another state than the majority's, is replaced by one with the leader's state, and kept as evidence; that of a sole
- * voter by a copy of itself, or by the log. Until then
- * nothing is closed. Order: the new state is durable → the old engine is in quarantine → the new one has its name. A crash
- * in between is a start without an engine; that of a sole voter has a name by which it is found again (`tidyEngines`).
+ * An engine that rejected writes is reopened once the disk accepts them. A corrupt or diverged engine is quarantined
+ * and replaced with the leader's state; a sole voter's is replaced with a copy of itself, or rebuilt from the WAL. The
+ * old replica keeps running until the replacement is ready.
+ *
+ * Order: make the new state durable → quarantine the old engine → rename the new one. After a crash in between, the
+ * node starts without an engine; a sole voter finds its replacement by name (`tidyEngines`).
  */
 import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
@@ -24,22 +25,22 @@ export type RecoveryContext = StateTransferWorld & {
   readonly self: ReplicaId
   readonly log: SharedLog
   readonly engines: EngineStore
-  /** All replicas of the node: they share the log. */
+  /** All replicas of the node, which share the WAL. */
   readonly groups: ReadonlyMap<GroupId, AnyGroup>
   readonly factory: GroupFactory
   readonly limits: StateStoreLimits
-  /** Fails while the disk takes no writes. */
+  /** Rejects while the disk is not writable. */
   readonly probe: () => Promise<void>
   readonly partitionOf: (group: GroupId) => (key: ByteString) => number
   readonly requireVersion: (group: GroupId, machineVersion: number) => void
   readonly isStopped: () => boolean
-  /** Whose own state could not be copied: it is not tried again. */
+  /** Replicas whose own state could not be copied. The copy is not retried. */
   readonly unreadable: WeakSet<AnyGroup>
-  /** Why nothing may make the data grow; null: it may. */
+  /** Why data may not grow at present, or null if it may. */
   readonly shortage: () => StorageError | null
-  /** Snapshots for the group go there meanwhile; null: not any more. */
+  /** Routes the group's incoming snapshots to `refill`, or back to the replica if it is null. */
   readonly onRefill: (group: GroupId, refill: StateTransfer | null) => void
-  /** This one takes the place of the one before. */
+  /** Replaces the group's previous replica. */
   readonly onReopened: (group: GroupId, replica: AnyGroup) => void
 }
 
@@ -49,8 +50,7 @@ export async function recoverReplica(context: RecoveryContext, replica: AnyGroup
   if (context.log.status.kind !== 'running') {
     throw storageError('storageNeedsOperator', { message: 'the WAL must be reopened first' })
   }
-  // Whatever became of the replica since: an engine that is known to be bad is never opened again, unless nobody else has
-  // what it holds.
+  // Regardless of the replica's health now, a corrupt or diverged engine is reopened only if it is the last copy.
   const isLastCopy = isSoleVoter && health.kind === 'failed'
   const isStateBad = trouble !== null && trouble.kind !== 'refused' && !isLastCopy
   if (!isStateBad) await context.probe()
@@ -74,15 +74,15 @@ export async function recoverReplica(context: RecoveryContext, replica: AnyGroup
   }
 }
 
-/** Of an attempt that failed when it was whole: to open the old engine instead could lose what only this one has. */
+/** Finds a complete replacement left by a failed attempt. Reopening the old engine instead could lose data. */
 async function findSuccessor({ engines }: RecoveryContext, group: GroupId): Promise<string | null> {
   const name = successorEngineName(group)
   return (await engines.list()).includes(name) ? name : null
 }
 
 /**
- * The name of a closed engine that has a good state: the leader's. Where there is no other replica, this one's own, if all
- * of it can be read; or nothing, if the log has everything since the beginning.
+ * Builds a replacement engine, closes it and returns its name. It holds the leader's state. For a sole voter it holds a
+ * copy of the old engine if that is fully readable, or nothing if the log was never compacted.
  */
 async function makeSuccessor(context: RecoveryContext, replica: AnyGroup): Promise<string> {
   const { logger, unreadable } = context
@@ -95,7 +95,7 @@ async function makeSuccessor(context: RecoveryContext, replica: AnyGroup): Promi
   try {
     await fillAnew(context, name, (engine) => replica.copyState(engine))
   } catch (error) {
-    // Else it was the copy that could not be written.
+    // Any other error means that writing the copy failed.
     if (!(error instanceof EngineFault && error.kind === 'corruption')) throw error
     if (replica.raft.status().firstIndex > 1) {
       unreadable.add(replica)
@@ -110,7 +110,7 @@ async function makeSuccessor(context: RecoveryContext, replica: AnyGroup): Promi
   return successor
 }
 
-/** When it fails nothing is left of it: the log and the other engines need the room. */
+/** Creates and fills an engine. Deletes it on failure, because the WAL and the other engines need the space. */
 async function fillAnew(
   context: RecoveryContext,
   name: string,
@@ -163,7 +163,7 @@ async function fetchState(context: RecoveryContext, { id, raft }: AnyGroup, engi
   }
 }
 
-/** Why no engine can be filled now; null: it can. */
+/** Why no engine can be filled now, or null if one can. */
 function obstacleOf({ isStopped, shortage }: RecoveryContext): StorageError | null {
   if (isStopped()) return storageError('cancelled', { message: 'the node is stopping' })
   const known = shortage()
@@ -192,7 +192,7 @@ async function reopen(context: RecoveryContext, found: RecoveredGroup, isSoleVot
     .open(id, (engine) => recoveredState(engine, found, self, logger))
     .catch((error: unknown) => {
       const trouble = engineTrouble('the engine cannot be opened again', error)
-      // Without a state it is still a vote and a copy of the log, where others have a state.
+      // Even without a state, the replica still provides a vote and a copy of the log to peers that have one.
       if (trouble === null || isSoleVoter || found.damage !== null) throw explainDamage(id, error)
       return factory.openHollow(found, trouble)
     })
@@ -200,12 +200,12 @@ async function reopen(context: RecoveryContext, found: RecoveredGroup, isSoleVot
   if (replica.health.kind === 'unfit') throw replica.health.trouble.error
 }
 
-/** What rotted of its log the replica still has in memory, closed as it is. */
+/** Reads the replica's log, and first rewrites corrupt parts from memory, which the closed replica still holds. */
 async function readWhole({ log, groups }: RecoveryContext, replica: AnyGroup): Promise<RecoveredGroup> {
   const { id, logRepair } = replica
   let found = await readBack(log, id)
   if (logRepair.hasMoreThan(found) && (await logRepair.rewriteRetired(found))) {
-    // The same damage may have hit the others, and a crash may come long before the log is read again.
+    // The same corruption may affect other groups, and a crash may come long before the next scrub.
     for (const other of groups.values()) if (other.isRunning) await other.rewriteLog()
     found = await readBack(log, id)
   }
@@ -213,7 +213,7 @@ async function readWhole({ log, groups }: RecoveryContext, replica: AnyGroup): P
   return found
 }
 
-/** Behind everything that the replica has written. Null: not one record of it can be read. */
+/** Reads a group's log once all its appends are durable. Returns null if no record of it is readable. */
 async function readBack(log: SharedLog, id: GroupId): Promise<RecoveredGroup | null> {
   await new Promise<void>((resolve, reject) =>
     log.append([], (error) => (error === undefined ? resolve() : reject(error))),

@@ -1,8 +1,8 @@
 /**
  * The state from which a replica recovers without a process restart (docs/internals/design/0009-storage-trouble.md).
  *
- * Its peers count on all that it has acknowledged, and nothing tells them that it may have forgotten: that takes a new
- * process. So its log must have all that it wrote (`lossIn`), and the engine must hold at least what was cut from the log.
+ * Peers rely on everything that the replica has acknowledged, and only a process restart tells them that it may have
+ * lost data. So its log must hold everything that it wrote (`lossIn`), and the engine at least the compacted entries.
  */
 import type { ReplicaId } from '../../base/ids.ts'
 import { type Engine, EngineFault } from '../../env/engine.ts'
@@ -14,7 +14,7 @@ import { emptyApplied, type OpenedState, readApplied, recoverGroupState } from '
 import { StoredHash } from '../state/stored-hash.ts'
 import { lostLog } from './lost-groups.ts'
 
-/** Fails with a corruption fault when the engine lost what only it had, and with `logDamaged` when the log did. */
+/** Throws a corruption fault if the engine has lost compacted entries, and `logDamaged` if the log has lost entries. */
 export async function recoveredState(
   engine: Engine,
   found: RecoveredGroup,
@@ -27,15 +27,15 @@ export async function recoveredState(
     throw new EngineFault('corruption', `group-${found.group}`, message)
   }
   const state = await recoverGroupState(engine, found, self, logger)
-  // Else it goes on with what it was at: its peers have filled a part of the log, and know that it is damaged.
+  // With known corruption, the running repair continues: peers know of it and have filled part of the log.
   const isNewLoss = found.damage === null && state.raft.mayVoteFrom !== null
   if (isNewLoss) throw lostLog('it ends before what was applied')
   return state
 }
 
 /**
- * For a replica whose engine can't be opened, or not be believed, and whose log is whole: it takes part in consensus and
- * applies nothing, until it has another engine. The one here is in memory and stays empty.
+ * The state of a replica with an intact log and an engine that cannot be opened or trusted. The replica takes part in
+ * consensus but applies nothing until the engine is replaced. The returned engine is an empty placeholder in memory.
  */
 export async function hollowState(
   found: RecoveredGroup,

@@ -6,7 +6,7 @@ import { RecoveryScheduler } from './recovery-scheduler.ts'
 
 const GROUP = makeGroupId(1)
 
-/** Attempts end when the test says so. */
+/** A scheduler whose attempts end when the test says so. */
 function fixture(attemptsMax = 0) {
   const clock = new HandClock()
   const attempts: { readonly succeed: () => void; readonly fail: (error: Error) => void }[] = []
@@ -24,7 +24,7 @@ function fixture(attemptsMax = 0) {
   return { recoveryScheduler, attempts, pass }
 }
 
-test('tries soon, then ever more slowly, and not any more when it is well', async () => {
+test('retries with exponential backoff until recovery succeeds', async () => {
   const { recoveryScheduler, attempts, pass } = fixture()
   recoveryScheduler.onTrouble(GROUP)
   const pausesMs: number[] = []
@@ -47,7 +47,7 @@ test('tries soon, then ever more slowly, and not any more when it is well', asyn
   assert.equal(recoveryScheduler.recoveryOf(GROUP), null)
 })
 
-test('trouble that comes while an attempt succeeds is not cleared with it', async () => {
+test('a fault reported during a successful attempt triggers another attempt', async () => {
   const { recoveryScheduler, attempts, pass } = fixture()
   recoveryScheduler.onTrouble(GROUP)
   await pass(100)
@@ -62,7 +62,7 @@ test('trouble that comes while an attempt succeeds is not cleared with it', asyn
   assert.equal(recoveryScheduler.recoveryOf(GROUP), null)
 })
 
-test('after the last attempt an operator is needed, who can ask for more', async () => {
+test('after the last attempt an operator is needed, who can trigger a retry', async () => {
   const { recoveryScheduler, attempts, pass } = fixture(2)
   recoveryScheduler.onTrouble(GROUP)
   for (const pauseMs of [100, 200]) {
@@ -84,7 +84,7 @@ test('after the last attempt an operator is needed, who can ask for more', async
   assert.equal(recoveryScheduler.recoveryOf(GROUP), null)
 })
 
-test('an operator who asks amid an attempt does not make two rows of attempts', async () => {
+test('a manual retry during an attempt does not start a second retry loop', async () => {
   const { recoveryScheduler, attempts, pass } = fixture()
   recoveryScheduler.onTrouble(GROUP)
   await pass(100)

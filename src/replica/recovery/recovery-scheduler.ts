@@ -1,9 +1,9 @@
 /**
- * Lets replicas that can't use their engine begin anew: tries soon, then ever more slowly, and at once when an
- * operator asks for it (docs/internals/design/0009-storage-trouble.md).
+ * Schedules the recovery of replicas that cannot use their engine: with exponential backoff, or at once on an
+ * operator's request (docs/internals/design/0009-storage-trouble.md).
  *
- * Failure model: an attempt that fails leaves the replica as it was, without a state, or closed, and is repeated.
- * After `attemptsMax` of them an operator is needed; 0: never.
+ * Failure model: a failed attempt leaves the replica unchanged, without a state, or closed, and is retried. After
+ * `attemptsMax` attempts an operator is needed; 0 means no limit.
  */
 import { backoff } from '../../base/backoff.ts'
 import { type StorageError, toStorageError } from '../../base/errors/errors.ts'
@@ -11,15 +11,15 @@ import type { GroupId } from '../../base/ids.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 
-/** Before the first attempt; doubles. */
+/** The delay before the first attempt. It doubles with each attempt. */
 const PAUSE_MS_MIN = 100
 
 export type RecoveryLimits = { readonly pauseMsMax: number; readonly attemptsMax: number }
 
-/** How the attempts of a replica stand. */
+/** The progress of a replica's recovery. */
 export type RecoveryStatus = {
   readonly attempts: number
-  /** Of the last attempt. */
+  /** The error of the last attempt. */
   readonly error: StorageError | null
   readonly needsOperator: boolean
 }
@@ -27,7 +27,7 @@ export type RecoveryStatus = {
 export type RecoverySchedulerWorld = { readonly clock: Clock; readonly logger: Logger }
 
 type Patient = {
-  /** Times that trouble was told of: an attempt ends only what was told before it. */
+  /** The number of fault reports. An attempt resolves only those made before it began. */
   reports: number
   attempts: number
   pauseMs: number
@@ -39,7 +39,7 @@ type Patient = {
 export class RecoveryScheduler {
   readonly #world: RecoverySchedulerWorld
   readonly #limits: RecoveryLimits
-  /** One attempt. Rejects when the replica is not well after it. */
+  /** Runs one attempt. Rejects if the replica is still unhealthy. */
   readonly #renew: (group: GroupId) => Promise<void>
   readonly #patients = new Map<GroupId, Patient>()
   #isStopped = false
@@ -54,7 +54,7 @@ export class RecoveryScheduler {
     this.#renew = renew
   }
 
-  /** A replica got into trouble, or into more of it. */
+  /** Reports a new or further fault of a replica. */
   onTrouble(group: GroupId): void {
     if (this.#isStopped) return
     const known = this.#patients.get(group)
@@ -74,12 +74,12 @@ export class RecoveryScheduler {
     this.#schedule(group, patient)
   }
 
-  /** Resolves when no attempt is under way, and none will follow. */
+  /** Cancels the group's recovery. Resolves once no attempt is running or scheduled. */
   async forget(group: GroupId): Promise<void> {
     const patient = this.#patients.get(group)
     if (patient === undefined) return
     patient.timer?.cancel()
-    // Whoever waited for the first attempt may have begun another at once.
+    // Another waiter may have started a new attempt as soon as the first ended.
     while (patient.running !== null) await patient.running
     patient.timer?.cancel()
     if (this.#patients.get(group) === patient) this.#patients.delete(group)
@@ -89,12 +89,12 @@ export class RecoveryScheduler {
     const patient = this.#patients.get(group)
     if (patient === undefined) return null
     const { attempts, error } = patient
-    // What the log lost was not written again from memory, and not by bad luck: only a new process goes on without it.
+    // Rewriting the lost WAL records from memory has failed repeatedly. Only a restart can continue without them.
     const needsRestart = error?.name === 'logDamaged' && attempts > 1
     return { attempts, error, needsOperator: needsRestart || this.#isExhausted(patient) }
   }
 
-  /** Tries at once, whatever was tried before, and resolves when that is over. */
+  /** Retries all recoveries at once and resets their backoff. Resolves when the attempts have ended. */
   async tryNow(): Promise<void> {
     await Promise.all(
       [...this.#patients].map(async ([group, patient]) => {
@@ -123,7 +123,7 @@ export class RecoveryScheduler {
   }
 
   #begin(group: GroupId, patient: Patient): Promise<void> {
-    // The one that failed while an operator waited for it has set another.
+    // An attempt that failed while `tryNow` waited for it has scheduled a retry.
     patient.timer?.cancel()
     patient.running ??= this.#attempt(group, patient).finally(() => {
       patient.running = null
@@ -138,7 +138,7 @@ export class RecoveryScheduler {
     try {
       await this.#renew(group)
       logger.warning('replica recovered', { group, attempts: patient.attempts + 1 })
-      // Trouble that came meanwhile may be that of the new one.
+      // A fault reported meanwhile may belong to the new replica.
       if (patient.reports === reports) this.#patients.delete(group)
       else this.#schedule(group, patient)
     } catch (thrown) {

@@ -1,4 +1,4 @@
-/** Replicas whose engines fail, in simulated time: what goes on meanwhile, and that they come back by themselves. */
+/** Engine failures in simulated time: what stays available, and how replicas recover automatically. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { append, full, isHealthy, rotten, SMALL } from '../../../test/support/ill-engines.ts'
@@ -20,7 +20,7 @@ function fail(node: ClusterNode, ofCalls: (call: EngineCall) => boolean, fault: 
   node.engineFaults = (call, name) => (name === 'group-0' && ofCalls(call) ? fault() : null)
 }
 
-test('a sole replica whose engine is full: reads go on, writes are refused, and it goes on by itself', () => {
+test('a sole replica with a full disk serves reads, rejects writes and then recovers', () => {
   const cluster = new ReplicaCluster(31, SMALL)
   return cluster.run(async () => {
     await cluster.found(1)
@@ -37,7 +37,7 @@ test('a sole replica whose engine is full: reads go on, writes are refused, and 
     assert.equal(await query(node, { kind: 'get', key: 'k3' }), '53 '.padEnd(100, '.'))
     const { health } = groupOf(node) ?? assert.fail()
     assert.equal(health.kind, 'unfit')
-    // Time stands still with the writes: to ask again would not help.
+    // Logical time stops when writes do, so a retry would not help.
     assert.equal(await query(node, { kind: 'after', timeMs: node.clock.wallMs() }), '!unhealthy')
     node.engineFaults = null
     await cluster.wait(6_000)
@@ -48,7 +48,7 @@ test('a sole replica whose engine is full: reads go on, writes are refused, and 
   })
 })
 
-test('reads of a sole replica go on also when more was committed than memory may hold for the engine', () => {
+test('a sole replica keeps serving reads when committed writes overflow the overlay', () => {
   const cluster = new ReplicaCluster(39, { ...SMALL, store: { ...SMALL.store, overlayBytesMax: 2_000 } })
   return cluster.run(async () => {
     await cluster.found(1)
@@ -73,14 +73,14 @@ test('reads of a sole replica go on also when more was committed than memory may
   })
 })
 
-test('a sole replica whose engine fails before it has applied its log again answers no reads of the old state', () => {
+test('a sole replica whose engine fails during WAL replay serves no stale reads', () => {
   const store = { ...SMALL.store, overlayBytesMax: 2_000 }
   const cluster = new ReplicaCluster(41, { ...SMALL, store, logBytesMax: 1_000_000 })
   return cluster.run(async () => {
     await cluster.found(1)
     const [node] = cluster.nodes as [ClusterNode]
     await append(cluster, 200)
-    // The engine has persisted nothing yet: all comes from the log, bit by bit.
+    // The engine has persisted nothing yet, so the whole state is replayed gradually from the WAL.
     cluster.crash(node)
     node.engineDelayMs = 100
     await cluster.start(node)
@@ -101,7 +101,7 @@ test('a sole replica whose engine fails before it has applied its log again answ
   })
 })
 
-test('a log that fails when the only replica begins anew is opened again all the same', () => {
+test('a WAL that fails while the only replica is recovering is still reopened', () => {
   const cluster = new ReplicaCluster(40, SMALL)
   return cluster.run(async () => {
     await cluster.found(1)
@@ -110,7 +110,7 @@ test('a log that fails when the only replica begins anew is opened again all the
     fail(node, isWriting, full)
     while (isHealthy(node)) await propose(node, { kind: 'set', key: 'x', value: 'y' })
     node.engineFaults = null
-    // The replica is closed by then, and hears of nothing.
+    // The replica is closed by then, so it does not see the failure.
     node.disk.setFaults(({ operation, path }) =>
       operation === 'write' && path.startsWith('log/') && groupOf(node)?.isRunning === false
         ? { kind: 'error', errno: 'EDQUOT' }
@@ -124,7 +124,7 @@ test('a log that fails when the only replica begins anew is opened again all the
   })
 })
 
-test('a leader whose engine takes no writes hands over, and the group goes on', () => {
+test('a leader whose engine rejects writes transfers leadership, and the group continues', () => {
   const cluster = new ReplicaCluster(32, SMALL)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -146,7 +146,7 @@ test('a leader whose engine takes no writes hands over, and the group goes on', 
 })
 
 for (const role of ['leader', 'follower'] as const) {
-  test(`a ${role} with a rotten block gets another engine, and votes all the time`, () => {
+  test(`a ${role} with a corrupt block gets a new engine and keeps voting meanwhile`, () => {
     const cluster = new ReplicaCluster(33, SMALL)
     return cluster.run(async () => {
       await cluster.found(3)
@@ -157,7 +157,7 @@ for (const role of ['leader', 'follower'] as const) {
       const before = groupOf(victim)
       fail(victim, (call) => call === 'getMany', rotten)
       for (let at = 0; isHealthy(victim); at++) await query(victim, { kind: 'get', key: `k${at % 50}` })
-      // Without its vote and its log there is no majority.
+      // The majority now depends on the victim's vote and log.
       const other = cluster.nodes.find((node) => node !== victim && !groupOf(node)?.isLeader) as ClusterNode
       const rest = cluster.nodes.filter((node) => node !== other)
       cluster.crash(other, false)
@@ -180,7 +180,7 @@ for (const role of ['leader', 'follower'] as const) {
   })
 }
 
-test('an engine that is damaged when the process starts is replaced as well, and the log counts meanwhile', () => {
+test('an engine found corrupt at startup is replaced, and the log counts towards the quorum', () => {
   const cluster = new ReplicaCluster(35, SMALL)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -207,13 +207,13 @@ test('an engine that is damaged when the process starts is replaced as well, and
   })
 })
 
-test('a leader whose damage shows when it sends its state leaves that to the third', () => {
+test('a leader that finds corruption while sending a snapshot lets the third replica send it', () => {
   const cluster = new ReplicaCluster(38, SMALL)
   return cluster.run(async () => {
     await cluster.found(3)
     await append(cluster, 120)
     const leader = await cluster.leader()
-    // The one that is asked first to take over.
+    // The first choice for a leadership transfer.
     const victim = cluster.nodes[leader.id % 3] as ClusterNode
     const before = [leader, victim].map(groupOf)
     for (const node of [leader, victim]) {
@@ -231,7 +231,7 @@ test('a leader whose damage shows when it sends its state leaves that to the thi
   })
 })
 
-test('an engine that can not be opened again yet, though the disk takes writes: its replica votes meanwhile', () => {
+test('a replica keeps voting while its engine cannot be reopened', () => {
   const cluster = new ReplicaCluster(40, SMALL)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -257,7 +257,7 @@ test('an engine that can not be opened again yet, though the disk takes writes: 
   })
 })
 
-test('a replica that can not lead does not hold up those who can when the leader falls silent', () => {
+test('an unfit replica does not delay the election when the leader goes silent', () => {
   const cluster = new ReplicaCluster(50, SMALL)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -266,7 +266,7 @@ test('a replica that can not lead does not hold up those who can when the leader
     const [unfit, fit] = cluster.nodes.filter((node) => node !== leader) as [ClusterNode, ClusterNode]
     fail(unfit, (call) => isWriting(call) || call === 'open', full)
     await append(cluster, 20)
-    // Attempts to begin anew, in which it forgets its leader, are seldom by now.
+    // By now recovery attempts, which reset the known leader, are rare.
     await cluster.wait(20_000)
     leader.isUp = false
     leader.clock.kill()
@@ -275,7 +275,7 @@ test('a replica that can not lead does not hold up those who can when the leader
   })
 })
 
-test('a replica that has nothing yet, and whose disk is full when it is sent the state, gets it when there is room', () => {
+test('an empty replica whose disk is full installs its snapshot once space is free', () => {
   const cluster = new ReplicaCluster(37, SMALL)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -285,7 +285,7 @@ test('a replica that has nothing yet, and whose disk is full when it is sent the
     cluster.crash(victim)
     await victim.engines.destroy('group-0')
     await cluster.start(victim)
-    // As on a disk: an engine that refused a write takes none until it is opened again.
+    // As on a real disk, an engine that failed a write rejects all writes until it is reopened.
     let isFull = true
     let isStuck = false
     victim.engineFaults = (call) => {
@@ -306,7 +306,7 @@ test('a replica that has nothing yet, and whose disk is full when it is sent the
   })
 })
 
-test('another engine is filled only while the disk has room, and takes none when it is given up', () => {
+test('a replacement engine is filled only while there is free space, and deleted otherwise', () => {
   const cluster = new ReplicaCluster(38, SMALL)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -316,7 +316,7 @@ test('another engine is filled only while the disk has room, and takes none when
     let isRotten = true
     let written = 0
     victim.engineFaults = (call, name) => {
-      // It gets short while the state comes in.
+      // Disk space runs low during the snapshot transfer.
       if (name === 'refill-0' && call === 'write' && ++written === 1)
         victim.groups.setShortage(storageError('diskFull'))
       return isRotten && call === 'getMany' && name === 'group-0' ? rotten() : null
@@ -334,7 +334,7 @@ test('another engine is filled only while the disk has room, and takes none when
   })
 })
 
-test('a copy that could not be written says nothing about what was copied: it is tried again', () => {
+test('an engine copy that failed on a write error is retried', () => {
   const cluster = new ReplicaCluster(49, SMALL)
   return cluster.run(async () => {
     await cluster.found(1)
@@ -357,7 +357,7 @@ test('a copy that could not be written says nothing about what was copied: it is
   })
 })
 
-test('the damaged engine of a sole replica is opened again when it could not be replaced', () => {
+test('the corrupt engine of a sole replica is reopened if it could not be replaced', () => {
   const cluster = new ReplicaCluster(51, SMALL)
   return cluster.run(async () => {
     await cluster.found(1)
@@ -380,7 +380,7 @@ test('the damaged engine of a sole replica is opened again when it could not be 
 
 for (const dies of [true, false]) {
   const what = dies ? 'the process dies' : 'the disk fails for a while'
-  test(`${what} before the copy of the only engine has its place: it is found again`, () => {
+  test(`${what} before the copy of the only engine is renamed: the copy is recovered`, () => {
     const cluster = new ReplicaCluster(52, SMALL)
     return cluster.run(async () => {
       await cluster.found(1)
@@ -410,13 +410,13 @@ for (const dies of [true, false]) {
   })
 }
 
-test('a sole replica whose log has everything makes its state again from that', () => {
+test('a sole replica with an uncompacted log rebuilds its state from the WAL', () => {
   const cluster = new ReplicaCluster(37)
   return cluster.run(async () => {
     await cluster.found(1)
     const [node] = cluster.nodes as [ClusterNode]
     await append(cluster, 60)
-    // For good, of this engine.
+    // The corruption persists until this engine is quarantined.
     let isFirst = true
     node.engineFaults = (call, name) => {
       if (call === 'quarantine') isFirst = false
@@ -436,7 +436,7 @@ test('a sole replica whose log has everything makes its state again from that', 
 
 for (const canBeCopied of [false, true]) {
   const what = canBeCopied ? 'it heals by a copy of itself, when all can be read' : 'the rest says why'
-  test(`a rotten block of the only replica: what can be read is read, ${what}`, () =>
+  test(`a sole replica with a corrupt block serves the readable data, ${what}`, () =>
     onlyReplica(canBeCopied))
 }
 

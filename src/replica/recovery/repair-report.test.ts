@@ -15,11 +15,11 @@ function answer(bench: Bench, from: number, isSure: boolean): void {
   bench.step('termReply', { from: id(from), term: term(2), number: question.number, isSure })
 }
 
-test('a whole log has nothing to report', () => {
+test('an intact log produces no report', () => {
   assert.equal(reportRepair(new Bench({ entries: logOf(1), term: 1 }).raft.status()), null)
 })
 
-test('one damaged of three says whom it waits for, and that waiting is enough', () => {
+test('one corrupt replica of three reports the peers that it waits for and needs no operator', () => {
   const bench = new Bench(LOST)
   const first = reportRepair(bench.raft.status())
   assert.match(first?.text ?? '', /no leader has sent.*no response from replicas 2, 3/)
@@ -30,7 +30,7 @@ test('one damaged of three says whom it waits for, and that waiting is enough', 
   assert.equal(second?.needsOperator, false)
 })
 
-test('two damaged of three need an operator, and it is said how many whole copies are missing', () => {
+test('two corrupt replicas of three need an operator, and the intact ones are counted', () => {
   const bench = new Bench(LOST)
   answer(bench, 3, false)
   const report = reportRepair(bench.raft.status())
@@ -41,13 +41,13 @@ test('two damaged of three need an operator, and it is said how many whole copie
   )
 })
 
-test('a sole voter whose log is damaged has nobody to ask', () => {
+test('a sole voter with a corrupt log needs an operator', () => {
   const report = reportRepair(new Bench({ ...LOST, membership: members(1) }).raft.status())
   assert.equal(report?.needsOperator, true)
   assert.match(report?.text ?? '', /at most 0 of 1/)
 })
 
-test('the line is written every ten seconds while it lasts, and not before', () => {
+test('the report is logged every ten seconds during a repair, and not at its start', () => {
   const lines: string[] = []
   let nowMs = 5
   const clock = { monotonicMs: () => nowMs } as Clock

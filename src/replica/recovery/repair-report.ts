@@ -1,7 +1,7 @@
 /**
- * Says what a replica with a damaged log waits for, and whether waiting can be enough: in the log every ten
- * seconds, and in the node's status. A replica that has no vote looks idle from outside; an operator must not
- * have to guess which of the machines is missing.
+ * Reports what a replica with a corrupt log is waiting for, and whether it needs an operator. The report is logged
+ * every ten seconds and appears in the node's status. A replica that cannot vote looks idle from outside, and an
+ * operator should not have to guess which node is missing.
  */
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
@@ -16,11 +16,11 @@ const REPORT_MS = 10_000
 export type RepairReport = {
   /** One line, without the group's number. */
   readonly text: string
-  /** Fewer whole copies are left than decide: no waiting helps. */
+  /** Fewer than a quorum of replicas are intact, so waiting will not help. */
   readonly needsOperator: boolean
 }
 
-/** Null when the log is whole. */
+/** Returns null if the log is intact. */
 export function reportRepair(status: RaftStatus): RepairReport | null {
   const { repair } = status
   if (repair === null) return null

@@ -1,4 +1,4 @@
-/** Logs that rot under living replicas, in simulated time: what memory still has is on disk again before it is needed. */
+/** WAL corruption under running replicas, in simulated time: records are rewritten from memory before they are needed. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimRandom, type SimRandom } from '../../../sim/world/random.ts'
@@ -15,7 +15,7 @@ import { EngineFault } from '../../env/engine.ts'
 import { scrubLog } from './scrub-log.ts'
 
 const FIRST_SEGMENT = 'log/0000000001.segment'
-/** The log is cut every few entries, and grows over several segments. */
+/** The log is compacted every few entries and spans several segments. */
 const SMALL = {
   logBytesMax: 20_000,
   logKeepBytes: 5_000,
@@ -31,7 +31,7 @@ async function append(cluster: ReplicaCluster, count: number, at = 0): Promise<v
     await cluster.execute({ kind: 'set', key: `k${key % 50}`, value: `${key} `.padEnd(200, '.') })
 }
 
-/** One bit of what the log has written in one of its files. */
+/** Flips one bit in the written part of a random WAL segment. */
 function rot({ disk }: ClusterNode, random: SimRandom): string {
   const path = random.pick(disk.paths().filter((one) => /^log\/\d+\.segment$/.test(one)))
   const used = disk.bytes(path).findLastIndex((byte) => byte !== 0) + 1
@@ -40,7 +40,7 @@ function rot({ disk }: ClusterNode, random: SimRandom): string {
   return `${path} at ${offset}`
 }
 
-/** The engine of the first group refuses writes until its replica has noticed: that will begin anew. */
+/** Makes the first group's engine reject writes until its replica notices, which triggers recovery. */
 async function failEngine(node: ClusterNode): Promise<void> {
   const fault = new EngineFault('io', 'group-0', 'no room', { errno: 'ENOSPC' })
   node.engineFaults = (call, name) =>
@@ -49,7 +49,7 @@ async function failEngine(node: ClusterNode): Promise<void> {
   node.engineFaults = null
 }
 
-/** The kinds of what is appended to its log from now on. */
+/** Records the kinds of the WAL records appended from now on. */
 function noteRecords({ log }: ClusterNode): readonly string[] {
   const kinds: string[] = []
   const append = log.append.bind(log)
@@ -63,7 +63,7 @@ function noteRecords({ log }: ClusterNode): readonly string[] {
 const scrub = (node: ClusterNode) => scrubLog(node.log, node.groups.groups, () => undefined)
 
 for (const size of [1, 3]) {
-  test(`${size} of ${size} replicas: a rotten log is whole again before the power fails everywhere`, () => {
+  test(`${size} of ${size} replicas: a scrubbed WAL survives power loss on all nodes`, () => {
     const cluster = new ReplicaCluster(60 + size, SMALL)
     const random = createSimRandom(size)
     return cluster.run(async () => {
@@ -72,13 +72,13 @@ for (const size of [1, 3]) {
       let found = 0
       for (let round = 0; round < 25; round++) {
         const places = cluster.nodes.map((node) => rot(node, random))
-        // Writes go on while the log is read and written again.
+        // Writes continue during the scrub.
         const writing = append(cluster, 10, round * 10)
         for (const node of cluster.nodes) {
           const { corrupt, waiting } = await scrub(node)
           assert.deepEqual(waiting, [])
           if (corrupt.length > 0) found += 1
-          // What hit the frame under way is found by the next one.
+          // Corruption in the frame being written is found by the next scrub.
           if ((await scrub(node)).corrupt.length > 0) assert.deepEqual((await scrub(node)).corrupt, [])
         }
         await writing
@@ -93,7 +93,7 @@ for (const size of [1, 3]) {
   })
 }
 
-test('a log that lost something when it is opened again after a failure gets it from memory', () => {
+test('records found missing when the WAL is reopened are rewritten from memory', () => {
   const cluster = new ReplicaCluster(71, SMALL)
   const random = createSimRandom(71)
   return cluster.run(async () => {
@@ -122,7 +122,7 @@ test('a log that lost something when it is opened again after a failure gets it 
 })
 
 for (const where of ['in the engine', 'on its way into the engine']) {
-  test(`a log that lost something is written again although a snapshot is ${where} (seed 550944)`, () => {
+  test(`lost WAL records are rewritten while a snapshot is ${where} (seed 550944)`, () => {
     const cluster = new ReplicaCluster(75, SMALL)
     return cluster.run(async () => {
       await cluster.found(3)
@@ -133,7 +133,7 @@ for (const where of ['in the engine', 'on its way into the engine']) {
       await append(cluster, 200)
       cluster.network.reset(leader.host, node.host)
       node.disk.setFaults((call) => (call.operation === 'write' ? { kind: 'error', errno: 'EIO' } : null))
-      // As another group would: this one has nothing to write yet.
+      // Fail the WAL as another group's append would. This group has nothing to write yet.
       node.log.append([{ kind: 'repaired', group: CLUSTER_GROUP }], () => undefined)
       if (where !== 'in the engine') node.engineDelayMs = 300
       cluster.network.unblock(leader.host, node.host)
@@ -157,7 +157,7 @@ for (const where of ['in the engine', 'on its way into the engine']) {
   })
 }
 
-test('a replica whose engine refuses writes begins anew although its log rotted meanwhile', () => {
+test('a replica recovers from an engine failure even if its WAL was corrupted meanwhile', () => {
   const cluster = new ReplicaCluster(72, SMALL)
   const random = createSimRandom(72)
   return cluster.run(async () => {
@@ -172,7 +172,7 @@ test('a replica whose engine refuses writes begins anew although its log rotted 
   })
 })
 
-test('when a replica that begins anew finds its log rotten, the others of its node write theirs again too', () => {
+test('if a recovering replica finds WAL corruption, the other groups rewrite their logs too', () => {
   const cluster = new ReplicaCluster(73, SMALL)
   const other = makeGroupId(1)
   return cluster.run(async () => {
@@ -189,7 +189,7 @@ test('when a replica that begins anew finds its log rotten, the others of its no
 })
 
 for (const failing of [1, 2, 3, 4]) {
-  test(`a replica begins anew on a rotten log although write ${failing} of that fails`, () => {
+  test(`a replica recovers from a corrupt WAL even if write ${failing} of the recovery fails`, () => {
     const cluster = new ReplicaCluster(74, SMALL)
     return cluster.run(async () => {
       await cluster.found(1)

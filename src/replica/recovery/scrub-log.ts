@@ -1,10 +1,9 @@
 /**
- * Finds what rotted in the node's log while it runs, and repairs it at once: a living replica holds every entry that
- * its log has to hold, so it writes them again, in one piece, into a segment without damage (docs/internals/formats/recovery.md,
- * "Corruption found at run time").
+ * Finds and repairs WAL corruption on a running node. A running replica holds its whole log in memory, so it rewrites
+ * the log as one record in an intact segment (docs/internals/formats/recovery.md, "Corruption found at run time").
  *
- * Failure model: a crash at any point finds the old log, damaged as it is, or the new one. A replica that can't write at
- * the moment leaves the damage as it is: the next pass finds it again.
+ * Failure model: a crash at any point leaves either the old, corrupt log or the new one. If a replica cannot write at
+ * present, the corruption remains and the next pass finds it again.
  */
 import type { GroupId } from '../../base/ids.ts'
 import type { CorruptLocation, Pace, SharedLog } from '../../storage/log/shared-log.ts'
@@ -12,7 +11,7 @@ import type { AnyGroup } from '../group-factory.ts'
 
 export type LogScrub = {
   readonly corrupt: readonly CorruptLocation[]
-  /** Whose records still lie in damaged segments, or for whose repair no segment is removed. */
+  /** Groups that still have records in corrupt segments, or whose repair prevents segment removal. */
   readonly waiting: readonly GroupId[]
 }
 
@@ -30,7 +29,7 @@ export async function scrubLog(
   }
   if (corrupt.length > 0) {
     for (const { id, raft } of groups.values()) if (raft.isRepairing) waiting.add(id)
-    // The first may be one that was under way, and had seen the damaged segment in use.
+    // The first call may join a running collection that still saw the corrupt segment as in use.
     for (let round = 0; round < 2; round++) await log.collectGarbage()
   }
   return { corrupt, waiting: [...waiting] }

@@ -13,7 +13,7 @@ import { StateTransfer } from './state-transfer.ts'
 
 const [self, leader] = [1, 2].map(makeReplicaId)
 
-test('who does not answer whether he sends is asked again', async () => {
+test('a snapshot request that gets no response is retried', async () => {
   const scheduler = createScheduler()
   const clock = createSimClock(scheduler)
   const engine = await createMemoryEngineStore().open('refill-1')

@@ -1,10 +1,10 @@
 /**
- * Fetches the state of a group from its leader into a new engine, while the replica whose own engine is damaged goes
- * on taking part in consensus: no vote and no copy of the log is missing meanwhile.
+ * Fetches a group's state from its leader into a new engine. The replica with the corrupt engine keeps taking part in
+ * consensus meanwhile, so the group loses neither a vote nor a copy of the log.
  *
- * The leader sends it as it sends snapshots (docs/internals/formats/snapshot-stream.md), and repeats what did not get through. A
- * state that ends before the replica's log begins is refused; a new leader is asked anew. A replica that takes no part in
- * consensus any more hears of none: then the members are asked in turn.
+ * The leader sends a normal snapshot stream (docs/internals/formats/snapshot-stream.md) and retries what was lost. A
+ * state that ends before the start of the replica's log is rejected. After a leader change, the request is repeated. A
+ * replica that has left consensus learns of no leader, so it asks the members in turn.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
@@ -24,11 +24,11 @@ import { StoredHash } from '../state/stored-hash.ts'
 import type { Transport } from '../transport/transport.ts'
 
 const LOOK_MS = 50
-/** When nothing has come for so long the leader is asked again. */
+/** After this long without data, the leader is asked again. */
 const QUIET_MS = 5_000
-/** Of the one word whether it sends. */
+/** The timeout for the response to a `sendState` request. */
 const ANSWER_TIMEOUT_MS = 1_000
-/** When nothing has come for so long there is nobody to fetch it from. */
+/** After this long without data, the transfer fails. */
 const GIVE_UP_MS = 20_000
 
 export type StateTransferWorld = {
@@ -44,12 +44,12 @@ export type StateTransferTarget = {
   readonly limits: StateStoreLimits
   readonly partitionOf: (key: ByteString) => number
   readonly requireVersion: (machineVersion: number) => void
-  /** Why it has to end before it is full; null: it may go on. */
+  /** Why the transfer must be aborted, or null if it may continue. */
   readonly obstacle: () => StorageError | null
 }
 
 export class StateTransfer {
-  /** Snapshots are routed to what is healthy. */
+  /** Snapshots are routed only to healthy targets. */
   readonly health: GroupHealth = { kind: 'healthy' }
   readonly receiver: SnapshotReceiver
   readonly #world: StateTransferWorld
@@ -124,7 +124,7 @@ export class StateTransfer {
     return isUseful
   }
 
-  /** Whoever leads as far as this replica knows, then all others; true when one of them sends. */
+  /** Asks one member per call: the known leader first, then the others in turn. Returns whether it agreed to send. */
   async #ask(refusals: number): Promise<boolean> {
     const { group, raft } = this.#target
     const others = allMembers(raft.membershipAt(raft.lastIndex)).filter((member) => member !== raft.id)

@@ -1,4 +1,4 @@
-/** More trouble amid a repair, on whole replicas in simulated time. */
+/** Further faults during a log repair, on complete replicas in simulated time. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimDisk } from '../../../sim/disk/disk.ts'
@@ -34,7 +34,7 @@ function lastSector({ disk }: ClusterNode): Place {
   return { path, sector: Math.ceil(usedBytes(disk, path) / SECTOR_BYTES) - 1 }
 }
 
-/** Among the records of a frame that begins there. */
+/** Flips a bit in the records of the frame that starts at this sector. */
 function rot({ disk }: ClusterNode, { path, sector }: Place): void {
   disk.flipBit(path, sector * SECTOR_BYTES + 44, 1)
 }
@@ -53,7 +53,7 @@ async function loseEngine(cluster: ReplicaCluster, node: ClusterNode): Promise<v
   await cluster.start(node)
 }
 
-/** Of a node that is stopped. */
+/** The node must be stopped. */
 async function openLogOf(cluster: ReplicaCluster, node: ClusterNode) {
   node.clock = createSimClock(cluster.scheduler)
   const log = await openLogOn(node.disk, 65_536)
@@ -61,14 +61,14 @@ async function openLogOf(cluster: ReplicaCluster, node: ClusterNode) {
   return { log, found }
 }
 
-/** It reads itself again when it is reopened. */
+/** Fails the WAL once, so that it is reread when it is reopened. */
 async function failLogOnce({ disk, log }: ClusterNode): Promise<void> {
   disk.setFaults(({ operation }) => (operation === 'write' ? { kind: 'error', errno: 'EIO' } : null))
   await assert.rejects(appendRecords(log, []))
   disk.setFaults(null)
 }
 
-/** The replica that `victim` has now begins anew, or asks for a restart; either way its repair ends. */
+/** Expects the replica of `victim` to recover or to require a restart, and then to complete its repair. */
 async function expectOutcome(
   cluster: ReplicaCluster,
   victim: ClusterNode,
@@ -94,7 +94,7 @@ async function expectOutcome(
   assert.equal(replicaOf(victim).health.kind, 'healthy')
 }
 
-test('a leader stays while its only living follower is under repair: nobody else could be elected', () => {
+test('a leader does not step down while its only live follower is under repair', () => {
   const cluster = new ReplicaCluster(1, SMALL)
   return cluster.run(async () => {
     const { leader, one, other } = await foundThree(cluster, 60)
@@ -112,7 +112,7 @@ test('a leader stays while its only living follower is under repair: nobody else
   })
 })
 
-test('nor does it offer its leadership to a whole follower that could not win', () => {
+test('a leader does not transfer leadership to an intact follower that could not win', () => {
   const cluster = new ReplicaCluster(1, SMALL)
   return cluster.run(async () => {
     await cluster.found(5)
@@ -136,7 +136,7 @@ test('nor does it offer its leadership to a whole follower that could not win', 
   })
 })
 
-test('a leader that is to stop fills its followers first, so that one of them can take over', () => {
+test('a stopping leader first repairs its followers, so that one can take over', () => {
   const cluster = new ReplicaCluster(1, SMALL)
   return cluster.run(async () => {
     const { leader, one, other } = await foundThree(cluster, 60)
@@ -153,7 +153,7 @@ test('a leader that is to stop fills its followers first, so that one of them ca
 })
 
 for (const lost of ['term', 'vote']) {
-  test(`a ${lost} that could not be read at the start is there again when the log is reopened`, () => {
+  test(`a ${lost} that was unreadable at startup reappears when the WAL is reopened`, () => {
     const cluster = new ReplicaCluster(2)
     return cluster.run(async () => {
       const { leader, one: victim, other } = await foundThree(cluster, 5)
@@ -169,7 +169,7 @@ for (const lost of ['term', 'vote']) {
       for (const { host } of [leader, other]) cluster.network.block(host, victim.host)
       rot(victim, vote)
       await cluster.start(victim)
-      // The bit turns back.
+      // Flip the bit back.
       rot(victim, vote)
       await failLogOnce(victim)
       await cluster.wait(2_000)
@@ -183,7 +183,7 @@ for (const lost of ['term', 'vote']) {
   })
 }
 
-test('a replica under repair begins anew from memory when its log shows nothing of it', () => {
+test('a replica under repair recovers from memory when the WAL has no record of it', () => {
   const cluster = new ReplicaCluster(4)
   return cluster.run(async () => {
     const { one: victim, other } = await foundThree(cluster, 5)
@@ -204,7 +204,7 @@ test('a replica under repair begins anew from memory when its log shows nothing 
   })
 })
 
-test('the late record of one snapshot is no loss to a replica that has failed at the next', () => {
+test("a snapshot's late WAL record is not a loss for a replica that failed on the next one", () => {
   const cluster = new ReplicaCluster(3, { ...SMALL, checkIntervalMs: 60_000 })
   return cluster.run(async () => {
     const { one: victim } = await foundThree(cluster, 60)
@@ -228,7 +228,7 @@ test('the late record of one snapshot is no loss to a replica that has failed at
 })
 
 for (const hasRot of [false, true]) {
-  test(`a replica begins anew amid a repair with its newest vote${hasRot ? ', which has rotted' : ''}`, () => {
+  test(`a replica recovers during a repair with its latest vote${hasRot ? ', corrupted in the WAL' : ''}`, () => {
     const cluster = new ReplicaCluster(2, SMALL)
     return cluster.run(async () => {
       const { leader, one: victim, other } = await foundThree(cluster, 5)
@@ -236,7 +236,7 @@ for (const hasRot of [false, true]) {
       replicaOf(leader).handOver()
       await cluster.until('the other leads', () => replicaOf(other).isLeader)
       await append(cluster, 100)
-      // It had voted for the present leader, and the first loss has left that vote.
+      // The replica had voted for the current leader, and that vote survived the first loss.
       const { log, found } = await openLogOf(cluster, victim)
       const hardState = { ...found.hardState, term: replicaOf(other).raft.term, vote: other.id }
       await appendRecords(log, [firstLoss(false)])
@@ -253,7 +253,7 @@ for (const hasRot of [false, true]) {
     })
   })
 
-  test(`one that had lost its engine ${hasRot ? 'does not go on from the log of its earlier life' : 'begins anew too'}`, () => {
+  test(`a replica that lost its engine ${hasRot ? 'does not resume from its log before the loss' : 'recovers too'}`, () => {
     const cluster = new ReplicaCluster(3, { ...SMALL, checkIntervalMs: 60_000 })
     return cluster.run(async () => {
       const { one: victim } = await foundThree(cluster, 60)
@@ -263,7 +263,7 @@ for (const hasRot of [false, true]) {
       await appendRecords(victim.log, [])
       if (hasRot) rot(victim, beginning)
       const before = replicaOf(victim)
-      // The snapshot reaches the engine, and is not synced.
+      // The snapshot reaches the engine but is not synced.
       victim.engineFaults = (call) =>
         before.isRunning && before.raft.status().firstIndex > 1 && call === 'persist' ? full() : null
       await expectOutcome(cluster, victim, hasRot)
@@ -271,7 +271,7 @@ for (const hasRot of [false, true]) {
   })
 }
 
-/** A replica under repair in whose log the entry at `index` was replaced, by the frames at `places`. One peer is not heard. */
+/** A replica under repair whose entry at `index` was overwritten by the frames at `places`. One peer is unreachable. */
 async function replaceEntryAmidRepair(cluster: ReplicaCluster) {
   const { leader: victim, one, other } = await foundThree(cluster, 3)
   for (const { host } of [one, other]) cluster.network.block(victim.host, host)
@@ -295,7 +295,7 @@ async function replaceEntryAmidRepair(cluster: ReplicaCluster) {
   return { victim, index, term, places }
 }
 
-test('a replica hears of a loss that the log found while it was being opened', () => {
+test('a replica is notified of a WAL loss that was found while it was being opened', () => {
   const cluster = new ReplicaCluster(4)
   return cluster.run(async () => {
     const { victim, index, term, places } = await replaceEntryAmidRepair(cluster)
@@ -323,7 +323,7 @@ test('a replica hears of a loss that the log found while it was being opened', (
   })
 })
 
-test('damage that stays on the disk for the sake of a repair is not called repaired', () => {
+test('corruption that is retained for a running repair is not reported as repaired', () => {
   const cluster = new ReplicaCluster(5)
   return cluster.run(async () => {
     const { victim, places } = await replaceEntryAmidRepair(cluster)
@@ -335,7 +335,7 @@ test('damage that stays on the disk for the sake of a repair is not called repai
   })
 })
 
-test('damage that is noted later does not end the doubt about a vote', async () => {
+test('a later corruption record does not clear the lost-vote flag', async () => {
   const disk = createSimDisk({ random: createSimRandom('doubt') })
   const log = await openLogOn(disk)
   const hardState = { term: makeTerm(1), vote: null, commit: INDEX_ZERO }

@@ -1,4 +1,4 @@
-/** What a replica that can't use its engine must never do until it has another, in simulated time. */
+/** Safety of a replica whose engine is unusable, until the engine is replaced, in simulated time. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { append, full, isHealthy, rotten, SMALL } from '../../../test/support/ill-engines.ts'
@@ -30,7 +30,7 @@ async function follower(cluster: ReplicaCluster): Promise<ClusterNode> {
   return cluster.nodes.find((node) => node !== leader) as ClusterNode
 }
 
-/** It has a record that the others don't have, as by a mistake of the program, and finds out. */
+/** Writes a record on one replica only, as a bug would, and waits until the divergence is detected. */
 async function diverge(cluster: ReplicaCluster, victim: ClusterNode): Promise<void> {
   const store = groupOf(victim)?.store
   assert(store !== undefined)
@@ -43,14 +43,14 @@ async function diverge(cluster: ReplicaCluster, victim: ClusterNode): Promise<vo
 
 async function assertNeverWrong(cluster: ReplicaCluster, victim: ClusterNode, forMs: number): Promise<void> {
   for (let waitedMs = 0; waitedMs < forMs; waitedMs += 20) {
-    // Some wait for what the replica does not get.
+    // Some reads block on data that the replica never receives.
     const isOver = cluster.wait(20)
     assert.notEqual(await Promise.race([query(victim, { kind: 'get', key: 'rogue' }), isOver]), 'wrong')
     await isOver
   }
 }
 
-test('a state that differs from the majority is never served again, whatever fails on the way to another', () => {
+test('a diverged state is never served again, even if its replacement fails at first', () => {
   const cluster = new ReplicaCluster(41, SMALL)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -64,7 +64,7 @@ test('a state that differs from the majority is never served again, whatever fai
   })
 })
 
-test('nor when the log grew too long meanwhile, and another leads since', () => {
+test('a diverged state is not served after the log outgrows its limit and the leader changes', () => {
   const cluster = new ReplicaCluster(42, SMALL)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -87,7 +87,7 @@ test('nor when the log grew too long meanwhile, and another leads since', () => 
   })
 })
 
-test('a restart does not hide a state that differs, though nothing is written any more', () => {
+test('divergence is detected again after a restart, even without new writes', () => {
   const cluster = new ReplicaCluster(47, SMALL)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -101,7 +101,7 @@ test('a restart does not hide a state that differs, though nothing is written an
   })
 })
 
-test('a leader whose state differs from the majority gives it to nobody', () => {
+test('a diverged leader sends no snapshot', () => {
   const cluster = new ReplicaCluster(46, SMALL)
   return cluster.run(async () => {
     await cluster.found(4)
@@ -112,7 +112,7 @@ test('a leader whose state differs from the majority gives it to nobody', () => 
     await setMembers(cluster, { voters: voters.map(({ id }) => id), learners: [late.id] })
     cluster.crash(late)
     await append(cluster, 100, voters)
-    // Nobody can take over.
+    // No other voter can take over.
     for (const node of voters) {
       if (node === leader) continue
       node.engineFaults = (call) => (call === 'write' ? full() : null)
@@ -126,7 +126,7 @@ test('a leader whose state differs from the majority gives it to nobody', () => 
   })
 })
 
-test('a leader that can not send the snapshot which its only follower needs makes way for one that can (seed 543488)', () => {
+test('a leader that cannot send the snapshot that its only follower needs steps down (seed 543488)', () => {
   const cluster = new ReplicaCluster(49, SMALL)
   return cluster.run(async () => {
     await cluster.found(3)
@@ -135,7 +135,7 @@ test('a leader that can not send the snapshot which its only follower needs make
     cluster.crash(late)
     await append(cluster, 100)
     await cluster.wait(500)
-    // The link breaks when the snapshot meets the damage: the offer of leadership does not get through.
+    // The link breaks when the snapshot hits the corruption, so the leadership transfer is lost.
     leader.engineFaults = () => {
       cluster.network.block(leader.host, sound.host)
       cluster.network.block(sound.host, leader.host)
@@ -151,7 +151,7 @@ test('a leader that can not send the snapshot which its only follower needs make
   })
 })
 
-test('a replica that applies nothing any more is not read where others apply more, though they have no vote', () => {
+test('a replica that has stopped applying serves no stale reads while a learner applies', () => {
   const cluster = new ReplicaCluster(43, SMALL)
   return cluster.run(async () => {
     await cluster.found(2)
@@ -161,9 +161,9 @@ test('a replica that applies nothing any more is not read where others apply mor
     await setMembers(cluster, { voters: [leader.id], learners: [listener.id] })
     await append(cluster, 120)
     leader.engineFaults = (call) => (call === 'getMany' ? rotten() : null)
-    // What it appends to is not in memory.
+    // The key's old value is not in memory.
     assert.equal(await propose(leader, { kind: 'append', key: 'k3', value: 'new' }), '!unknown')
-    // Nor can it be copied.
+    // The engine cannot be copied either.
     leader.engineFaults = (call) => (call === 'range' ? rotten() : null)
     await cluster.wait(200)
     assert.match(await query(listener, { kind: 'get', key: 'k3' }), /new$/)
@@ -172,13 +172,13 @@ test('a replica that applies nothing any more is not read where others apply mor
 })
 
 for (const hasLearner of [false, true]) {
-  test(`the only voter, whose engine can not be opened when the process starts, does not take an empty one for it${hasLearner ? ', beside a learner' : ''}`, () => {
+  test(`a sole voter keeps an engine that fails to open at startup${hasLearner ? ', beside a learner' : ''}`, () => {
     const cluster = new ReplicaCluster(48, SMALL)
     return cluster.run(async () => {
       await cluster.found(2)
       await append(cluster, 60)
       const leader = await cluster.leader()
-      // The log was cut, and still tells of the other one.
+      // The compacted log still lists the other node as a voter.
       const others = cluster.nodes.filter((node) => node !== leader).map(({ id }) => id)
       await setMembers(cluster, { voters: [leader.id], learners: hasLearner ? others : [] })
       cluster.crash(leader)
@@ -200,20 +200,20 @@ for (const hasLearner of [false, true]) {
   })
 }
 
-test('a long read of a replica that stopped in the middle of an entry is refused, and waits for nothing', () => {
+test('a long read fails at once on a replica that stopped in the middle of an entry', () => {
   const cluster = new ReplicaCluster(45, SMALL)
   return cluster.run(async () => {
     await cluster.found(1)
     const [node] = cluster.nodes as [ClusterNode]
     await append(cluster, 120)
     node.engineFaults = (call) => (call === 'getMany' ? rotten() : null)
-    // Of one entry: the first is in memory, the second is not.
+    // Both commands share an entry. The first key is in memory and the second is not.
     const outcomes = await Promise.all([
       propose(node, { kind: 'set', key: 'k19', value: 'new' }),
       propose(node, { kind: 'append', key: 'k3', value: 'new' }),
     ])
     assert.deepEqual(outcomes, ['set', '!unknown'])
-    // It can't be copied.
+    // The engine cannot be copied.
     node.engineFaults = (call) => (call === 'range' ? rotten() : null)
     const answer = query(node, { kind: 'tour', prefix: 'k', timeMs: 0 })
     assert.equal(await Promise.race([answer, cluster.wait(5_000)]), '!unhealthy')
@@ -221,7 +221,7 @@ test('a long read of a replica that stopped in the middle of an entry is refused
   })
 })
 
-test('the only voter beside a learner, whose engine is damaged when the process starts, does not answer from an empty state', () => {
+test('a sole voter with a learner and an engine found corrupt at startup does not serve reads from an empty state', () => {
   const cluster = new ReplicaCluster(44, { ...SMALL, logBytesMax: 1_000_000 })
   return cluster.run(async () => {
     await cluster.found(2)
