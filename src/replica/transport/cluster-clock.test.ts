@@ -9,7 +9,7 @@ import { ClusterClock } from './cluster-clock.ts'
 
 const YEAR_MS = 365 * 86_400_000
 
-/** Offsets are from the true time. */
+/** Offsets are relative to the true time. */
 function makeNode(offsetMs: number) {
   const own = createSimClock(createScheduler(), { skewMs: offsetMs })
   let elapsedMs = 0
@@ -31,7 +31,7 @@ function makeNode(offsetMs: number) {
     pass: (ms: number) => {
       elapsedMs += ms
     },
-    /** The question takes `thereMs`, the answer `backMs`. */
+    /** The request takes `thereMs`, and the response `backMs`. */
     hear: (peer: number, peerOffsetMs: number, thereMs = 0, backMs = 0) => {
       const reading = { askedMs: elapsedMs, wallMs: WALL_START_MS + elapsedMs + thereMs + peerOffsetMs }
       elapsedMs += thereMs + backMs
@@ -42,13 +42,13 @@ function makeNode(offsetMs: number) {
 
 const offset = fc.oneof(fc.integer({ min: -2_000, max: 2_000 }), fc.integer({ min: -YEAR_MS, max: YEAR_MS }))
 
-test('a node goes by its own clock, but never further than half a second from the median', () => {
+test('a node uses its own clock, clamped to within half a second of the median', () => {
   fc.assert(
     fc.property(offset, fc.array(offset, { maxLength: 6 }), (own, peers) => {
       const node = makeNode(own)
       for (const [at, peer] of peers.entries()) node.hear(at + 1, peer)
       const all = [own, ...peers].sort((left, right) => left - right)
-      // The same one, unless their number is even.
+      // The two are equal unless the number of clocks is even.
       const [earliest, latest] = [peers.length >> 1, all.length >> 1].map((at) =>
         Math.min(Math.max(own, (all[at] as number) - 500), (all[at] as number) + 500),
       ) as [number, number]
@@ -57,7 +57,7 @@ test('a node goes by its own clock, but never further than half a second from th
   )
 })
 
-test('slow answers never make a right clock wrong', () => {
+test('slow responses never adjust a correct clock', () => {
   const delay = fc.nat(10_000)
   fc.assert(
     fc.property(fc.array(fc.tuple(delay, delay), { maxLength: 6 }), (ways) => {
@@ -69,7 +69,7 @@ test('slow answers never make a right clock wrong', () => {
   )
 })
 
-test('a jump is not seen for one moment, and is logged once with its end', () => {
+test('a clock jump is corrected at once, and its start and end are each logged once', () => {
   const node = makeNode(0)
   node.hear(1, 0)
   node.hear(2, 0)
@@ -85,7 +85,7 @@ test('a jump is not seen for one moment, and is logged once with its end', () =>
   assert.match(node.lines.join('\n'), /skew detected.*skew resolved/s)
 })
 
-test('a peer counts until he has left, also when nobody is heard any more', () => {
+test("a peer's clock counts until it is removed, even if all peers are silent", () => {
   const node = makeNode(0)
   node.hear(1, -YEAR_MS)
   node.pass(3_600_000)
@@ -94,7 +94,7 @@ test('a peer counts until he has left, also when nobody is heard any more', () =
   assert.equal(node.offsetMs(), 0)
 })
 
-test('peers that have long been silent outvote nobody', () => {
+test('long-silent peers do not count towards the median', () => {
   const node = makeNode(0)
   for (const peer of [1, 2, 3, 4]) node.hear(peer, 0)
   node.pass(3_600_000)
@@ -103,7 +103,7 @@ test('peers that have long been silent outvote nobody', () => {
   assert.equal(node.offsetMs(), YEAR_MS)
 })
 
-test('of two clocks that part, the one that jumped is wrong, for as long as it takes', () => {
+test('when two clocks diverge, the one that jumped is corrected, however long that lasts', () => {
   for (const byMs of [YEAR_MS, -YEAR_MS]) {
     const [steady, jumping] = [makeNode(0), makeNode(0)]
     for (const node of [steady, jumping]) node.hear(1, 0)
@@ -117,7 +117,7 @@ test('of two clocks that part, the one that jumped is wrong, for as long as it t
   }
 })
 
-test('a jump ahead is in doubt until a peer has said whether his clock jumped too, or for five seconds', () => {
+test('a forward jump is in doubt until a peer reports its clock, or for five seconds', () => {
   const ends: readonly [(node: ReturnType<typeof makeNode>) => void, number][] = [
     [(node) => node.hear(1, YEAR_MS), YEAR_MS],
     [(node) => node.hear(1, 0), 500],

@@ -1,37 +1,38 @@
 /**
- * The wall clock of a node, kept near that of the majority of its cluster (docs/internals/design/0020-the-time-of-a-cluster.md): what a
- * leader stamps can't be taken back, so one wrong clock must not decide it. Timers and monotonic time are the machine's.
+ * A node's wall clock, kept close to that of the cluster's majority
+ * (docs/internals/design/0020-the-time-of-a-cluster.md). A leader's timestamps are irreversible, so a single wrong
+ * clock must not determine them. Timers and monotonic time are the host's.
  */
 import { storageError } from '../../base/errors/errors.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 
-/** So far a node's own clock may be from the majority's, beside what the way of the answers leaves open. */
+/** How far the local clock may differ from the majority's, in addition to the round-trip uncertainty. */
 const TOLERANCE_MS = 500
-/** Smaller corrections are neither logged nor doubted: a clock at the very edge would be, again and again. */
+/** Smaller corrections are not logged and cause no doubt. Otherwise a clock at the tolerance would flap. */
 const LARGE_CORRECTION_MS = 500
-/** A peer that has not been heard for so much longer than another has no say. */
+/** A peer is ignored if its last reading is this much older than the latest reading of any peer. */
 const SILENT_MS = 60_000
-/** Where no peer settles a doubt. Less than a gateway waits for a write. */
+/** How long a doubt lasts if no peer resolves it. Shorter than a gateway's write timeout. */
 const DOUBT_MS_MAX = 5_000
 const NEVER = Number.NEGATIVE_INFINITY
 
 /** A peer's clock showed `wallMs` at some moment between `askedMs`, by this node's monotonic clock, and now. */
 export type ClockReading = { readonly wallMs: number; readonly askedMs: number }
 
-/** A clock shows the monotonic time plus something between these. */
+/** Bounds on a clock's offset from the local monotonic time. */
 type Bounds = { readonly lowMs: number; readonly highMs: number }
 
 export class ClusterClock implements Clock {
   readonly #own: Clock
   readonly #logger: Logger
   readonly #peers = new Map<ReplicaId, Bounds & { readonly heardMs: number }>()
-  /** The own clock is the median as long as it lies between these. Null: no peer was heard. */
+  /** The local clock is the median while it lies within these bounds. Null if no peer has reported. */
   #middle: Bounds | null = null
-  /** How far the median was ahead of the monotonic time when a peer was heard last. */
+  /** The median's offset from the monotonic time at the last reading of a peer. */
   #medianMs: number | null = null
-  /** Since when the own clock is known to be far ahead; `NEVER` once a peer has confirmed that. Null: it is not. */
+  /** When the local clock was first seen far ahead; `NEVER` once a peer has confirmed that. Null if it is not ahead. */
   #aheadSinceMs: number | null = null
   #isSkewed = false
 
@@ -44,7 +45,7 @@ export class ClusterClock implements Clock {
     return this.#corrected(this.#own.wallMs())
   }
 
-  /** What peers are told: a corrected one would only hand them back their own. */
+  /** The uncorrected time, which is sent to peers. A corrected time would only echo their own clocks. */
   ownWallMs(): number {
     return this.#own.wallMs()
   }
@@ -62,8 +63,8 @@ export class ClusterClock implements Clock {
   }
 
   /**
-   * The own clock has just jumped ahead, and perhaps all have: the machine slept, say. Until the peers have said which, `wallMs`
-   * may be long past, and a time to live that began by it would be over at once.
+   * The local clock has just jumped ahead, and perhaps all clocks have, for example after the host was suspended. Until
+   * the peers report, `wallMs` may be far in the past, and a TTL based on it would expire at once.
    */
   isInDoubt(): boolean {
     if (this.#middle === null) return false
@@ -81,7 +82,7 @@ export class ClusterClock implements Clock {
     if (isNews && this.#own.wallMs() > heardMs + bounds.highMs + TOLERANCE_MS) this.#aheadSinceMs = NEVER
   }
 
-  /** It is no member any more. */
+  /** Call when the peer is no longer a member. */
   forget(peer: ReplicaId): void {
     if (this.#peers.delete(peer)) this.#weigh()
   }
@@ -102,7 +103,7 @@ export class ClusterClock implements Clock {
     const peers = [...this.#peers.values()]
     const sinceMs = Math.max(...peers.map(({ heardMs }) => heardMs)) - SILENT_MS
     const votes: Bounds[] = peers.filter(({ heardMs }) => heardMs >= sinceMs)
-    // As many against as for: those are right whose clocks have gone on as the time of the cluster did.
+    // Break a tie in favour of the clocks that are consistent with the previous cluster time.
     if (votes.length % 2 === 1 && this.#medianMs !== null)
       votes.push({ lowMs: this.#medianMs, highMs: this.#medianMs })
     const middle = votes.length === 0 ? null : middleOf(votes)
@@ -125,7 +126,7 @@ export class ClusterClock implements Clock {
   }
 }
 
-/** Between which one more clock would be the median of all; the earlier of the two, where their number is even. */
+/** The bounds within which one more clock would be the median; the lower median if the total is even. */
 function middleOf(clocks: readonly Bounds[]): Bounds {
   const middle = clocks.length >> 1
   const lows = clocks.map(({ lowMs }) => lowMs).sort((left, right) => left - right)

@@ -26,7 +26,7 @@ function cut(bytes: Buffer, places: readonly number[]): Buffer[] {
 
 const bodies = fc.array(fc.string({ maxLength: 300, unit: 'binary-ascii' }), { minLength: 1, maxLength: 6 })
 
-test('frames come out as they went in: whole, byte by byte, and cut anywhere', () => {
+test('frames round-trip, whether fed whole, byte by byte or split anywhere', () => {
   fc.assert(
     fc.property(bodies, fc.array(fc.nat(), { maxLength: 8 }), (texts, drawn) => {
       const bytes = Buffer.concat(texts.map((text) => frameOf(FrameType.notice, text)))
@@ -47,7 +47,7 @@ test('frames come out as they went in: whole, byte by byte, and cut anywhere', (
   )
 })
 
-test('every flipped bit is noticed, at once or when the frame is complete; no wrong frame comes out', () => {
+test('every bit flip is detected, and no corrupt frame is delivered', () => {
   const first = frameOf(FrameType.raft, 'first')
   const second = frameOf(FrameType.request, 'second, somewhat longer')
   const bytes = Buffer.concat([first, second])
@@ -65,7 +65,7 @@ test('every flipped bit is noticed, at once or when the frame is complete; no wr
   }
 })
 
-test('a length beyond the limit is refused before its bytes have come', () => {
+test('a frame over the size limit is rejected from its header alone', () => {
   const frame = frameOf(FrameType.notice, 'x'.repeat(100))
   const splitter = new FrameSplitter()
   splitter.bytesMax = 50
@@ -80,7 +80,7 @@ test('a length beyond the limit is refused before its bytes have come', () => {
   assert.throws(() => feed([tiny]), FrameError)
 })
 
-test('a large frame in many chunks costs one join', () => {
+test('a large frame in many chunks is concatenated once', () => {
   const body = 'x'.repeat(4 * 1024 * 1024)
   const bytes = frameOf(FrameType.raft, body)
   const places = Array.from({ length: Math.floor(bytes.length / 1_000) }, (_, at) => at * 1_000)

@@ -1,4 +1,4 @@
-/** Cuts a byte stream into checked frames and builds them (docs/internals/formats/peer-frames.md). */
+/** Builds checksummed frames and splits a byte stream into them (docs/internals/formats/peer-frames.md). */
 import { Buffer } from 'node:buffer'
 import { ByteReader } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'
@@ -8,13 +8,13 @@ export const FrameType = { hello: 1, raft: 2, notice: 3, request: 4, response: 5
 export type FrameType = (typeof FrameType)[keyof typeof FrameType]
 
 /**
- * Room for the largest request a client may send (256 MB, redis/resp-parser.ts) as one entry, and
- * for the messages that are on their way to the same peer in the same turn.
+ * Fits the largest client request (256 MB, redis/resp-parser.ts) as one entry, plus the other messages that are batched
+ * for the same peer.
  */
 export const FRAME_BYTES_MAX = 320 * 1024 * 1024
-/** Until the other side has said who it is, so that strangers can't make a node hold much for them. */
+/** The frame limit before the hello, so that an unidentified peer cannot make a node buffer much. */
 export const HELLO_BYTES_MAX = 4 * 1024
-/** Length, check of the length, checksum. */
+/** Length, checksum of the length, checksum of the body. */
 const HEADER_BYTES = 12
 const LENGTH_BYTES = 4
 const TYPE_BYTES = 1
@@ -52,22 +52,22 @@ export function makeFrame(type: FrameType, write: (writer: ByteWriter) => void):
 export type Frame = { readonly type: number; readonly body: ByteReader }
 
 /**
- * Gathers chunks until a frame is whole. A large frame's chunks are joined once, when its last
- * byte has come, so that the work is linear however the network cut it.
+ * Buffers chunks until a frame is complete. A large frame's chunks are concatenated once, after its last byte, so the
+ * work is linear however the stream is split.
  */
 export class FrameSplitter {
   #chunks: Buffer[] = []
   #bytes = 0
   #wanted = HEADER_BYTES
-  /** Longer frames are refused as soon as their header has come. */
+  /** Longer frames are rejected as soon as their header arrives. */
   bytesMax = FRAME_BYTES_MAX
 
-  /** Of a frame that is not complete. */
+  /** The buffered bytes of an incomplete frame. */
   get heldBytes(): number {
     return this.#bytes
   }
 
-  /** Calls `onFrame` for each complete frame; throws FrameError when the stream can't be believed any more. */
+  /** Calls `onFrame` for each complete frame. Throws FrameError if the stream is corrupt. */
   feed(chunk: Buffer, onFrame: (frame: Frame) => void): void {
     let rest = chunk
     if (this.#bytes > 0) {
@@ -92,11 +92,11 @@ export class FrameSplitter {
   }
 }
 
-/** Bytes of the frame that begins here, header included; null when the header is not complete. */
+/** The size of the frame at the start of `bytes`, including its header. Null if the header is incomplete. */
 function frameLength(bytes: Buffer, bytesMax: number): number | null {
   if (bytes.length < HEADER_BYTES) return null
   const length = bytes.readUInt32LE(0)
-  // A wrong length must not pass for a frame that is still on its way: nothing would be heard any more.
+  // A corrupt length must not be mistaken for an incomplete frame, which would stall the connection.
   if (crc32OfU32(length) !== bytes.readUInt32LE(4)) {
     throw new FrameError(`frame length ${length} does not match its check`)
   }

@@ -13,11 +13,11 @@ import type { Address, Connection } from '../../env/network.ts'
 import type { ClockReading, ClusterClock } from './cluster-clock.ts'
 import { FRAME_BYTES_MAX, FrameError, FrameSplitter, FrameType, HELLO_BYTES_MAX, makeFrame } from './frame.ts'
 
-/** `body: null`: refused, or the connection closed before an answer came. */
+/** `body` is null if the request was rejected or the connection closed before the response. */
 export type OnResponse = (body: ByteReader | null) => void
 
 export const PROTOCOL_VERSION: number = FORMAT_VERSIONS.peerProtocol
-/** Shorter parts are complete before anybody misses what waits behind them. */
+/** Smaller frames arrive before the heartbeats queued behind them are missed. */
 const LARGE_PART_BYTES = 256 * 1024
 const STATUS_ANSWERED = 0
 const STATUS_REFUSED = 1
@@ -25,27 +25,27 @@ const STATUS_REFUSED = 1
 export type Hello = {
   readonly clusterId: string
   readonly from: ReplicaId | null
-  /** Of the process; see incarnations.ts. */
+  /** The incarnation of the sender's process: see incarnations.ts. */
   readonly incarnation: number
   readonly nodeId: NodeId
   readonly address: Address
 }
 
 export type PeerConnectionCallbacks = {
-  /** Before anything else of the other side is believed; a reason closes the connection. */
+  /** Validates the hello before any other frame is processed. Returning a reason closes the connection. */
   readonly admit: (hello: Hello) => string | null
   readonly onHello: (hello: Hello) => void
-  /** Of an outgoing connection: with the hello, before `onHello`, and with every pong. */
+  /** Outgoing connections only. Called for the hello, before `onHello`, and for every pong. */
   readonly onClock?: (hello: Hello, reading: ClockReading) => void
-  /** Every frame but hello and response; false: the frame does not belong here, close. */
+  /** Receives every frame other than hello, ping, pong and response. Returning false closes the connection. */
   readonly onFrame: (type: number, body: ByteReader) => boolean
-  /** More of a large frame has come; nothing else can until it is complete. */
+  /** More of a large frame has arrived. No other frame can arrive until it is complete. */
   readonly onLargePart?: () => void
   readonly onClosed: (wasUp: boolean) => void
   readonly onProblem: (problem: string) => void
 }
 
-/** This side. */
+/** The local end of a connection. */
 export type Speaker = {
   readonly hello: () => Hello
   /** Receives every hello of the other side, including one that is then rejected. */
@@ -56,7 +56,7 @@ export type Speaker = {
 export class PeerConnection {
   readonly #connection: Connection
   readonly #speaker: Speaker
-  /** Monotonic. The other side of an outgoing connection has said nothing on it before. */
+  /** Monotonic time of creation. On an outgoing connection, the peer sent its hello after this. */
   readonly #beganMs: number
   readonly #callbacks: PeerConnectionCallbacks
   readonly #splitter = new FrameSplitter()
@@ -64,7 +64,7 @@ export class PeerConnection {
   #lastRequestId = 0
   #hello: Hello | null = null
   #isClosed = false
-  /** The other side broke the rules: nothing more of what it sent is believed. */
+  /** The peer violated the protocol, so the rest of its input is ignored. */
   #isRefused = false
   #receivedChunks = 0
   #neverUp: (() => void) | null = null
@@ -90,7 +90,7 @@ export class PeerConnection {
     if (direction === 'incoming') this.send(this.helloFrame())
   }
 
-  /** The other side's; null until it came. */
+  /** The peer's hello, or null until it arrives. */
   get hello(): Hello | null {
     return this.#hello
   }
@@ -99,7 +99,7 @@ export class PeerConnection {
     return this.#hello !== null && !this.#isClosed
   }
 
-  /** Chunks that came: when it stands still although pings were sent, the other side is gone. */
+  /** The number of chunks received. If it stops increasing despite pings, the peer is gone. */
   get receivedChunks(): number {
     return this.#receivedChunks
   }
@@ -131,7 +131,7 @@ export class PeerConnection {
     )
   }
 
-  /** Asks for a sign of life, see `receivedChunks`, and for the time. */
+  /** Requests a pong, which proves liveness (see `receivedChunks`) and carries the peer's clock. */
   ping(): void {
     const ageMs = Math.floor(this.#speaker.clock.monotonicMs()) - this.#beganMs
     this.send(makeFrame(FrameType.ping, (writer) => writer.varint(ageMs)))
@@ -147,7 +147,7 @@ export class PeerConnection {
       this.send(frame)
       return
     }
-    // The other side would close the connection, and everything else on it would fail too.
+    // The peer would close the connection, which would fail all other requests on it.
     this.#callbacks.onProblem(`rejected a response of ${frame.length} bytes that exceeds the frame limit`)
     this.respond(id, null)
   }
@@ -156,7 +156,7 @@ export class PeerConnection {
     if (!this.#isClosed) this.#connection.destroy()
   }
 
-  /** Nothing more that comes is taken, also not what has come already. */
+  /** Closes the connection and ignores all further input, including buffered frames. */
   abandon(): void {
     this.#isRefused = true
     this.close()
@@ -235,7 +235,7 @@ export class PeerConnection {
     if (askedMs <= this.#speaker.clock.monotonicMs()) this.#callbacks.onClock?.(hello, { wallMs, askedMs })
   }
 
-  /** A clock may be as wrong as to show a time before 1970. */
+  /** A wrong clock may show a time before 1970. */
   #writeClock(writer: ByteWriter): void {
     writer.u64(Math.max(0, this.#speaker.clock.ownWallMs()))
   }
@@ -265,7 +265,7 @@ export class PeerConnection {
     this.close()
   }
 
-  /** This side's hello. */
+  /** Encodes the local hello. */
   helloFrame(): Uint8Array {
     const { clusterId, from, incarnation, nodeId, address } = this.#speaker.hello()
     return makeFrame(FrameType.hello, (writer) => {

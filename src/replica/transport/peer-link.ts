@@ -1,4 +1,4 @@
-/** Keeps one outgoing connection to one peer alive: connects, connects again with growing pauses, drops what it can't send. */
+/** Maintains one outgoing connection to one peer. Reconnects with exponential backoff, and drops messages that it cannot send. */
 import { backoff } from '../../base/backoff.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import type { ReplicaId } from '../../base/ids.ts'
@@ -15,29 +15,29 @@ import type { Hello, OnResponse, PeerConnection, PeerConnectionCallbacks } from 
 
 export type TransportWorld = {
   readonly network: Network
-  /** Taken instead, where there is one of its own for this. */
+  /** If set, peer connections use this instead of `network`. */
   readonly peerNetwork?: Network
   readonly keepalive?: Keepalive
-  /** It is told what the peers' clocks show. */
+  /** Receives the readings of the peers' clocks. */
   readonly clock: ClusterClock
   readonly random: Random
   readonly logger: Logger
 }
 
-/** First pause before connecting again; doubles to the maximum, with full jitter. */
+/** The initial reconnect delay. It doubles up to the maximum, with full jitter. */
 const RECONNECT_MS_MIN = 20
 const RECONNECT_MS_MAX = 500
-/** How often a sign of life is asked for. */
+/** The ping interval. */
 const PING_MS = 500
 const ROUND_TRIP_SAMPLES = 16
 /**
- * A connection on which nothing came for so many pings is given up: a machine that lost its power says
- * nothing, and TCP alone would go on trying for a quarter of an hour. Covers the hello too.
+ * A connection is closed after this many pings without any input, including the hello. A host that lost power sends
+ * nothing, and TCP alone would retry for 15 minutes.
  */
 const SILENT_PINGS_MAX = 6
 /** The limit while the peer sends keepalives: it is alive, but has not read the pings yet. */
 const BUSY_PINGS_MAX = 20
-/** Beyond this many unsent bytes messages are dropped and requests fail: the peer reads slower than we write. */
+/** Above this many unsent bytes, messages are dropped and requests fail: the peer is reading too slowly. */
 const BUFFERED_BYTES_MAX = 128 * 1024 * 1024
 /** Bulk transfers wait above this. */
 const BULK_BUFFERED_BYTES_MAX = 1024 * 1024
@@ -115,7 +115,7 @@ export class PeerLink {
     this.reconnect()
   }
 
-  /** A later process of the peer has shown itself. */
+  /** Closes the connection if it leads to an earlier incarnation of the peer. */
   dropEarlier(incarnation: number): void {
     const known = this.#connection?.hello?.incarnation ?? incarnation
     if (known < incarnation) this.#connection?.abandon()
@@ -130,7 +130,7 @@ export class PeerLink {
     if (this.#connection !== null) this.#connection.close()
   }
 
-  /** False when the message was dropped. */
+  /** Returns false if the message was dropped. */
   send(frame: Uint8Array): boolean {
     const connection = this.#connection
     if (connection === null || !connection.isUp || connection.bufferedBytes > BUFFERED_BYTES_MAX) return false
@@ -207,7 +207,7 @@ export class PeerLink {
       })
       return
     }
-    // A node that is joining does not know its number yet when its peers first hear of it.
+    // A joining node does not know its replica ID yet when its peers first learn of it.
     this.#world.logger[hello.from === null ? 'debug' : 'warning']('unexpected node at a peer address', {
       address: this.#address,
       expected: this.#peer,

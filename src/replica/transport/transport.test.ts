@@ -45,7 +45,7 @@ function withEvents(kind: string, node: WireNode): string[] {
   return node.events.filter((event) => event.startsWith(kind))
 }
 
-test("a peer's clock is known as soon as he can be asked anything, follows his pongs, and is forgotten with him", () => {
+test("a peer's clock is read on connect, updated by pongs and dropped with the peer", () => {
   const wire = createWire(1)
   return wire.run(async () => {
     const [ahead, peer] = [await wire.add(1), await wire.add(2)]
@@ -62,7 +62,7 @@ test("a peer's clock is known as soon as he can be asked anything, follows his p
   })
 })
 
-test('members hear of each other, and messages and notices arrive in order', () => {
+test('members discover each other, and messages and notices arrive in order', () => {
   const wire = createWire(1)
   return wire.run(async () => {
     const [one, two] = await pair(wire)
@@ -82,7 +82,7 @@ test('members hear of each other, and messages and notices arrive in order', () 
   })
 })
 
-test('while a large message comes in, both sides hear that it does', () => {
+test('the receiver is notified while a large message is arriving', () => {
   const wire = createWire(1)
   return wire.run(async () => {
     const [one, two] = await pair(wire)
@@ -94,7 +94,7 @@ test('while a large message comes in, both sides hear that it does', () => {
   })
 })
 
-test('requests are answered, or refused, each by its own answer', () => {
+test('each request gets its own response or rejection', () => {
   const wire = createWire(2)
   return wire.run(async () => {
     const [one, two] = await pair(wire)
@@ -105,7 +105,7 @@ test('requests are answered, or refused, each by its own answer', () => {
   })
 })
 
-test('a request of a kind that nobody handles is refused', () => {
+test('a request without a handler is rejected', () => {
   const wire = createWire(3)
   return wire.run(async () => {
     const [one] = await pair(wire)
@@ -114,7 +114,7 @@ test('a request of a kind that nobody handles is refused', () => {
   })
 })
 
-test('requests fail when their connection closes, and both sides are told that it did', () => {
+test('requests fail when their connection closes, and both sides are notified', () => {
   const wire = createWire(4)
   return wire.run(async () => {
     const [one, two] = await pair(wire)
@@ -129,7 +129,7 @@ test('requests fail when their connection closes, and both sides are told that i
   })
 })
 
-test('a lost connection is made again, and messages meanwhile are reported as dropped', () => {
+test('a lost connection is re-established, and messages meanwhile are reported as dropped', () => {
   const wire = createWire(5)
   return wire.run(async () => {
     const [one, two] = await pair(wire)
@@ -148,7 +148,7 @@ test('a lost connection is made again, and messages meanwhile are reported as dr
   })
 })
 
-test('a partner that fell silent is given up after some seconds, and found again when it is back', () => {
+test('a silent peer is disconnected after a few seconds and reconnected when it returns', () => {
   const wire = createWire(6)
   return wire.run(async () => {
     const [one, two] = await pair(wire)
@@ -163,7 +163,7 @@ test('a partner that fell silent is given up after some seconds, and found again
   })
 })
 
-test('a node of another cluster is refused, whoever calls', () => {
+test('a node of another cluster is rejected in both directions', () => {
   const wire = createWire(7)
   return wire.run(async () => {
     const one = await wire.add(1, 'ours')
@@ -179,7 +179,7 @@ test('a node of another cluster is refused, whoever calls', () => {
   })
 })
 
-test('a node that is joining may ask, but has no say', () => {
+test('a joining node may send requests but no Raft messages', () => {
   const wire = createWire(8)
   return wire.run(async () => {
     const member = await wire.add(1)
@@ -195,7 +195,7 @@ test('a node that is joining may ask, but has no say', () => {
   })
 })
 
-test('an address alone can be asked, and a silent or missing node does not hang the caller for ever', () => {
+test('a request by address succeeds, and fails instead of hanging if no node is there', () => {
   const wire = createWire(9)
   return wire.run(async () => {
     const one = await wire.add(1)
@@ -218,7 +218,7 @@ test('an address alone can be asked, and a silent or missing node does not hang 
 
 type Raw = { readonly connection: Connection; isClosed: boolean }
 
-/** A connection that says whatever the test wants. */
+/** Opens a connection that sends the given raw frames. */
 async function raw(wire: Wire, from: WireNode, frames: readonly Uint8Array[]): Promise<Raw> {
   const connection = from.network.connect({ host: 'n1', port: PORT }, { timeoutMs: 1_000 })
   const end: Raw = { connection, isClosed: false }
@@ -275,7 +275,7 @@ const VIOLATIONS: readonly [string, readonly Uint8Array[]][] = [
 ]
 
 for (const [what, frames] of VIOLATIONS) {
-  test(`${what}: the connection is closed, what follows is not believed, the node goes on`, () => {
+  test(`${what}: the connection is closed, later frames are ignored, the node keeps running`, () => {
     const wire = createWire(10)
     return wire.run(async () => {
       const one = await wire.add(1)
@@ -293,7 +293,7 @@ for (const [what, frames] of VIOLATIONS) {
 
 const process = (incarnation: number): Uint8Array => hello('cluster', 2, PROTOCOL_VERSION, incarnation)
 
-test('what a dead process said is not heard any more once the one after it has said hello', () => {
+test('messages of an earlier incarnation are dropped once a later one has connected', () => {
   const wire = createWire(14)
   return wire.run(async () => {
     const one = await wire.add(1)
@@ -312,7 +312,7 @@ test('what a dead process said is not heard any more once the one after it has s
   })
 })
 
-test('a connection of a process that was started again comes too late', () => {
+test('a connection from an earlier incarnation is rejected', () => {
   const wire = createWire(15)
   return wire.run(async () => {
     const one = await wire.add(1)
@@ -328,7 +328,7 @@ test('a connection of a process that was started again comes too late', () => {
   })
 })
 
-test('the answers of a dead process on a connection to it are not heard either', () => {
+test('responses of an earlier incarnation on an outgoing connection are dropped too', () => {
   const wire = createWire(16)
   return wire.run(async () => {
     const [one, two] = await pair(wire)
@@ -343,7 +343,7 @@ test('the answers of a dead process on a connection to it are not heard either',
   })
 })
 
-test('who connects and says nothing is disconnected', () => {
+test('a connection without a hello is closed after a timeout', () => {
   const wire = createWire(11)
   return wire.run(async () => {
     await wire.add(1)
@@ -355,7 +355,7 @@ test('who connects and says nothing is disconnected', () => {
   })
 })
 
-test('a peer that does not read: what is sent is dropped beyond a bound, and that is reported', () => {
+test('messages to a peer that does not read are dropped and reported above the buffer limit', () => {
   const wire = createWire(12)
   return wire.run(async () => {
     const [one, two] = await pair(wire)
@@ -369,7 +369,7 @@ test('a peer that does not read: what is sent is dropped beyond a bound, and tha
   })
 })
 
-test('nothing is reconnected after a stop, and no connection is left', () => {
+test('a stop closes all connections and prevents reconnects', () => {
   const wire = createWire(13)
   return wire.run(async () => {
     const [one, two] = await pair(wire)

@@ -1,9 +1,9 @@
 /**
- * Connections to the other nodes: one outgoing per peer, kept alive, and the incoming ones.
+ * Connections to the other nodes: one persistent outgoing connection per peer, and the incoming ones.
  *
- * Nothing is promised to the sender: a message to a peer that is not connected, or that reads too
- * slowly, is dropped and reported (`onUnreachable`). Requests fail at once or when their connection
- * closes, so none hangs longer than a connection does; deadlines are the caller's.
+ * Delivery is best effort. A message to a disconnected or slow peer is dropped and reported (`onUnreachable`). Requests
+ * fail at once or when their connection closes, so none outlives its connection. Timeouts are the caller's
+ * responsibility.
  */
 
 import assert from 'node:assert/strict'
@@ -27,14 +27,14 @@ export type TransportIdentity = {
   readonly clusterId: string
   readonly replicaId: ReplicaId | null
   readonly nodeId: NodeId
-  /** Of this process: greater than of any before it in the same data directory. */
+  /** The incarnation of this process, greater than that of any earlier one in the same data directory. */
   readonly incarnation: number
   /** Where peers reach this node. */
   readonly address: Address
 }
 
 export type RequestHandler = (from: ReplicaId | null, body: ByteReader, respond: Respond) => void
-/** `write: null` refuses. */
+/** Pass null to reject the request. */
 export type Respond = (write: ((writer: ByteWriter) => void) | null) => void
 
 export type TransportCallbacks = {
@@ -42,10 +42,10 @@ export type TransportCallbacks = {
   readonly onNotice: (kind: number, from: ReplicaId, body: ByteReader) => void
   /** A connection to or from this peer closed after it had been up. */
   readonly onPeerClosed: (peer: ReplicaId) => void
-  /** The peer is another process than before, and nothing of the earlier one will be heard any more. */
+  /** The peer has restarted. No further message of its earlier process will be delivered. */
   readonly onPeerRestarted: (peer: ReplicaId) => void
   readonly onUnreachable: (peer: ReplicaId) => void
-  /** A large frame of the peer is coming in: it is alive. Now and then, as long as that takes. */
+  /** A large frame is arriving from the peer, so it is alive. Called periodically until the frame is complete. */
   readonly onReceiving: (peer: ReplicaId) => void
   readonly onPeerAddress: (peer: ReplicaId, nodeId: NodeId, address: Address) => void
 }
@@ -102,7 +102,7 @@ export class Transport {
     return this.#listener.address
   }
 
-  /** The node learned its address, or became a member. Connections made before are replaced. */
+  /** Call when the node learns its address or becomes a member. Reconnects the outgoing connections. */
   identify(identity: TransportIdentity): void {
     this.#identity = identity
     for (const link of this.#links.values()) link.reconnect()
@@ -130,7 +130,7 @@ export class Transport {
     }
   }
 
-  /** See `ClusterClock.isInDoubt`: what the peers say next will end it. */
+  /** See `ClusterClock.isInDoubt`. The peers' next clock readings resolve it. */
   get isTimeInDoubt(): boolean {
     return this.#world.clock.isInDoubt()
   }
@@ -151,7 +151,7 @@ export class Transport {
     encode: (message: Message, writer: ByteWriter) => void,
   ): void {
     const link = this.#links.get(to)
-    // Nothing is made for a peer that is gone: as long as it is, every heartbeat comes this way.
+    // Skip encoding for a disconnected peer: every heartbeat takes this path while it is down.
     if (link?.isUp !== true) {
       this.#callbacks.onUnreachable(to)
       return
@@ -164,7 +164,7 @@ export class Transport {
     if (!link.send(frame)) this.#callbacks.onUnreachable(to)
   }
 
-  /** False when it was dropped. */
+  /** Returns false if the notice was dropped. */
   notify(kind: number, to: ReplicaId, write: (writer: ByteWriter) => void): boolean {
     const frame = makeFrame(FrameType.notice, (writer) => {
       writer.u8(kind)
@@ -185,8 +185,8 @@ export class Transport {
   }
 
   /**
-   * Asks a node of which only the address is known, over a connection of its own. Returns how to
-   * give up: the connection closes, and `onResponse` is told null if it was told nothing yet.
+   * Sends a request to an address over a temporary connection. Returns a cancel function, which closes the connection;
+   * `onResponse` then gets null unless it was already called.
    */
   requestAt(
     kind: number,
@@ -301,7 +301,7 @@ export class Transport {
     this.#callbacks.onPeerAddress(from, nodeId, address)
   }
 
-  /** Before a frame of a later process is taken, those of the earlier ones are shut out. */
+  /** Closes the connections of a peer's earlier incarnations before any frame of a later one is processed. */
   #admit({ clusterId, from, incarnation, nodeId, address }: Hello): string | null {
     if (from === null) return null
     const meeting = this.#incarnations.meet(clusterId, { replicaId: from, incarnation, address })
@@ -352,7 +352,7 @@ export class Transport {
 }
 
 const CONNECT_TIMEOUT_MS = 2_000
-/** Several times in the shortest election timeout. */
+/** The interval of `onReceiving`: a fraction of the shortest election timeout. */
 const RECEIVING_MS = 20
-/** Who connects and doesn't say who it is within this is disconnected. */
+/** An incoming connection is closed if it sends no hello within this time. */
 const HELLO_TIMEOUT_MS = 5_000
