@@ -5,7 +5,7 @@
 import type { Operation } from './operation.ts'
 import type { WriteLane } from './write-lane.ts'
 
-/** Beyond the request timeout. */
+/** The longest wait beyond the request timeout. */
 const COMPACTION_WAIT_MS_MAX = 50_000
 
 /** `due`: past their deadline, the oldest first. After its wait, an operation has `timeoutMs` to finish. */

@@ -1,4 +1,4 @@
-/** What a client is told whose command found no replica to carry it out. */
+/** Converts a routing failure into the error that the client receives. */
 import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import { unreachable } from '../../base/unreachable.ts'
 import type { OperationFailure } from './operation.ts'

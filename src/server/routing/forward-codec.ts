@@ -1,17 +1,17 @@
 /**
- * Commands sent on to another node and what came of them (request kind `forward`).
+ * Encodes commands forwarded to another node, and their outcomes (request kind `forward`).
  *
  *   request  = group varint, isWrite u8, term varint, count varint,
  *              count × command in the machine's encoding
- *   response = term varint, leader varint (0: unknown), both as the answering node knows them now,
+ *   response = term varint, leader varint (0: unknown), both as currently known to the responder,
  *              then count × outcome in the order of the request
  *   outcome  = 0, reply in the machine's encoding | 1 not leader | 2 not committed | 3 unknown
  *            | 4 overloaded | 5 unhealthy, reason bytes | 6 reply too large
  *
  * A reason that starts with `diskFull: ` or `diskFull (final): ` carries that error. The first release shows it as text.
  *
- * A response holds about `RESPONSE_BYTES_MAX`: what no longer fits is answered `unknown`, and its
- * sender asks again.
+ * A response is limited to about `RESPONSE_BYTES_MAX`. Replies beyond that are sent as `unknown`, and the
+ * sender retries.
  */
 
 import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
@@ -27,7 +27,7 @@ import { FRAME_BYTES_MAX } from '../../replica/transport/frame.ts'
 export type ForwardHeader = {
   readonly group: GroupId
   readonly isWrite: boolean
-  /** Writes are refused by a leader of another term; 0 is nobody's: it only asks who leads. */
+  /** A leader of a different term rejects writes. No leader has term 0, which only discovers the leader. */
   readonly term: number
 }
 
@@ -43,7 +43,7 @@ export type Answers<Reply> = {
 }
 
 export const RESPONSE_BYTES_MAX = 16 * 1024 * 1024
-/** One reply may be larger, up to what a frame takes. */
+/** A single reply may be larger, up to the frame limit. */
 const REPLY_BYTES_MAX = FRAME_BYTES_MAX - RESPONSE_BYTES_MAX - 1024 * 1024
 
 const DISK_FULL = /^diskFull(?: \((final|waiting)\))?: (.*)$/s
@@ -123,7 +123,7 @@ function codeOf(failure: Failure | { readonly kind: 'replyTooLarge' }): number {
   }
 }
 
-/** All of them, or MalformedBytes. */
+/** Reads exactly `count` answers, or throws MalformedBytes. */
 export function readAnswers<Reply>(
   reader: ByteReader,
   count: number,

@@ -1,11 +1,10 @@
 /**
- * Sends operations to the node that can carry them out, and carries out those that other nodes
- * send here. What goes to one node and group in one turn travels in one request; its response
- * comes when all of them are done, which they usually are in one log entry. Reads and writes travel
- * apart, so that a slow read delays no write.
+ * Forwards operations to the node that can execute them, and executes those that other nodes forward here. Operations
+ * for one node and group in one event loop iteration share a request, which is answered once all are done; they usually
+ * share a log entry. Reads and writes use separate requests, so a slow read delays no write.
  *
- * Failure model: the connection closes, or an answer can't be read, and the fate of the whole
- * request is unknown. Nothing is repeated here.
+ * Failure model: if the connection closes or a response is malformed, the outcome of the whole request is unknown. This
+ * layer does not retry.
  */
 import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
@@ -26,9 +25,9 @@ import {
 import type { MachineCodec } from './machine-codec.ts'
 import type { Operation } from './operation.ts'
 
-/** Commands of one request; more in one turn become several. */
+/** The limit on writes per request. A larger batch is split into several requests. */
 const REQUEST_WRITES_MAX = 1_024
-/** Fewer: each waits for the slowest. */
+/** Lower for reads, because each waits for the slowest in its request. */
 const REQUEST_READS_MAX = 64
 const REQUEST_BYTES_MAX = 4 * 1024 * 1024
 
@@ -37,7 +36,7 @@ export type ForwarderOptions<Command, Reply> = {
   readonly transport: Pick<Transport, 'request'>
   readonly codec: MachineCodec<Command, Reply>
   readonly localGroup: (group: GroupId) => Group<Command, Reply> | null
-  /** What the answering node said about who leads the group. */
+  /** Receives the term and leader that the responding node reported. */
   readonly onHeard: (group: GroupId, term: number, leader: ReplicaId | null) => void
 }
 
@@ -55,7 +54,7 @@ export class Forwarder<Command, Reply> {
     this.#options = options
   }
 
-  /** To `operation.sentTo`, under `operation.sentTerm`. */
+  /** Sends to `operation.sentTo`, with the term `operation.sentTerm`. */
   send(operation: Operation<Command, Reply>): void {
     const { group, isWrite, sentTo, sentTerm } = operation
     if (this.#pending.length === 0) this.#options.clock.endOfTurn(() => this.#flush())
@@ -109,7 +108,7 @@ export class Forwarder<Command, Reply> {
     })
   }
 
-  /** Carries out what another node's forwarder sent. */
+  /** Executes a request from another node's forwarder. */
   serve(body: ByteReader, respond: Respond): void {
     const { header, count } = readRequestHeader(body)
     const { isWrite, term } = header
@@ -132,7 +131,7 @@ export class Forwarder<Command, Reply> {
         writeAnswers(writer, raft.term, raft.leader, answers as readonly Answer<Reply>[], encodeReply),
       )
     }
-    // All of them under the leadership their sender knew, or none: see write-lane.ts.
+    // Either all writes are proposed in the term that the sender knew, or none is: see write-lane.ts.
     const isDeposed = isWrite && term !== group.raft.term
     for (let at = 0; at < count; at++) {
       const start = body.position

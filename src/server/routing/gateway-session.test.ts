@@ -12,7 +12,7 @@ class Hands {
   readonly random = { next: () => 0.5, u32: () => this.next32++ }
 }
 
-test('sequences count up, and the lowest open one is told', () => {
+test('sequence numbers increase, and tags carry the lowest unacknowledged one', () => {
   const { clock, random } = new Hands()
   const session = new GatewaySession(clock, random)
   const [first, second, third] = [session.open(), session.open(), session.open()]
@@ -25,7 +25,7 @@ test('sequences count up, and the lowest open one is told', () => {
   assert.equal(session.open().lowestUnacknowledged, 3)
 })
 
-test('a tag never says of itself that it was acknowledged', () => {
+test('a tag never marks its own sequence as acknowledged', () => {
   const { clock, random } = new Hands()
   const session = new GatewaySession(clock, random)
   const tag = session.open()
@@ -33,7 +33,7 @@ test('a tag never says of itself that it was acknowledged', () => {
   assert.equal(session.refresh(tag).lowestUnacknowledged, 1)
 })
 
-test('there is room for a bounded number of open writes', () => {
+test('the number of open writes is bounded', () => {
   const { clock, random } = new Hands()
   const session = new GatewaySession(clock, random)
   const first = session.open()
@@ -44,7 +44,7 @@ test('there is room for a bounded number of open writes', () => {
   assert.equal(session.open().sequence, OPEN_SEQUENCES_MAX + 1)
 })
 
-test('a wall clock that was set by hours makes a new session, in either direction', () => {
+test('a wall clock jump of hours, in either direction, starts a new session', () => {
   for (const jumpMs of [SEVEN_HOURS_MS, -SEVEN_HOURS_MS, -3_600_000]) {
     const { clock, random } = new Hands()
     let wallMs = 1e12

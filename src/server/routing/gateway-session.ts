@@ -1,7 +1,7 @@
 /**
- * The session under which this node forwards writes, so that sending one twice executes it once
- * (docs/internals/formats/keyspace.md, "Sessions"). A new one is drawn after `RENEW_MS`; a write keeps the
- * session it was first sent under, however often it is sent.
+ * The session under which this node forwards writes, so that a write sent twice executes once
+ * (docs/internals/formats/keyspace.md, "Sessions"). A new session starts after `RENEW_MS`. A write keeps its original
+ * session across all retries.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
@@ -11,9 +11,9 @@ import type { SessionTag } from '../../kv/command.ts'
 
 const SESSION_ID_BYTES = 16
 const RENEW_MS = 6 * 3_600_000
-/** Begun by a clock that was ahead: a group would open it up to an hour (kv/session.ts). */
+/** Renews a session whose start time is this far in the future. A group accepts up to an hour (kv/session.ts). */
 const AHEAD_MS_MAX = 10 * 60_000
-/** Well below what a session remembers (kv/session.ts): writes beyond it wait their turn. */
+/** Well below the number of replies that a session retains (kv/session.ts). Further writes wait. */
 export const OPEN_SEQUENCES_MAX = 2_048
 
 export class GatewaySession {
@@ -50,7 +50,7 @@ export class GatewaySession {
     }
   }
 
-  /** By either clock: the monotonic one may stand still while a machine sleeps, the other may jump. */
+  /** Checks both clocks: the monotonic one may stop while the host is suspended, and the wall clock may jump. */
   #isOld(): boolean {
     const ageMs = this.#clock.wallMs() - this.#startedMs
     const isAdjusted = ageMs >= RENEW_MS || ageMs <= -AHEAD_MS_MAX
@@ -61,19 +61,19 @@ export class GatewaySession {
     return tag.id === this.#id
   }
 
-  /** The tag to send again, with what was acknowledged meanwhile. */
+  /** The tag for a retry, updated with the latest acknowledgements. */
   refresh(tag: SessionTag): SessionTag {
     return tag.id === this.#id ? { ...tag, lowestUnacknowledged: Math.min(this.#lowest, tag.sequence) } : tag
   }
 
-  /** The write was answered: its reply need not be remembered any longer. */
+  /** Acknowledges a write, so that the group can drop its stored reply. */
   release(tag: SessionTag): void {
     if (tag.id !== this.#id) return
     this.#released.add(tag.sequence)
     while (this.#released.delete(this.#lowest)) this.#lowest += 1
   }
 
-  /** Writes under the old id keep it; the group forgets it when it has been idle for long enough. */
+  /** Starts a new session. Open writes keep the old ID, which the group expires once it is idle. */
   renew(): void {
     this.#id = drawId(this.#random)
     this.#startedMs = this.#clock.wallMs()

@@ -22,7 +22,7 @@ type Sent = {
   readonly to: ReplicaId
 }
 
-/** A router whose replica, peers and time are in the test's hands. */
+/** A router whose replica, peers and clock are controlled by the test. */
 class Hands {
   nowMs = 0
   leader: ReplicaId | null = null
@@ -36,7 +36,7 @@ class Hands {
   readonly proposed: Asked[] = []
   readonly queried: Asked[] = []
   readonly sent: Sent[] = []
-  /** What was proposed is not in the log. */
+  /** Proposals are still pending, not yet in the log. */
   isWaitingForLog = false
   /** The replica follows the leader closely. */
   isClose = false
@@ -167,7 +167,7 @@ class Hands {
 
 let hands: () => Hands
 
-test('a leader carries out its own commands, without a mark', () => {
+test('a leader executes its own commands, without a session tag', () => {
   const at = new Hands()
   at.lead(SELF)
   at.submit('w', true)
@@ -179,7 +179,7 @@ test('a leader carries out its own commands, without a mark', () => {
   assert.deepEqual(at.released, [])
 })
 
-test('a follower sends writes to the leader under a mark, and reads its own state', () => {
+test('a follower forwards writes with a session tag and reads its own state', () => {
   const at = new Hands()
   at.lead(A)
   at.submit('w', true)
@@ -191,7 +191,7 @@ test('a follower sends writes to the leader under a mark, and reads its own stat
   assert.deepEqual(at.released, [['w#1', 'done']])
 })
 
-test('one that follows closely sends writes without a mark, and does not repeat them on its own', () => {
+test('an up-to-date follower sends writes untagged and retries only when its log says so', () => {
   const at = new Hands()
   at.isClose = true
   at.lead(A)
@@ -210,7 +210,7 @@ test('one that follows closely sends writes without a mark, and does not repeat 
   assert.deepEqual([at.ends, at.released], [['w=done'], []])
 })
 
-test('what its log can not tell any more is called unknown', () => {
+test('an untagged write whose outcome the log cannot show fails as unknown', () => {
   const at = new Hands()
   at.isClose = true
   at.lead(A)
@@ -221,7 +221,7 @@ test('what its log can not tell any more is called unknown', () => {
   assert.deepEqual(at.ends, ['w!unknown', 'x!unknown'])
 })
 
-test('what was sent under a mark stays under it, what was not may get one', () => {
+test('a tagged write keeps its tag, and an untagged one may get a tag on retry', () => {
   const at = new Hands()
   at.lead(A)
   at.submit('w', true)
@@ -235,7 +235,7 @@ test('what was sent under a mark stays under it, what was not may get one', () =
   assert.equal(at.sent[2]?.operation.command, 'x#2')
 })
 
-test('the two ways of sending do not overtake each other in a lane', () => {
+test('streamed and forwarded writes do not overtake each other in a lane', () => {
   const at = new Hands()
   const lane = new WriteLane()
   at.isClose = true
@@ -250,7 +250,7 @@ test('the two ways of sending do not overtake each other in a lane', () => {
   assert.equal(at.sent.length, 1)
 })
 
-test('without a leader everything waits, and goes on the moment there is one', () => {
+test('operations wait without a leader and proceed as soon as there is one', () => {
   const at = new Hands()
   at.submit('w', true)
   at.submit('r', false)
@@ -261,7 +261,7 @@ test('without a leader everything waits, and goes on the moment there is one', (
   assert.equal(at.queried.length, 1)
 })
 
-test('a read that waited is answered here when this node itself becomes the leader', () => {
+test('a waiting read is served locally when this node becomes the leader', () => {
   const at = new Hands()
   at.submit('r', false)
   at.pass(50)
@@ -272,7 +272,7 @@ test('a read that waited is answered here when this node itself becomes the lead
   assert.equal(at.queried.length, 2, 'and also after an attempt that failed')
 })
 
-test('a local proposal whose fate is unknown is never repeated', () => {
+test('a local proposal with an unknown outcome is never retried', () => {
   const at = new Hands()
   at.lead(SELF)
   at.submit('w', true)
@@ -282,7 +282,7 @@ test('a local proposal whose fate is unknown is never repeated', () => {
   assert.deepEqual([at.proposed.length, at.sent.length], [1, 0])
 })
 
-test('one that is known not to have happened is repeated', () => {
+test('a local proposal that is known not to have committed is retried', () => {
   const at = new Hands()
   at.lead(SELF)
   at.submit('w', true)
@@ -291,7 +291,7 @@ test('one that is known not to have happened is repeated', () => {
   assert.deepEqual(at.sentCommands, [`w>${A}`])
 })
 
-test('what was sent to a deposed leader goes to the new one, under the same mark', () => {
+test('a write sent to a deposed leader is resent to the new one with the same tag', () => {
   const at = new Hands()
   at.lead(A)
   at.submit('w', true)
@@ -304,7 +304,7 @@ test('what was sent to a deposed leader goes to the new one, under the same mark
   assert.deepEqual(at.ends, ['w=done'], 'its answer is an answer')
 })
 
-test('a write that still waits for the log at the deadline was not begun; one that is in it is in doubt', () => {
+test('at the deadline, a pending write fails as overloaded and a logged one as unknown', () => {
   const at = new Hands()
   at.lead(SELF)
   at.submit('w', true)
@@ -315,7 +315,7 @@ test('a write that still waits for the log at the deadline was not begun; one th
   assert.deepEqual(at.ends, ['w!unknown', 'x!overloaded'])
 })
 
-test('it is called unknown at the deadline even when the last attempt went nowhere', () => {
+test('a write sent earlier fails as unknown, even if the last attempt was not sent', () => {
   const at = new Hands()
   at.lead(A)
   at.submit('w', true)
@@ -325,7 +325,7 @@ test('it is called unknown at the deadline even when the last attempt went nowhe
   assert.deepEqual(at.ends, ['w!unknown'])
 })
 
-test('a frozen leader is given up after the attempt timeout', () => {
+test('a write to an unresponsive leader is retried after the attempt timeout', () => {
   const at = new Hands()
   at.lead(A)
   at.submit('w', true)
@@ -334,7 +334,7 @@ test('a frozen leader is given up after the attempt timeout', () => {
   assert.equal(at.sent[1]?.operation.command, 'w#1')
 })
 
-test('a write without an answer is repeated later each time', () => {
+test('an unanswered write is retried with growing delays', () => {
   const at = new Hands()
   at.lead(A)
   at.submit('w', true)
@@ -357,7 +357,7 @@ test('a read of the local replica that stalls is sent to the leader', () => {
   assert.equal(at.sent.length, 1)
 })
 
-test('nothing is attempted after its caller was told that it did not happen', () => {
+test('an operation is not attempted after its caller was told that it failed', () => {
   const at = new Hands()
   at.connected.clear()
   at.submit('w', true)
@@ -368,7 +368,7 @@ test('nothing is attempted after its caller was told that it did not happen', ()
   assert.deepEqual([at.proposed.length, at.sent.length], [0, 0])
 })
 
-test('writes of one lane never overtake each other, whatever fails', () => {
+test('the writes of a lane stay in order across failures', () => {
   const at = new Hands()
   const lane = new WriteLane()
   at.lead(A)
@@ -388,7 +388,7 @@ test('writes of one lane never overtake each other, whatever fails', () => {
   assert.deepEqual(at.sentCommands.slice(2), [`w1>${A}`, `w3>${A}`])
 })
 
-test('a new leader gets the whole lane in its order', () => {
+test('a new leader receives the whole lane in order', () => {
   const at = new Hands()
   const lane = new WriteLane()
   at.lead(A)
@@ -397,7 +397,7 @@ test('a new leader gets the whole lane in its order', () => {
   assert.deepEqual(at.sentCommands.slice(3), [`w1>${B}`, `w2>${B}`, `w3>${B}`])
 })
 
-test('behind a local proposal whose fate is open nothing of its lane is sent elsewhere', () => {
+test('a local proposal with an open outcome blocks forwarding in its lane', () => {
   const at = new Hands()
   const lane = new WriteLane()
   at.lead(SELF)
@@ -411,7 +411,7 @@ test('behind a local proposal whose fate is open nothing of its lane is sent els
   assert.deepEqual(at.sentCommands, [`w2>${A}`])
 })
 
-test('a node without a replica asks around, and remembers who leads', () => {
+test('a node without a replica discovers the leader and remembers it', () => {
   const at = new Hands()
   at.hasReplica = false
   const lane = new WriteLane()
@@ -425,7 +425,7 @@ test('a node without a replica asks around, and remembers who leads', () => {
   assert.equal(at.sent[1]?.operation.sentTerm, 4)
 })
 
-test('a leader that was heard of and can not be reached is forgotten, and others are asked', () => {
+test('an unreachable cached leader is forgotten, and other nodes are asked', () => {
   const at = new Hands()
   at.hasReplica = false
   at.router.hear(GROUP, 4, A)
@@ -435,7 +435,7 @@ test('a leader that was heard of and can not be reached is forgotten, and others
   assert.deepEqual(at.sentCommands, [`w>${B}`])
 })
 
-test('a replica that finds no leader asks others after a while', () => {
+test('a replica without a leader asks other nodes after a delay', () => {
   const at = new Hands()
   at.submit('w', true)
   at.pass(450)
@@ -448,7 +448,7 @@ test('a replica that finds no leader asks others after a while', () => {
   assert.deepEqual(at.sentCommands.slice(1), [`w>${A}`])
 })
 
-test('the only voter says at once why it can not', () => {
+test('a failed sole voter returns its error at once', () => {
   const at = new Hands()
   at.voters = [SELF]
   at.logFailure = new Error('no space')
@@ -461,7 +461,7 @@ test('the only voter says at once why it can not', () => {
   assert.deepEqual(at.ends, ['w!storage', 'r!unhealthy'])
 })
 
-test('what is too much is refused, and counts no longer when it is answered', () => {
+test('operations over the limit are rejected, and finished ones no longer count', () => {
   const at = new Hands()
   for (let count = 0; count < OPEN_OPERATIONS_MAX; count++) at.submit('w', true)
   assert.equal(at.router.openOperations, OPEN_OPERATIONS_MAX)
@@ -471,7 +471,7 @@ test('what is too much is refused, and counts no longer when it is answered', ()
   assert.equal(at.router.openOperations, 0)
 })
 
-test('what was sent before under a mark may have been carried out, also when it is refused at once', () => {
+test('a resubmitted tagged write fails as unknown, even if it is rejected at once', () => {
   const at = new Hands()
   const again = (command: string): void =>
     at.router.submit(
@@ -488,7 +488,7 @@ test('what was sent before under a mark may have been carried out, also when it 
   ])
 })
 
-test('a refusal for load is final', () => {
+test('an overload rejection is not retried', () => {
   const at = new Hands()
   at.lead(SELF)
   at.submit('w', true)
@@ -496,7 +496,7 @@ test('a refusal for load is final', () => {
   assert.deepEqual(at.ends, ['w!overloaded'])
 })
 
-test('a refusal for load says nothing of an earlier attempt whose answer was lost', () => {
+test('an overload rejection after an attempt with a lost reply fails as unknown', () => {
   const at = new Hands()
   at.lead(A)
   at.submit('w', true)
@@ -505,7 +505,7 @@ test('a refusal for load says nothing of an earlier attempt whose answer was los
   assert.deepEqual(at.ends, ['w!unknown'])
 })
 
-test('what must happen once is sent again after a refusal, but neither for slowness nor in doubt', () => {
+test('an at-most-once write is retried after a rejection, but not if it is slow or unknown', () => {
   const at = new Hands()
   at.lead(A)
   at.submit('w', true, null, true)
@@ -518,7 +518,7 @@ test('what must happen once is sent again after a refusal, but neither for slown
   assert.deepEqual([at.sentCommands, at.ends], [['w>2', 'w>3'], ['w!unknown']])
 })
 
-test('a leader that leaves it unanswered to the end is not asked again on hearsay', () => {
+test('a cached leader that never answers an at-most-once write is forgotten', () => {
   const at = new Hands()
   at.hasReplica = false
   at.router.hear(GROUP, 5, A)
@@ -527,7 +527,7 @@ test('a leader that leaves it unanswered to the end is not asked again on hearsa
   assert.deepEqual([at.ends, at.router.leaderOf(GROUP)], [['w!unknown'], null])
 })
 
-test('a stop ends everything: what may have happened is called unknown', () => {
+test('a stop fails all operations, as unknown if they may have executed', () => {
   const at = new Hands()
   at.submit('w', true)
   at.router.stop()
@@ -541,7 +541,7 @@ test('a stop ends everything: what may have happened is called unknown', () => {
   assert.deepEqual(leading.ends, ['w!unknown', 'r!stopping'])
 })
 
-test('what waits for a group that is no more is sent back, under the mark it was sent with', () => {
+test('operations for a removed group get a moved reply and keep their session tag', () => {
   const at = new Hands()
   at.hasReplica = false
   at.submit('w', true)

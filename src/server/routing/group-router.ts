@@ -1,16 +1,15 @@
 /**
- * Routes each command to a replica that can execute it, and retries through elections, lost connections and
- * slow nodes until the group has made no progress for a whole timeout (slow-progress.ts).
+ * Routes each command to a replica that can execute it, and retries through elections, lost connections and slow nodes
+ * until the group has made no progress for a whole timeout (slow-progress.ts).
  *
- * Writes run locally on the leader, and reads on any healthy replica. Stale reads use the local state without
- * a leader. Other commands are forwarded to the leader, or wait until one is known.
+ * Writes run locally on the leader, and reads on any healthy replica. Stale reads use the local state without a leader.
+ * Other commands are forwarded to the leader, or wait until one is known.
  *
- * Forwarded writes carry the leader's term, which keeps each lane in order (write-lane.ts). If a local
- * replica follows that leader, its log reveals their outcome (proposal-sender.ts). Otherwise they use the
- * gateway's session, so that a retry cannot execute twice.
+ * Forwarded writes carry the leader's term, which keeps each lane in order (write-lane.ts). If a local replica follows
+ * that leader, its log reveals their outcome (proposal-sender.ts). Otherwise they use the gateway's session, so that a
+ * retry cannot execute twice.
  *
- * This is the only retry layer. An unmarked local proposal is retried only if it is known not to have
- * executed.
+ * This is the only retry layer. An untagged local proposal is retried only if it is known not to have executed.
  */
 
 import assert from 'node:assert/strict'
@@ -48,19 +47,19 @@ export type RouterOptions<Command, Reply> = {
   readonly forwarder: Pick<Forwarder<Command, Reply>, 'send'>
   readonly proposals: Pick<ProposalSender<Command, Reply>, 'send'>
   readonly localGroup: (group: GroupId) => Group<Command, Reply> | null
-  /** Nodes that may have a replica of the group, for when this one has none. */
+  /** Nodes that may host the group, for use when this node has no replica. */
   readonly candidates: (group: GroupId) => readonly ReplicaId[]
-  /** Why this node's log takes no writes at the moment; null: it does. */
+  /** Why this node's WAL rejects writes, or null if it accepts them. */
   readonly logFailure: () => Error | null
-  /** Marks a write so that sending it again is harmless; null: it can't be marked now, wait. */
+  /** Adds a session tag, which makes a write safe to retry. Null: no tag is available now, so the write waits. */
   readonly tagForRetry: (command: Command) => Command | null
-  /** The write was answered (null: given up): its mark is not needed any more. */
+  /** Releases the session tag of a write that was answered, or abandoned if `reply` is null. */
   readonly releaseTag: (command: Command, reply: Reply | null) => void
-  /** The group has not carried it out: whoever asked sends it to another one, under the same mark. */
+  /** The group did not execute the command. The caller sends it to another group, with the same session tag. */
   readonly isElsewhere: (reply: Reply) => boolean
-  /** For a group that is no more, so that whoever asked sends it to another one; null: it may still be there. */
+  /** The reply that redirects the caller if the group was removed. Null if it may still exist. */
   readonly endedReply: (group: GroupId) => Reply | null
-  /** Whether what the replica here has is an old state of what it is asked for, and not something else. */
+  /** Whether the local replica's state is an older version of the requested data, and so valid for a stale read. */
   readonly mayBeStale: (group: Group<Command, Reply>) => boolean
   readonly gate: VersionGate<Command>
   /** Adds this gateway's settings to a write, so that all replicas apply it alike. */
@@ -70,27 +69,27 @@ export type RouterOptions<Command, Reply> = {
   readonly backoffMsMax?: number
 }
 
-/** Operations that are not answered yet; more are refused. */
+/** The limit on unanswered operations. Further ones are rejected. */
 export const OPEN_OPERATIONS_MAX = 100_000
 export const OPEN_BYTES_MAX = 512 * 1024 * 1024
-/** Callers that can wait do so above these, so that the limits are not reached. */
+/** Above these levels, callers that support backpressure wait, so that the hard limits are not reached. */
 const CROWDED_OPERATIONS = 32_768
 const CROWDED_BYTES = 64 * 1024 * 1024
-/** Pauses between attempts that failed at once; doubled per attempt, with full jitter. */
+/** The delay after an attempt that failed at once. It doubles with each attempt, with full jitter. */
 const RETRY_MS_MIN = 4
 const RETRY_MS_MAX = 64
-/** A replica that knows no leader for so long may have been removed, or be cut off: others are asked. */
+/** A replica without a leader for this long may be removed or partitioned, so other nodes are asked. */
 const ASK_OTHERS_AFTER_MS = 500
-/** While the local replica knows no leader: its finding one ends the wait, this only makes sure. */
+/** A fallback retry delay while the local replica has no leader. Normally the election ends the wait. */
 const PARKED_MS = 500
-/** Leaders named by a refusal are followed this often before pausing: two nodes may name each other. */
+/** The number of leader hints followed without a delay. It is limited because two nodes may name each other. */
 const FOLLOW_HINTS_MAX = 4
-/** How often deadlines are looked at. */
+/** The interval between deadline checks. */
 const SWEEP_MS = 50
-/** No leader has it: what is sent under it is refused, with the name of the leader. */
+/** No leader has this term, so a write sent with it is rejected with a leader hint. */
 const NO_TERM = 0
 
-/** A leader and its term; NO_TERM: a node that may lead, or know who does. */
+/** A leader and its term. With NO_TERM, a node that may be the leader or know it. */
 type Heard = { readonly term: number; readonly leader: ReplicaId }
 type Sent<Command, Reply> = {
   readonly operation: Operation<Command, Reply>
@@ -106,7 +105,7 @@ export class GroupRouter<Command, Reply> {
   #lastSerial = 0
   #waiting: Operation<Command, Reply>[] = []
   #sent: Sent<Command, Reply>[] = []
-  /** What other nodes said last about who leads: used where no local replica knows better. */
+  /** The leaders that other nodes last reported. Used unless the local replica has newer information. */
   readonly #heard = new Map<GroupId, Heard>()
   #retryTimer: Timer | null = null
   #sweepTimer: Timer | null = null
@@ -158,17 +157,17 @@ export class GroupRouter<Command, Reply> {
     this.#attempt(operation)
   }
 
-  /** What was answered with `isElsewhere`, and is not sent to anybody any more. */
+  /** Releases the tag of a command that got an `isElsewhere` reply and will not be resent. */
   giveUp(marked: Command): void {
     this.#options.releaseTag(marked, null)
   }
 
-  /** Reads that this node can answer inside the call, until the caller returns to the event loop; null: `submit` them. */
+  /** Synchronous local reads, valid until the caller returns to the event loop. If null, use `submit`. */
   immediateReads(id: GroupId): ImmediateReads<Command, Reply> | null {
     return this.#isStopped ? null : (this.#options.localGroup(id)?.beginImmediateReads() ?? null)
   }
 
-  /** A leader appeared or changed: those who wait, and those who asked a deposed one, try again. */
+  /** Call when a group has a new leader. Retries waiting operations and those sent to the previous leader. */
   leaderChanged(group: GroupId): void {
     const leader = this.#knownLeader(group)?.leader ?? null
     if (leader === null || this.#isStopped) return
@@ -184,12 +183,12 @@ export class GroupRouter<Command, Reply> {
     this.#retry((operation) => operation.group === group)
   }
 
-  /** As far as this node knows. */
+  /** The leader as far as this node knows. */
   leaderOf(group: GroupId): Heard | null {
     return this.#knownLeader(group)
   }
 
-  /** What another node answered about a group: in `term` it followed (or was) `leader`. */
+  /** Records another node's report that `leader` leads the group in `term`. */
   hear(group: GroupId, term: number, leader: ReplicaId | null): void {
     const known = this.#heard.get(group)
     if (leader !== null && term >= (known?.term ?? 0)) this.#heard.set(group, { term, leader })
@@ -217,7 +216,7 @@ export class GroupRouter<Command, Reply> {
     const { lane } = operation
     if (lane === null) return
     lane.settle()
-    // Those behind it may only have waited for this.
+    // The later writes of the lane may have been waiting only for this one.
     lane.retryAtMs = 0
   }
 
@@ -239,7 +238,7 @@ export class GroupRouter<Command, Reply> {
         this.#onUnhealthy(operation, failure)
         return
       case 'overloaded':
-        // Not repeated: what came behind it may have been taken, and writes must not change places.
+        // Not retried: later writes may have been accepted, and writes must not be reordered.
         operation.giveUp({ kind: 'overloaded' })
         return
       case 'unknown':
@@ -250,7 +249,7 @@ export class GroupRouter<Command, Reply> {
     }
   }
 
-  /** Another replica may do it, or this one a moment later; where there is no other, the reason is the answer. */
+  /** Retries, since another replica may succeed, or this one later. Fails with the reason if there is no other replica. */
   #onUnhealthy(
     operation: Operation<Command, Reply>,
     failure: Failure & { readonly kind: 'unhealthy' },
@@ -270,13 +269,13 @@ export class GroupRouter<Command, Reply> {
     this.#takeBack(operation)
   }
 
-  /** Whoever was said to lead did not answer as a leader: forgotten, unless there is newer word. */
+  /** Forgets the cached leader, which did not respond as one, unless there is newer information. */
   #doubtHeard({ group, sentTo, sentTerm }: Operation<Command, Reply>): void {
     const heard = this.#heard.get(group)
     if (heard !== undefined && heard.leader === sentTo && heard.term <= sentTerm) this.#heard.delete(group)
   }
 
-  /** The attempt's fate is open; it is repeated where that is harmless. A write without a mark is never sent twice. */
+  /** Abandons an attempt with an unknown outcome, and retries if that is safe. An untagged write is never sent twice. */
   #takeBack(operation: Operation<Command, Reply>): void {
     if (mayTakeEffect(operation)) operation.mayHaveHappened = true
     if (operation.mayHaveHappened && !operation.isTagged) {
@@ -287,7 +286,7 @@ export class GroupRouter<Command, Reply> {
     this.#wait(operation)
   }
 
-  /** Nothing of it is under way that counts. */
+  /** Marks the operation as waiting: no attempt of it is current. */
   #return(operation: Operation<Command, Reply>): void {
     operation.state = 'waiting'
     operation.isLong = false
@@ -328,11 +327,11 @@ export class GroupRouter<Command, Reply> {
     const isHere = leader === this.#options.self
     const isFollowed = this.#isFollowed(operation, group, route)
     if (!isHere && !this.#options.transport.isConnected(leader)) {
-      // It may be gone for good, and nobody here would ever hear of its successor.
+      // The leader may be gone for good, and this node would never learn of its successor.
       if (this.#heard.get(id)?.leader === leader) this.#heard.delete(id)
       this.#wait(operation)
     } else if (isHere && !isWrite) {
-      // It leads and can't answer: another will lead soon, if there is one.
+      // This replica leads but cannot serve reads. Another will take over soon, if there is one.
       this.#wait(operation)
     } else if (operation.lane !== null && !operation.lane.admit(operation, leader, term, isFollowed))
       this.#block(operation)
@@ -348,7 +347,7 @@ export class GroupRouter<Command, Reply> {
     } else this.#forward(operation, leader, term)
   }
 
-  /** The replica here will tell what became of it; what was sent under a session before stays under it. */
+  /** Whether the local replica's log can report the write's outcome. A write that has a session tag keeps using it. */
   #isFollowed(
     { isWrite, isTagged, refusal }: Operation<Command, Reply>,
     group: Group<Command, Reply> | null,
@@ -373,7 +372,7 @@ export class GroupRouter<Command, Reply> {
     this.#begin(operation, 'sent')
     operation.sentTo = to
     operation.sentTerm = term
-    // What can't be repeated has all the time until its deadline.
+    // An operation that cannot be retried has no attempt timeout, only its deadline.
     if (operation.isTagged || !mayTakeEffect(operation)) this.#limit(operation)
     this.#options.forwarder.send(operation)
   }
@@ -383,10 +382,7 @@ export class GroupRouter<Command, Reply> {
     operation.attempt += 1
   }
 
-  /**
-   * If no answer comes in time, another way is tried. Each time later: where all is slow, what is repeated too early makes
-   * it slower.
-   */
+  /** Sets the attempt timeout. It grows with the operation's age, because early retries add load to a slow cluster. */
   #limit(operation: Operation<Command, Reply>): void {
     const { clock, operationTimeoutMs, attemptTimeoutMs } = this.#options
     const nowMs = clock.monotonicMs()
@@ -407,7 +403,7 @@ export class GroupRouter<Command, Reply> {
     return heard !== undefined && heard.leader !== self ? heard : null
   }
 
-  /** A node that may know the leader, when this one has not learned of one for a while, or can't. */
+  /** Picks a node that may know the leader, if this node cannot learn it or has not for a while. */
   #anybody({ group, deadlineMs }: Operation<Command, Reply>, isHealthy: boolean): Heard | null {
     const { self, clock, random, transport, operationTimeoutMs } = this.#options
     const soughtMs = clock.monotonicMs() - (deadlineMs - operationTimeoutMs)
@@ -419,7 +415,7 @@ export class GroupRouter<Command, Reply> {
     return chosen === undefined ? null : { leader: chosen, term: NO_TERM }
   }
 
-  /** Why there is nothing to wait for: the only replica there is can't go on. */
+  /** Returns an error if waiting is pointless because the group's only replica has failed. */
   #soleFailure(
     operation: Operation<Command, Reply>,
     group: Group<Command, Reply> | null,
@@ -459,7 +455,7 @@ export class GroupRouter<Command, Reply> {
     return group?.isRunning === true && group.raft.leader === null
   }
 
-  /** One timer for all that wait: thousands do when a leader is lost. */
+  /** One timer serves all waiting operations, of which there are thousands after a leader is lost. */
   #scheduleRetry(): void {
     if (this.#retryTimer !== null || this.#waiting.length === 0 || this.#isStopped) return
     this.#retryTimer = this.#options.clock.setTimer(RETRY_MS_MIN, () => {
@@ -470,7 +466,7 @@ export class GroupRouter<Command, Reply> {
     })
   }
 
-  /** In the order of submission, so that a lane's writes can follow each other at once. */
+  /** Retries in submission order, so that the writes of a lane can be sent back to back. */
   #retry(isDue: (operation: Operation<Command, Reply>) => boolean): void {
     const due: Operation<Command, Reply>[] = []
     const later: Operation<Command, Reply>[] = []
@@ -482,7 +478,7 @@ export class GroupRouter<Command, Reply> {
     const stuck = new Set<WriteLane>()
     for (const operation of due) {
       const { lane } = operation
-      // Answering one may end others.
+      // Completing one operation may complete others.
       if (operation.isDone) continue
       if (lane !== null && stuck.has(lane)) {
         this.#waiting.push(operation)
@@ -523,30 +519,30 @@ export class GroupRouter<Command, Reply> {
     if (this.#open.count > 0) this.#scheduleSweep()
   }
 
-  /** The oldest first. */
+  /** Oldest first. */
   #openUntil(isIncluded: (operation: Operation<Command, Reply>) => boolean): Operation<Command, Reply>[] {
     const found: Operation<Command, Reply>[] = []
     for (let next = this.#open.first; next !== null && isIncluded(next); next = next.next) found.push(next)
     return found
   }
 
-  /** `otherwise`: when it is certain that nothing was executed. */
+  /** `otherwise`: the failure to report if the operation certainly did not execute. */
   #expire(
     expired: readonly Operation<Command, Reply>[],
     otherwise: (operation: Operation<Command, Reply>) => OperationFailure,
   ): void {
     const withdrawn = this.#withdraw(expired)
     for (const operation of expired) {
-      // Answering one may end others.
+      // Completing one operation may complete others.
       if (operation.isDone) continue
-      // No attempt of it has timed out before, to tell that this leader is silent.
+      // It has no attempt timeout, so only its expiry reveals that the leader is silent.
       if (operation.isOnce) this.#doubtHeard(operation)
       if (withdrawn.has(operation)) operation.giveUp({ kind: 'overloaded' })
       else operation.giveUp(mayTakeEffect(operation) ? { kind: 'unknown' } : otherwise(operation))
     }
   }
 
-  /** Where the log takes nothing at the moment, what only waits for it need not be left in doubt: which of them never happen. */
+  /** Withdraws and returns the local writes that are not in the log yet, so that they need not fail as unknown. */
   #withdraw(expired: readonly Operation<Command, Reply>[]): ReadonlySet<Responder<Reply>> {
     const proposed = new Map<GroupId, Set<Responder<Reply>>>()
     for (const operation of expired) {
@@ -563,12 +559,12 @@ export class GroupRouter<Command, Reply> {
   }
 }
 
-/** A write is under way whose answer would not be that somebody else leads. */
+/** Whether a write is in flight that a leader could accept. */
 function mayTakeEffect<Command, Reply>({ isWrite, state, sentTerm }: Operation<Command, Reply>): boolean {
   return isWrite && (state === 'local' || (state === 'sent' && sentTerm !== NO_TERM))
 }
 
-/** The attempt that this entry limits is still the one under way. */
+/** Whether the attempt that this timeout belongs to is still the current one. */
 function isPresent<Command, Reply>({ operation, attempt }: Sent<Command, Reply>): boolean {
   return !operation.isDone && operation.state !== 'waiting' && operation.attempt === attempt
 }

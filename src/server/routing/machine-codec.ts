@@ -1,4 +1,4 @@
-/** A machine and the encoding of its replies: what forwarding a command to another node takes. */
+/** A state machine and its reply codec, which are needed to forward commands to another node. */
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import type { Machine } from '../../base/machine.ts'

@@ -19,7 +19,7 @@ function membersOf(chain: OpenOperations<Member>): Member[] {
   return members
 }
 
-test('members leave from anywhere, and the others stay in their order', () => {
+test('removing any member keeps the others in order', () => {
   const step = fc.record({ adds: fc.boolean(), at: fc.nat(20), bytes: fc.nat(1_000) })
   fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
@@ -46,7 +46,7 @@ test('members leave from anywhere, and the others stay in their order', () => {
   )
 })
 
-test('leaving twice is a mistake that is noticed', () => {
+test('removing a member twice throws', () => {
   const chain = new OpenOperations<Member>()
   const [one, other] = [new Member(1), new Member(1)]
   chain.add(one)

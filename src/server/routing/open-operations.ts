@@ -1,14 +1,12 @@
 /**
- * The operations that are not answered yet, in the order of their submission, which is the order of
- * their deadlines.
+ * The unanswered operations, in submission order, which is also deadline order.
  *
- * A chain through the operations themselves: whoever is answered leaves at once, from wherever it
- * stands. Nothing else may keep an operation that is done: at a hundred thousand a second even a
- * twentieth of a second of them would survive the collector's next run, and be copied.
+ * An intrusive linked list, so an answered operation is removed at once from any position. Nothing else may retain a
+ * finished operation: at 100,000 per second, even 50 ms worth would survive the next garbage collection and be copied.
  */
 import assert from 'node:assert/strict'
 
-/** What an operation lends to the chain. Only the chain changes it. */
+/** The list's fields in an operation. Only the list modifies them. */
 export type ChainLink<Member> = {
   readonly bytes: number
   previous: Member | null
@@ -29,7 +27,7 @@ export class OpenOperations<Member extends ChainLink<Member>> {
     return this.#bytes
   }
 
-  /** The one whose deadline comes first. */
+  /** The operation with the earliest deadline. */
   get first(): Member | null {
     return this.#first
   }
@@ -46,7 +44,7 @@ export class OpenOperations<Member extends ChainLink<Member>> {
     this.#bytes += member.bytes
   }
 
-  /** It must be in the chain. */
+  /** `member` must be in the list. */
   remove(member: Member): void {
     const { previous, next } = member
     assert(previous !== null || this.#first === member, 'an operation left that was not there')

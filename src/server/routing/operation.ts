@@ -1,38 +1,38 @@
 /**
- * One command on its way: to the local replica, to the leader on another node, or waiting for a
- * leader to appear. It is answered exactly once. Attempts that were given up may still end: their
- * answer is still the answer (a write that may be sent twice carries its mark), their failure means nothing.
+ * One command in flight: at the local replica, sent to the leader on another node, or waiting for a leader. It is
+ * answered exactly once. An abandoned attempt may still complete: its reply is accepted (a write that may be sent twice
+ * has a session tag), and its failure is ignored.
  */
 import assert from 'node:assert/strict'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { Failure, Responder } from '../../replica/outcome.ts'
 import type { WriteLane } from './write-lane.ts'
 
-/** How an operation ends when no attempt brought a reply. All but `unknown`: nothing was executed. */
+/** How an operation ends if no attempt got a reply. Except for `unknown`, nothing was executed. */
 export type OperationFailure =
   /** No leader was found, or reached, in time. */
   | { readonly kind: 'noLeader' }
-  /** A write was sent and its fate is not known. */
+  /** A write was sent and its outcome is unknown. */
   | { readonly kind: 'unknown' }
   | { readonly kind: 'overloaded' }
-  /** The only replica there is failed for good. */
+  /** The group's only replica has failed permanently. */
   | { readonly kind: 'unhealthy'; readonly reason: string }
   /** The disk of the only voter refuses writes, or the cluster version is too low for the command. */
   | { readonly kind: 'storage'; readonly error: Error }
-  /** The reply of a read doesn't fit into one message between nodes. */
+  /** The reply to a read exceeds the peer message size limit. */
   | { readonly kind: 'replyTooLarge' }
   | { readonly kind: 'stopping' }
 
-/** Exactly one of the two is called, exactly once, perhaps before the call that hands it over returns. */
+/** Either `reply` or `fail` is called, exactly once, possibly before the call that receives the responder returns. */
 export interface OperationResponder<Reply> {
-  /** `marked`: the command with the mark under which it was sent, if it had one. */
+  /** `marked`: the command with its session tag, if it was sent with one. */
   reply(reply: Reply, marked?: unknown): void
   fail(failure: OperationFailure): void
 }
 
 export type OperationOwner<Command, Reply> = {
   readonly onAttemptFailed: (operation: Operation<Command, Reply>, failure: Failure) => void
-  /** `reply` is null when it was given up. */
+  /** `reply` is null if the operation failed. */
   readonly onDone: (operation: Operation<Command, Reply>, reply: Reply | null) => void
 }
 
@@ -40,15 +40,15 @@ export type OperationRequest<Command> = {
   readonly group: GroupId
   readonly isWrite: boolean
   readonly command: Command
-  /** Roughly what the command takes in the log. */
+  /** The command's approximate size in the log. */
   readonly bytes: number
   /** Writes of one lane take effect in the order they were submitted; null: in any order. */
   readonly lane: WriteLane | null
-  /** Of a read: the state that the replica here has will do, however old, where it has one. */
+  /** Reads only. Allows a read of the local replica's state, however stale, if there is a local replica. */
   readonly mayBeStale?: boolean
-  /** `command` has a mark already: another group may have carried it out under that. */
+  /** `command` already has a session tag, under which another group may have executed it. */
   readonly isTagged?: boolean
-  /** A write that no mark makes harmless: it is not sent again after an attempt whose fate is open. */
+  /** An at-most-once write, which no tag makes idempotent. It is not retried after an unknown outcome. */
   readonly isOnce?: boolean
 }
 
@@ -60,32 +60,32 @@ export class Operation<Command, Reply> implements Responder<Reply> {
   readonly mayBeStale: boolean
   readonly isOnce: boolean
   readonly deadlineMs: number
-  /** Counts up in the order of submission. */
+  /** Increases in submission order. */
   readonly serial: number
   readonly #owner: OperationOwner<Command, Reply>
   readonly #responder: OperationResponder<Reply>
   command: Command
-  /** In its lane; the lane's business. */
+  /** The position in its lane. Managed by the lane. */
   position = 0
-  /** Among those that are not answered; the router's business. */
+  /** Links in the list of open operations. Managed by the router. */
   previous: Operation<Command, Reply> | null = null
   next: Operation<Command, Reply> | null = null
   /** Between attempts, at the local replica, or sent to another node. */
   state: 'waiting' | 'local' | 'sent' = 'waiting'
-  /** Sent under a mark that makes repeating it harmless. */
+  /** Sent with a session tag, which makes a retry safe. */
   isTagged = false
-  /** Names the present attempt. */
+  /** The number of the current attempt. */
   attempt = 0
-  /** Why the last replica that was asked could not; the answer when none can in time. */
+  /** Why the last replica rejected the operation. It becomes the result if the deadline passes. */
   refusal: OperationFailure | null = null
-  /** Some attempt of this write may have taken effect without our knowing. */
+  /** An earlier attempt of this write may have taken effect. */
   mayHaveHappened = false
-  /** Where it was sent, under which term of that leader (0: only to hear who leads), while `sent`. */
+  /** While `sent`: the target, and its term as leader (0 if the request only discovers the leader). */
   sentTo: ReplicaId | null = null
   sentTerm = 0
   /** While `waiting`, outside a lane: when to try again. */
   retryAtMs = 0
-  /** A long read at the local replica: no deadline ends it, the replica does. */
+  /** A long read is running at the local replica. No deadline applies; the replica ends it. */
   isLong = false
   /** The last attempt was refused until a compaction has freed space. */
   awaitsCompaction = false
@@ -132,18 +132,18 @@ export class Operation<Command, Reply> implements Responder<Reply> {
     else this.#responder.reply(reply)
   }
 
-  /** The local replica's answer to the attempt made there. */
+  /** Reports the failure of a local attempt. */
   fail(failure: Failure): void {
     if (!this.isDone && this.state === 'local') this.#owner.onAttemptFailed(this, failure)
   }
 
-  /** Another node's answer. */
+  /** Reports the failure of an attempt sent to another node. */
   failSent(attempt: number, failure: Failure): void {
     if (this.isDone || this.state !== 'sent' || this.attempt !== attempt) return
     this.#owner.onAttemptFailed(this, failure)
   }
 
-  /** A refusal speaks for the last attempt alone: after one whose fate is open, it is not what the caller is told. */
+  /** Fails the operation. A rejection covers only the last attempt, so after an unknown outcome the caller gets `unknown`. */
   giveUp(failure: OperationFailure): void {
     if (this.isDone) return
     this.isDone = true

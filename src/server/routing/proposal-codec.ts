@@ -1,14 +1,14 @@
 /**
- * Writes that a gateway sends to a leader and follows in its own log (request kind `propose`,
+ * Encodes the writes that a gateway streams to a leader and tracks in its own log (request kind `propose`,
  * docs/internals/design/0008-writes-through-followers.md).
  *
  *   request  = group varint, term varint, incarnation varint, stream varint, first varint,
- *              count varint, count × (0 | 1, command in the machine's encoding); 0: the place is empty
- *   response = term varint, leader varint (0: unknown), both as the answering node knows them now,
+ *              count varint, count × (0 | 1, command in the machine's encoding); 0: an empty position
+ *   response = term varint, leader varint (0: unknown), both as currently known to the responder,
  *              0 | 1, next varint, 0 open, 1 overloaded, 2 unhealthy or 3 behind
  *
- * The response says what was taken, not what came of it: 0 refused for good, else all before place `next`; a
- * stream that is not open takes nothing more, ever.
+ * The response reports which writes were accepted, not their outcome: 0 is a final refusal, and 1 acknowledges
+ * all positions before `next`. A closed stream never accepts another write.
  */
 
 import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
@@ -25,7 +25,7 @@ import {
 export type ProposalHeader = {
   readonly group: GroupId
   readonly id: StreamId
-  /** Place of the first command. */
+  /** The stream position of the first command. */
   readonly first: number
   readonly count: number
 }

@@ -23,13 +23,13 @@ const GROUP = makeGroupId(1)
 const SELF = makeReplicaId(2)
 const LEADER = makeReplicaId(1)
 const ANSWER_TIMEOUT_MS = 1_000
-/** More than it takes to look once. */
+/** Longer than one retransmission poll. */
 const POLL_MS = 60
 
 type Request = { readonly bytes: Buffer; readonly onResponse: OnResponse }
 type Sender = ProposalSender<TinyCommand, string>
 
-/** A gateway and a leader, and a network that does what the test says. */
+/** A gateway and a leader, connected by a network that the test controls. */
 class Hands {
   readonly clock = new HandClock()
   readonly requests: Request[] = []
@@ -112,7 +112,7 @@ class Hands {
     return operations
   }
 
-  /** The leader gets the request, and its answer arrives. */
+  /** Delivers the request to the leader, and its response to the gateway. */
   carry(at: number): void {
     const { bytes, onResponse } = this.requests[at] as Request
     this.#leader.serve(SELF, new ByteReader(bytes), (write) => {
@@ -142,7 +142,7 @@ function keyOf(command: TinyCommand): string {
   return command.key
 }
 
-test('what is sent in one turn travels together, and is taken once', () => {
+test('writes of one event loop iteration share a request and are accepted once', () => {
   const at = new Hands()
   at.send('a', 'b', 'c')
   assert.equal(at.requests.length, 1)
@@ -152,7 +152,7 @@ test('what is sent in one turn travels together, and is taken once', () => {
   assert.equal(at.clock.pendingTimers, 0, 'nothing is left to look at')
 })
 
-test('after a broken connection what was not taken goes again, in order, when there is one', () => {
+test('unacknowledged writes are resent in order after a reconnect', () => {
   const at = new Hands()
   at.send('a')
   at.send('b')
@@ -171,7 +171,7 @@ test('after a broken connection what was not taken goes again, in order, when th
   assert.deepEqual(at.taken, ['a', 'b', 'c'], 'an earlier copy that arrives late does nothing')
 })
 
-test('a gap makes it go back at once', () => {
+test('a gap triggers an immediate retransmission', () => {
   const at = new Hands()
   at.send('a')
   at.send('b')
@@ -181,7 +181,7 @@ test('a gap makes it go back at once', () => {
   assert.deepEqual(at.taken, ['a', 'b'])
 })
 
-test('a leader that says nothing is sent the same again', () => {
+test('an unanswered request is retransmitted after the timeout', () => {
   const at = new Hands()
   at.send('a')
   at.pass(ANSWER_TIMEOUT_MS - POLL_MS)
@@ -193,7 +193,7 @@ test('a leader that says nothing is sent the same again', () => {
   assert.deepEqual(at.taken, ['a'])
 })
 
-test('only so many requests are open; what comes meanwhile travels together', () => {
+test('open requests are limited, and waiting writes are batched', () => {
   const at = new Hands()
   const keys = Array.from({ length: 20 }, (_, number) => `k${number}`)
   for (const key of keys) at.send(key)
@@ -204,7 +204,7 @@ test('only so many requests are open; what comes meanwhile travels together', ()
   assert.deepEqual(at.taken, keys)
 })
 
-test('an answer that comes after the log has told begins nothing anew', () => {
+test('a response that arrives after the log showed the outcome causes no retransmission', () => {
   const at = new Hands()
   at.send('a')
   at.sent.takeMarked(makeTerm(1), [
@@ -220,7 +220,7 @@ test('an answer that comes after the log has told begins nothing anew', () => {
   assert.deepEqual(at.taken, ['a', 'b', 'c'])
 })
 
-test('what its client has given up leaves its place empty', () => {
+test('an abandoned write is retransmitted as an empty position', () => {
   const at = new Hands()
   const [, second] = at.send('a', 'b', 'c')
   ;(second as { isDone: boolean }).isDone = true
@@ -230,7 +230,7 @@ test('what its client has given up leaves its place empty', () => {
   assert.deepEqual(at.taken, ['a', null, 'c'])
 })
 
-test('in a later term nothing is sent again, and while nobody leads it waits', () => {
+test('retransmission waits while there is no leader and stops in a later term', () => {
   const at = new Hands()
   at.send('a')
   at.lose(0)
@@ -247,7 +247,7 @@ test('in a later term nothing is sent again, and while nobody leads it waits', (
   assert.deepEqual(at.failures, [], 'the log will tell')
 })
 
-test('a leader that refuses decides nothing; one that closes the stream does', () => {
+test('a refusal fails no write, but closing the stream fails the unaccepted ones', () => {
   const at = new Hands()
   at.refusal = REFUSED
   at.send('a', 'b')
@@ -264,7 +264,7 @@ test('a leader that refuses decides nothing; one that closes the stream does', (
   assert.deepEqual(at.taken, ['d'], 'in a stream of its own')
 })
 
-test('a leader can have taken no more than was sent', () => {
+test('an acknowledgement beyond the last position sent is malformed', () => {
   const at = new Hands()
   at.refusal = { kind: 'taken', next: 3, closedBy: null }
   at.send('a')

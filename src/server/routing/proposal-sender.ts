@@ -1,10 +1,9 @@
 /**
- * Sends writes to a leader that this node's own replica follows, and takes what other nodes send so. What came of
- * a write its sender learns from its own log: docs/internals/design/0008-writes-through-followers.md.
+ * Streams writes to the leader that this node's replica follows, and accepts such streams from other nodes. The sender
+ * learns each write's outcome from its own log: docs/internals/design/0008-writes-through-followers.md.
  *
- * What goes to one leader in one turn travels in one request. What the leader has not said it took, because a
- * connection broke or nothing was heard for a while, is sent again for as long as it leads in the same term; places
- * in the stream make that harmless.
+ * Writes for one leader in one event loop iteration share a request. After a broken connection or a timeout, the
+ * unacknowledged writes are retransmitted as long as the leader's term lasts. Stream positions deduplicate them.
  */
 import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
@@ -27,12 +26,12 @@ import {
 } from './proposal-codec.ts'
 import { transferAllowanceMs } from './transfer-allowance.ts'
 
-/** Commands of one request; more become several. */
+/** The limit on commands per request. A larger batch is split into several requests. */
 const REQUEST_COMMANDS_MAX = 1_024
 const REQUEST_BYTES_MAX = 4 * 1024 * 1024
-/** Requests of a stream without an answer; what comes then waits, and travels together. */
+/** The limit on unanswered requests per stream. Further writes wait and are batched. */
 const REQUESTS_OPEN_MAX = 16
-/** How often it is looked whether something has to be sent again. */
+/** The interval between retransmission checks. */
 const REPEAT_POLL_MS = 50
 
 export type ProposalSenderOptions<Command, Reply> = {
@@ -42,25 +41,25 @@ export type ProposalSenderOptions<Command, Reply> = {
   readonly self: ReplicaId
   readonly incarnation: number
   readonly localGroup: (group: GroupId) => Group<Command, Reply> | null
-  /** What the answering node said about who leads the group. */
+  /** Receives the term and leader that the responding node reported. */
   readonly onHeard: (group: GroupId, term: number, leader: ReplicaId | null) => void
-  /** A leader that has said nothing for so long is sent the same again. */
+  /** The retransmission timeout. */
   readonly answerTimeoutMs: number
 }
 
 type Transmission<Command, Reply> = {
   readonly group: Group<Command, Reply>
   readonly stream: SentStream<Command, Reply>
-  /** The next place to send. */
+  /** The next stream position to send. */
   next: number
-  /** Requests without an answer, of those sent since all was last sent again. */
+  /** The number of unanswered requests sent since the last retransmission. */
   open: number
   /** The size of the commands in all unanswered requests. */
   openBytes: number
   round: number
-  /** When all was last sent again, or the leader last answered. */
+  /** The time of the last retransmission or of the leader's last response. */
   quietSinceMs: number
-  /** A request came to nothing. */
+  /** A request failed without a response. */
   hasFailed: boolean
 }
 
@@ -74,7 +73,7 @@ export class ProposalSender<Command, Reply> {
     this.#options = options
   }
 
-  /** To the leader that `group`, the replica on this node, follows. */
+  /** Sends to the leader that `group`, the local replica, follows. */
   send(operation: Operation<Command, Reply>, group: Group<Command, Reply>): void {
     const stream = group.sent.streamTo(operation.sentTo as ReplicaId, group.raft.term)
     stream.add(operation.command, operation.bytes, new OperationSender(operation))
@@ -94,7 +93,7 @@ export class ProposalSender<Command, Reply> {
     this.#transmissions.clear()
   }
 
-  /** Takes what another node's gateway sent. */
+  /** Accepts proposals from another node's gateway. */
   serve(from: ReplicaId | null, body: ByteReader, respond: Respond): void {
     const { codec, localGroup } = this.#options
     if (from === null) {
@@ -136,7 +135,7 @@ export class ProposalSender<Command, Reply> {
 
   #transmit(transmission: Transmission<Command, Reply>): void {
     const { stream } = transmission
-    // A late answer to one that is over: another may have begun.
+    // Ignore a late response to a finished transmission. Another may have begun since.
     if (this.#transmissions.get(stream) !== transmission) return
     while (transmission.open < REQUESTS_OPEN_MAX && !stream.isClosed) {
       const sent = stream.notTaken(transmission.next, REQUEST_COMMANDS_MAX, REQUEST_BYTES_MAX)
@@ -156,7 +155,7 @@ export class ProposalSender<Command, Reply> {
     const write = (writer: ByteWriter): void => {
       writeProposalHeader(writer, { group: group.id, id, first, count: sent.length })
       for (const { command, sender } of sent) {
-        // The leader has not taken it, as far as is known: then it need not take it any more.
+        // An abandoned command that is not known to be accepted is sent as an empty position.
         writer.u8(sender.isGone ? 0 : 1)
         if (!sender.isGone) codec.machine.encode(command, writer)
       }
@@ -173,7 +172,7 @@ export class ProposalSender<Command, Reply> {
     })
   }
 
-  /** `end`: the place behind those that were asked about. `isPresent`: not all was sent again since. */
+  /** `end`: the position after the request's last command. `isPresent`: no retransmission has happened since. */
   #onAnswer(
     transmission: Transmission<Command, Reply>,
     isPresent: boolean,
@@ -183,19 +182,19 @@ export class ProposalSender<Command, Reply> {
     const { group, stream } = transmission
     this.#options.onHeard(group.id, term, leader)
     transmission.quietSinceMs = this.#options.clock.monotonicMs()
-    // Refused: its term is over, or will be; the log will show it.
+    // The stream's term has ended or is about to. The local log will show the outcome.
     if (taken.kind === 'refused') return
     if (taken.next > stream.lastPlace + 1) {
       throw new MalformedBytes(`the leader took places up to ${taken.next - 1}, of ${stream.lastPlace}`)
     }
     if (taken.closedBy === 'behind') group.pace.fellBehind()
     group.sent.onTaken(stream, taken.next, taken.closedBy === null ? null : failureOf(taken.closedBy))
-    // What was sent before this was lost on the way.
+    // A gap: an earlier request was lost.
     if (isPresent && taken.next < end) this.#repeat(transmission)
     else this.#transmit(transmission)
   }
 
-  /** All that was not taken is sent again, in order. */
+  /** Retransmits all unacknowledged commands, in order. */
   #repeat(transmission: Transmission<Command, Reply>): void {
     transmission.round += 1
     transmission.open = 0

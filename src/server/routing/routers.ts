@@ -33,12 +33,12 @@ export type RoutersOptions = {
   readonly isMovingAway: (group: GroupId) => boolean
   // oxlint-disable-next-line typescript/no-explicit-any -- a group's types follow from its number
   readonly localGroup: (group: GroupId) => Group<any, any> | null
-  /** Who may know of the group. */
+  /** The replicas that may know the group. */
   readonly replicasOf: (group: GroupId) => readonly ReplicaId[]
   readonly logFailure: () => Error | null
-  /** The group was removed: who has its slots now is for the catalog to say. */
+  /** The group was removed. The catalog tells which groups own its slots now. */
   readonly hasEnded: (group: GroupId) => boolean
-  /** Whether slots have ever gone from one group to another, as far as this node knows. */
+  /** Whether any slots have ever moved between groups, as far as this node knows. */
   readonly haveSlotsMoved: () => boolean
 }
 
@@ -88,7 +88,7 @@ export class Routers {
       if (body.peekVarint() === CONTROL_GROUP) clusterForwarder.serve(body, respond)
       else keysForwarder.serve(body, respond)
     })
-    // Control commands have no marks: they do no more when they are repeated, or are submitted as `isOnce`.
+    // Control commands have no session tags: they are idempotent, or are submitted as `isOnce`.
     const idempotent: RouterOptions<ControlCommand, ControlReply> = {
       ...common,
       forwarder: clusterForwarder,
@@ -111,7 +111,7 @@ export class Routers {
       releaseTag: (command, reply) => release(session, command, reply),
       isElsewhere: isOutOfScope,
       endedReply: (group) => (hasEnded(group) ? SLOTS_ARE_ELSEWHERE : null),
-      // A replica that has not heard yet which slots have come would say that their keys do not exist.
+      // A replica that has not yet learned of its new slots would report their keys as missing.
       mayBeStale: ({ store }) => store.scope !== '' || !haveSlotsMoved(),
     })
   }
@@ -137,7 +137,7 @@ function usableReplicas({ localGroup, isMovingAway }: RoutersOptions): RoutersOp
   }
 }
 
-/** The group does not take this session's commands any more (kv/session.ts). */
+/** The group no longer accepts this session's commands (kv/session.ts). */
 function isSessionError(reply: Reply): boolean {
   return isError(reply) && reply.text.startsWith('SESSION')
 }

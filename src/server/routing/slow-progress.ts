@@ -49,7 +49,7 @@ export class SlowProgress<Command, Reply> {
   }
 }
 
-/** A replica has it, and none has rejected it. */
+/** A replica has the operation, and none has rejected it. */
 function isQueued<Command, Reply>({ state, refusal }: Operation<Command, Reply>): boolean {
   return state !== 'waiting' && refusal === null
 }

@@ -23,19 +23,19 @@ function laneWith(count: number): { lane: WriteLane; members: Member[]; end: (at
 const admitted = (lane: WriteLane, members: readonly Member[], to = A, term = 5): boolean[] =>
   members.map((member) => lane.admit(member, to, term, false))
 
-test('by one route writes follow each other at once', () => {
+test('writes on the same route are pipelined', () => {
   const { lane, members } = laneWith(4)
   assert.deepEqual(admitted(lane, members), [true, true, true, true])
 })
 
-test('without a term only one is under way', () => {
+test('without a term only one write is in flight', () => {
   const { lane, members, end } = laneWith(3)
   assert.deepEqual(admitted(lane, members, A, 0), [true, false, false])
   end(0)
   assert.deepEqual(admitted(lane, members.slice(1), A, 7), [true, true])
 })
 
-test('another route is taken only when all before was answered', () => {
+test('the route changes only after all earlier writes are answered', () => {
   const { lane, members, end } = laneWith(3)
   const [first, second, third] = members as [Member, Member, Member]
   assert.ok(lane.admit(first, A, 5, false))
@@ -46,7 +46,7 @@ test('another route is taken only when all before was answered', () => {
   assert.ok(lane.admit(third, B, 6, false))
 })
 
-test('what has to go again holds back everything behind it', () => {
+test('a write that must be resent blocks all later ones', () => {
   const { lane, members } = laneWith(4)
   const [first, second, third, fourth] = members as [Member, Member, Member, Member]
   assert.deepEqual(admitted(lane, [first, second, third]), [true, true, true])
@@ -58,14 +58,14 @@ test('what has to go again holds back everything behind it', () => {
   assert.ok(lane.admit(fourth, A, 5, false))
 })
 
-test('the first may always go, by any route, and those behind it follow by the new one', () => {
+test('the first write may take any route, and later ones follow on it', () => {
   const { lane, members } = laneWith(3)
   assert.deepEqual(admitted(lane, members), [true, true, true])
   for (const member of members) lane.returned(member)
   assert.deepEqual(admitted(lane, members, B, 6), [true, true, true])
 })
 
-test('what was answered in the middle is passed over', () => {
+test('an answered write in the middle of the lane is skipped', () => {
   const { lane, members, end } = laneWith(4)
   const [first, second, third, fourth] = members as [Member, Member, Member, Member]
   assert.deepEqual(admitted(lane, [first, second, third]), [true, true, true])
@@ -76,7 +76,7 @@ test('what was answered in the middle is passed over', () => {
   assert.ok(lane.admit(fourth, B, 6, false))
 })
 
-test('a long-lived lane keeps nothing of what is done', () => {
+test('a long-lived lane releases finished writes', () => {
   const lane = new WriteLane()
   for (let count = 0; count < 5_000; count++) {
     const member = { isDone: false, group: GROUP, position: 0 }

@@ -1,36 +1,34 @@
 /**
- * Keeps the writes of one client connection in their order although many are under way at once and
- * any of them may have to be sent again.
+ * Keeps the writes of one client connection in order, although many are in flight and any may be retried.
  *
- * A route is a leader in one term of its group. What goes by one route is proposed in the order it
- * was sent, and a term's entries commit in order and as a prefix: if one of them was lost, so were
- * all behind it. So a write may follow others at once by the same route, without waiting for their
- * answers; by another route it goes only when everything before it was answered. When one has to be
- * sent again, those behind it that are not under way wait until it is.
+ * A route is a group's leader in one term. Writes on one route are proposed in the order sent, and a term's entries
+ * commit as a prefix: if one is lost, so are all later ones. So writes on the same route are pipelined, and a write
+ * takes a different route only after all earlier ones are answered. If a write must be resent, later writes that are
+ * not in flight wait for it.
  *
- * A route without a term only asks who leads; what follows waits for the answer.
+ * A route without a term only discovers the leader, so later writes wait for its response.
  */
 import assert from 'node:assert/strict'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 
 type Member = { readonly isDone: boolean; readonly group: GroupId; position: number }
 
-/** Forgets what is done in pieces of this size. */
+/** Finished members are dropped in batches of this size. */
 const COMPACT_AT = 1_024
 
 export class WriteLane {
-  /** In order; before `#head` all are done. */
+  /** In order. All members before `#head` are done. */
   #members: Member[] = []
   #head = 0
   /** Position of `#members[0]`. */
   #base = 0
-  /** Position of the first that is not under way by the present route. */
+  /** The position of the first member that is not in flight on the current route. */
   #next = 0
   #group: GroupId | null = null
   #to: ReplicaId | null = null
   #term = 0
   #isFollowed = false
-  /** When those that wait are tried again; set by the router. */
+  /** When the waiting writes are retried. Set by the router. */
   retryAtMs = 0
 
   add(member: Member): void {
@@ -43,8 +41,8 @@ export class WriteLane {
   }
 
   /**
-   * Whether it may go now; then it counts as under way until `returned` or done. `isFollowed`: in a stream, without
-   * a session; the two ways of sending don't keep their order among each other.
+   * Whether the member may be sent now. If so, it counts as in flight until it is `returned` or done. `isFollowed`: it
+   * is streamed instead of forwarded with a session tag; the two paths are not ordered relative to each other.
    */
   admit(member: Member, to: ReplicaId, term: number, isFollowed: boolean): boolean {
     assert(!member.isDone)
@@ -67,7 +65,7 @@ export class WriteLane {
     return true
   }
 
-  /** It has to go again: whatever is behind it and not under way waits for it. */
+  /** The member must be resent. Later members that are not in flight wait for it. */
   returned(member: Member): void {
     if (member.position < this.#next) this.#next = member.position
   }
@@ -88,7 +86,7 @@ export class WriteLane {
   }
 }
 
-/** One for each group: writes to different groups need not wait for each other. */
+/** One lane per group, because writes to different groups need not wait for each other. */
 export class WriteLanes {
   readonly #lanes = new Map<GroupId, WriteLane>()
   #group: GroupId | null = null
