@@ -4,7 +4,7 @@ import { createSimClock } from '../../../sim/world/clock.ts'
 import { createScheduler } from '../../../sim/world/scheduler.ts'
 import { bootstrapCluster, type FoundingParts } from './bootstrap-cluster.ts'
 
-test('attempts to found a cluster that fail at once have pauses between them, and end with the first that works', async () => {
+test('failed bootstrap attempts are retried with a delay until one gets a reply', async () => {
   const scheduler = createScheduler()
   const attemptsMs: number[] = []
   const parts: FoundingParts = {

@@ -1,4 +1,4 @@
-/** The first entry of a cluster: its founder writes down who it is and which groups there are. */
+/** Proposes a cluster's first command, which records the bootstrap node and the initial groups. */
 
 import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
@@ -8,7 +8,7 @@ import type { ControlRouter } from './control-machine.ts'
 
 /** Rough size of the first command in the log. */
 const BOOTSTRAP_BYTES = 512
-/** Where the log fails, each attempt fails at once. */
+/** The delay between attempts, which fail at once while the WAL is failing. */
 const BOOTSTRAP_PAUSE_MS = 100
 
 export type FoundingParts = {
@@ -18,14 +18,14 @@ export type FoundingParts = {
   readonly onFailure: (error: StorageError) => void
 }
 
-/** `isFirst`: nobody can have heard of this cluster, so a failure ends the start; else it is tried until it is written. */
+/** `isFirst`: no other node knows this cluster yet, so a failure aborts startup. Otherwise it retries until it succeeds. */
 export function bootstrapCluster(parts: FoundingParts, command: ClusterCommand, isFirst: boolean): void {
   const { clock, router, isStopping, onFailure } = parts
   if (isStopping()) return
   router.submit(
     { group: CONTROL_GROUP, isWrite: true, command, bytes: BOOTSTRAP_BYTES, lane: null },
     {
-      // Refused: it was founded before the crash after all.
+      // A refusal means that the bootstrap had committed before the crash.
       reply: () => {},
       fail: (failure) => {
         if (isStopping()) return

@@ -16,35 +16,35 @@ export class CatalogWatcher {
       CATALOG_KEY,
       (record) => {
         const catalog = decodeCatalog(record)
-        // A new member's replica begins with the log of the time before it joined.
+        // A new member's replica first replays catalogs from before it joined.
         if (hasJoined(catalog, self)) this.seed(catalog)
       },
       onFailure,
     )
   }
 
-  /** null until the first one was seen. */
+  /** Null until the first catalog is seen. */
   get catalog(): Catalog | null {
     return this.#catalog
   }
 
-  /** Nothing newer is being read, or could not be. */
+  /** No read of a newer catalog is pending or has failed. */
   get isCurrent(): boolean {
     return this.#watcher.isCurrent
   }
 
-  /** A read failed: it takes a `refresh` to become current. */
+  /** A read failed. A `refresh` is needed to become current. */
   get isStuck(): boolean {
     return this.#watcher.isStuck
   }
 
-  /** What the cluster told a joining node, until its own replica knows better. */
+  /** Sets the catalog. A joining node uses the one in its join reply until its own replica catches up. */
   seed(catalog: Catalog): void {
     this.#catalog = catalog
     this.#onCatalog(catalog)
   }
 
-  /** The control group applied something: look. */
+  /** Call after the control group has applied an entry. */
   refresh(store: StateStore): void {
     this.#watcher.refresh(store)
   }

@@ -1,6 +1,6 @@
 /**
- * What a node that asks to join says of itself. It comes from outside and goes into the catalog of
- * every node, so it is checked before it is proposed.
+ * Validates the facts in a join request. They are external input that ends up in every node's catalog, so they are
+ * checked before they are proposed.
  */
 import { MalformedBytes } from '../../base/byte-reader.ts'
 import type { VersionRange } from '../../base/format-versions.ts'
@@ -8,7 +8,7 @@ import { isNodeId } from '../../base/ids.ts'
 import { type Endpoint, isZone, type NodeFacts } from '../../cluster/catalog.ts'
 
 const JOIN_TOKEN_PATTERN = /^[0-9a-f]{32}$/
-/** Of a name in the domain name system. */
+/** The maximum length of a DNS name. */
 const HOST_LENGTH_MAX = 253
 const PORT_MAX = 65_535
 

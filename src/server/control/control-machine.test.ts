@@ -7,7 +7,7 @@ const EMPTY = { get: () => null, range: () => undefined }
 const ON_DISK = { get: () => undefined, range: () => undefined }
 const CHANGE = { kind: 'changeCollections', change: { kind: 'allocateRowIds', count: 1 } } as const
 
-test('who has the newest collections is told so without their record being read', () => {
+test('a read with the current collections version is answered without reading the record', () => {
   const machine = createControlMachine()
   const changed = machine.execute(EMPTY, { ...CHANGE, setsScope: true }, CONTEXT)
   assert(changed.kind === 'done' && changed.scope !== undefined)
@@ -17,7 +17,7 @@ test('who has the newest collections is told so without their record being read'
   assert.equal(ask(0).kind, 'need')
 })
 
-test('an entry of an earlier build leaves the state that it left then, of which nobody knows the version', () => {
+test('an entry of an earlier build leaves the scope empty, so reads need the record', () => {
   const machine = createControlMachine()
   assert.partialDeepStrictEqual(machine.execute(EMPTY, CHANGE, CONTEXT), { scope: '' })
   assert.equal(machine.query(ON_DISK, { kind: 'readCollections', known: 0 }, CONTEXT).kind, 'need')

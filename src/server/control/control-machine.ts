@@ -48,14 +48,14 @@ import {
 type ChangeCommand = {
   readonly kind: 'changeCollections'
   readonly change: CollectionsChange
-  /** Absent in entries of earlier builds, which must do what they did then. */
+  /** Absent in entries of earlier builds, which must replay with their original behaviour. */
   readonly setsScope?: true
-  /** The change is refused if its name means another collection than this one, on which it was authorized. */
+  /** The collection that the change was authorized on. The change is refused if its name now refers to another. */
   readonly collectionId?: number
 }
 type CollectionsCommand =
   | ChangeCommand
-  /** `known`: the version that the sender has, and need not be sent. */
+  /** `known`: the version that the sender already has. */
   | { readonly kind: 'readCollections'; readonly known: number }
 type CollectionsReply =
   | { readonly kind: 'collections'; readonly collections: Collections }
@@ -78,7 +78,7 @@ export function createControlMachine(): Machine<ControlCommand, ControlReply> {
   const cluster = createClusterMachine()
   return {
     ...cluster,
-    // Both are JSON, and what it reads it does not look at.
+    // All commands are JSON, and the cluster codec does not inspect them.
     encode: (command, writer) => cluster.encode(command as ClusterCommand, writer),
     execute: (view, command, context) => {
       if (isAccessCommand(command)) return executeAccess(view, command, context)

@@ -1,6 +1,6 @@
 /**
- * A node's part in running the cluster: founds it or announces itself, lets others join, keeps
- * connections to all members, and, where it leads a group, that group's membership.
+ * A node's part of the control plane: announces the node, serves join requests, keeps connections to all members, and
+ * reconciles the membership of the groups that it leads.
  */
 
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
@@ -35,8 +35,8 @@ import { keepMembership } from './membership-reconciler.ts'
 
 const KEEP_MS = 100
 /**
- * Who hears of no leader of the control group for so long may have been removed while it was cut off: nobody tells it, but
- * whoever it asks knows.
+ * A node without a control leader for this long may have been removed during a partition. No peer would notify it, so
+ * it announces itself again to find out.
  */
 const FORSAKEN_MS = 5_000
 /** Rough size of a control command in the log. */
@@ -50,31 +50,31 @@ export type ControlServiceOptions = {
   readonly host: GroupHost
   readonly router: ControlRouter
   readonly self: ReplicaId
-  /** This node, as it wants to be known. */
+  /** The facts that this node announces. */
   readonly facts: NodeFacts
-  /** Nodes that are alive, best first. */
+  /** The live nodes, in order of preference. */
   readonly reachable: () => readonly ReplicaId[]
   /** False while balancing is off, or the control leader balances the leaders of the whole cluster. */
   readonly balancesOwnLeaders: () => boolean
   /** Added to the reply to a join. */
   readonly inherited: () => InheritedVersions
-  /** The cluster does not know this node any more. */
+  /** This node was removed from the cluster. */
   readonly onExpelled: (error: StorageError) => void
 }
 
 export class ControlService {
   readonly #options: ControlServiceOptions
   readonly #watcher: CatalogWatcher
-  /** What members said of themselves when they connected: newer than the catalog, until they are in it. */
+  /** The addresses in peers' hellos, which may be newer than those in the catalog. */
   readonly #heardAddresses = new Map<ReplicaId, Address>()
   readonly #knownPeers: KnownPeers
-  /** Of an earlier process, when nothing else says where anybody is. */
+  /** The addresses saved by an earlier process, used if no other source is available. */
   #recalled: ReadonlyMap<ReplicaId, Address> = new Map()
-  /** What the log says before it is known to be committed: without it nobody could be asked for a vote. */
+  /** The catalog including uncommitted log entries. Without it, the node could not request votes. */
   #foreseen: Catalog | null = null
-  /** What the transport's peers were made from last: nothing of it changes most of the time. */
+  /** The inputs from which the transport's peers were last computed. They rarely change. */
   #connectedBy: readonly unknown[] = []
-  /** The catalog that was seen last. */
+  /** The previous catalog. */
   #before: Catalog | null = null
   readonly #balance: LeadershipBalance
   readonly #groups: GroupReconciler
@@ -105,8 +105,8 @@ export class ControlService {
   }
 
   /**
-   * Who may be asked, for all that this node knows. One that has no catalog yet, and is sent none because another
-   * took its place, can still ask whoever connects to it.
+   * The known members. A node without a catalog, for example because it was replaced before it received one, falls back
+   * to the peers that connected to it and the saved addresses.
    */
   get members(): readonly ReplicaId[] {
     const catalog = this.catalog ?? this.#foreseen
@@ -114,7 +114,7 @@ export class ControlService {
     return [...new Set([...this.#heardAddresses.keys(), ...this.#recalled.keys()])]
   }
 
-  /** Who may be asked about a group: its replicas, as far as the catalog names them. */
+  /** The group's replicas according to the catalog, or all members if the group is unknown. */
   replicasOf(group: GroupId): readonly ReplicaId[] {
     const { catalog } = this
     const known = catalog?.groups.find((one) => one.group === group)?.replicas
@@ -122,8 +122,8 @@ export class ControlService {
   }
 
   /**
-   * Whether this node may be made a replica of the group. Not by an old catalog: it may name a group that was removed, and a
-   * replica of it that comes back late would get a vote from one that knows nothing.
+   * Whether a replica of the group may be created here. Requires a current catalog: a stale one may list a removed
+   * group, and a leftover replica of that group would then get a vote from an empty one.
    */
   mayBelongTo(group: GroupId): boolean {
     if (group === CONTROL_GROUP) return true
@@ -134,14 +134,14 @@ export class ControlService {
     return found.replicas.includes(self) || movesInProgress(found).some(({ replica }) => replica === self)
   }
 
-  /** It has all that was decided before the present leader. */
+  /** The catalog includes everything committed before the current leader's term. */
   get isCatalogCurrent(): boolean {
     const control = this.#options.host.groups.get(CONTROL_GROUP)?.raft
     if (control === undefined || control.leader === null || !this.#watcher.isCurrent) return false
     return control.termAt(control.appliedIndex) === control.term
   }
 
-  /** And all that this node has ever known: its replica of the control group lacks nothing, and has applied all. */
+  /** The catalog is also the newest that this node has ever seen: its control replica is intact and fully applied. */
   get isCatalogNewestSeen(): boolean {
     const control = this.#options.host.groups.get(CONTROL_GROUP)
     if (control?.health.kind !== 'healthy' || !this.isCatalogCurrent) return false
@@ -167,7 +167,7 @@ export class ControlService {
   learnAddress(peer: ReplicaId, address: Address): void {
     const known = this.#heardAddresses.get(peer)
     if (known === undefined || !isSameAddress(known, address)) this.#heardAddresses.set(peer, address)
-    // Also before the catalog is known: a node that was never filled learns it only by answering its leader.
+    // Connect even without a catalog: a new node receives one only by responding to its leader.
     this.#connectPeers()
   }
 
@@ -203,7 +203,7 @@ export class ControlService {
     if (catalog === null) return
     for (const group of this.#options.host.groups.values())
       if (group.health.kind === 'healthy') keepMembership(group, catalog)
-    // After a loss, an older catalog may ask for a group that was made here and has gone on without this node.
+    // After a WAL loss, a stale catalog may ask to create a group that was created here and has continued elsewhere.
     const { hasLosses } = this.#options.host
     const isCurrent = hasLosses ? this.isCatalogNewestSeen : this.isCatalogCurrent
     this.#groups.keep(catalog, isCurrent, this.#options.clock.monotonicMs())
@@ -216,8 +216,8 @@ export class ControlService {
   }
 
   /**
-   * A replica is made only where the catalog wants it, so the catalog names each that the log may have lost. But not of a node
-   * that is being removed: that one is in groups that do not name it any more.
+   * Replicas are created only where the catalog assigns them, so it lists every replica that the WAL may have lost. The
+   * exception is a node being removed, which is still in groups that no longer list it.
    */
   #settleLosses(catalog: Catalog): void {
     const { host, self } = this.#options
@@ -226,7 +226,7 @@ export class ControlService {
     host.settleLosses([CONTROL_GROUP, ...groupsOf(catalog, self), ...retiring])
   }
 
-  /** True once in each `FORSAKEN_MS`. */
+  /** Returns true once per `FORSAKEN_MS` while there is no control leader. */
   #isForsaken(): boolean {
     const { clock, host } = this.#options
     const nowMs = clock.monotonicMs()
@@ -246,7 +246,7 @@ export class ControlService {
     })
   }
 
-  /** At every start, also when nothing changed: it is how a node that was replaced meanwhile learns of it. */
+  /** Runs at every start, even if nothing changed, because the reply tells a replaced node of its removal. */
   #announce(): void {
     const { self, facts, router, logger, onExpelled } = this.#options
     this.#isAnnouncing = true
@@ -292,7 +292,7 @@ export class ControlService {
         lane: null,
       },
       {
-        // Not founded yet: worth asking again, unlike any other refusal.
+        // A refusal before bootstrap is temporary, so reject the request instead and let the node retry.
         reply: (reply) =>
           respond(
             reply.kind === 'refused' && this.catalog === null
@@ -314,7 +314,7 @@ export class ControlService {
       if (hasMoved && !this.#options.transport.isConnected(replicaId)) this.#heardAddresses.delete(replicaId)
     }
     const { self, onExpelled } = this.#options
-    // An older catalog, read back at a start, may not know of this node yet.
+    // An older catalog that is replayed at startup may predate this node.
     if (hasJoined(catalog, self) && !catalog.nodes.some((node) => node.replicaId === self))
       onExpelled(expulsion(`replica ${self} does not belong to the cluster any more`))
     else if (!this.#isStopped) this.#knownPeers.keep(catalog)
@@ -322,9 +322,9 @@ export class ControlService {
   }
 
   /**
-   * To everybody in the catalog, to whoever the groups here count as a member, and to whoever connects with a number that
-   * the catalog has not given out yet. The catalog may be an old one, and those it does not name are needed to get a newer
-   * one: a node that joined meanwhile may be the only one that can lead, and need this one's vote.
+   * Connects to all nodes in the catalog, all members of local groups, and any caller whose replica ID is newer than
+   * the catalog. The catalog may be stale, and unlisted nodes may be needed to update it: a node that joined since may
+   * be the only possible leader, and may need this node's vote.
    */
   #connectPeers(): void {
     const { catalog } = this
@@ -354,7 +354,7 @@ export class ControlService {
     this.#options.transport.setPeers(peers)
   }
 
-  /** Each an object of its own until it changes. */
+  /** A membership keeps its object identity until it changes. */
   *#memberships(): Iterable<Membership> {
     for (const { raft } of this.#options.host.groups.values()) yield raft.membershipAt(raft.lastIndex)
   }

@@ -6,7 +6,7 @@ import { emptyApplied } from '../../replica/open-group.ts'
 import { createControlMachine } from './control-machine.ts'
 import { foreseeCatalog } from './foresee-catalog.ts'
 
-test('entries behind a version that the machine does not know are not read', () => {
+test('entries after an unsupported version entry are not decoded', () => {
   const machine = createControlMachine()
   const foreseeBehind = (machineVersion: number): unknown => {
     const version = encodePayload(machine, { kind: 'version', timeMs: 0, machineVersion })

@@ -1,9 +1,9 @@
 /**
- * The catalog as it will be once this replica's log of the control group is committed: only a hint.
+ * Predicts the catalog as it will be once this replica's control group log is committed. It is only a hint.
  *
- * After a start nothing is known to be committed beyond what the engine holds, and it takes a leader
- * to find out, which takes connections, whose addresses are in the catalog. The join of a member
- * stands in the log before the membership that counts on it, so this names every voter.
+ * After a start, only the engine's state is known to be committed. Learning more takes a leader, which takes
+ * connections, whose addresses are in the catalog. A member's join precedes the membership entry that adds it, so the
+ * predicted catalog lists every voter.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
@@ -27,7 +27,7 @@ export function foreseeCatalog(
   const { position, timeMs, scope } = applied
   let { machineVersion } = applied
   let encoded = stored
-  // What is about collections needs other records, and is passed over.
+  // Commands on collections need other records, and are skipped.
   const view = {
     get: (key: ByteString) => (key === CATALOG_KEY ? encoded : undefined),
     range: () => undefined,
@@ -36,7 +36,7 @@ export function foreseeCatalog(
     if (entry.index <= position.index || entry.kind !== EntryKind.command) continue
     const payload = decodePayload(machine, entry.payload)
     if (payload.kind === 'version') machineVersion = Math.max(machineVersion, payload.machineVersion)
-    // What follows is in words that this program does not know.
+    // This release cannot decode the later entries.
     if (machineVersion > machine.version) break
     if (payload.kind !== 'commands') continue
     for (const command of payload.commands) {
@@ -52,7 +52,7 @@ export function foreseeCatalog(
   return encoded === null ? null : decodeCatalog(encoded)
 }
 
-/** Of a node that has just read its log. Null: it knows of no cluster. */
+/** Predicts the catalog of a node that has just read its WAL. Returns null if it knows no cluster. */
 export async function foreseeFrom(
   host: GroupHost,
   machine: Machine<ControlCommand, ControlReply>,
@@ -62,7 +62,7 @@ export async function foreseeFrom(
   if (control === undefined) return null
   const entries = recovered.find((found) => found.group === CONTROL_GROUP)?.entries ?? []
   const { values } = await control.store.fetch([CATALOG_KEY], [])
-  // What was applied since the start is in memory only.
+  // Entries applied since startup may be in memory only.
   const stored = control.store.get(CATALOG_KEY) ?? values.get(CATALOG_KEY) ?? null
   return foreseeCatalog(machine, stored, control.store.applied, entries)
 }

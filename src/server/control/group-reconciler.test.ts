@@ -11,7 +11,7 @@ import { GroupReconciler } from './group-reconciler.ts'
 const GROUP = makeGroupId(1)
 const LEAVING = makeReplicaId(2)
 
-/** What the group's leader proposes to the control group while replica 2 is being removed. */
+/** Returns the commands that the group's leader proposes to the control group while replica 2 is being removed. */
 function proposalsAt(membership: Membership, membershipPending: boolean): readonly ClusterCommand[] {
   const peer = { host: 'n1', port: 1 }
   const catalog = found(

@@ -1,6 +1,6 @@
 /**
- * Carries out, on this node, that groups come and go, and tells the control group what has happened: by the catalog, step
- * by step, and again until the catalog shows it.
+ * Creates and drops this node's groups according to the catalog, and reports progress to the control group, one step at
+ * a time. Each report is repeated until the catalog reflects it.
  */
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
@@ -15,25 +15,22 @@ import type { AnyGroup } from '../../replica/group-factory.ts'
 import type { GroupHost } from '../../replica/group-host.ts'
 import { isComplete } from './membership-reconciler.ts'
 
-/**
- * A group without slots still says where they have gone: for so long after the last one went, and longer than anybody
- * waits for an answer that was sent for here.
- */
+/** How long a group keeps redirecting requests after its last slot has moved away. It exceeds the longest request timeout. */
 const FAREWELL_MS = 20_000
 
 export type GroupKeeperOptions = {
   readonly self: ReplicaId
   readonly logger: Logger
   readonly host: Pick<GroupHost, 'groups' | 'found' | 'drop' | 'shareMemory'>
-  /** Resolves when it is known what became of it; never rejects. */
+  /** Proposes a command. Resolves when it has succeeded or failed, and never rejects. */
   readonly tell: (command: ClusterCommand) => Promise<void>
 }
 
 export class GroupReconciler {
   readonly #options: GroupKeeperOptions
-  /** Since when a group that is led here has been empty. */
+  /** When each locally led group became empty. */
   readonly #emptySinceMs = new Map<GroupId, number>()
-  /** The catalog that was seen last, and how many groups were here then. */
+  /** The last catalog seen, and the number of local groups at that time. */
   #seen: { readonly catalog: Catalog; readonly groups: number } | null = null
   #isTelling = false
   #isFounding = false
@@ -42,12 +39,12 @@ export class GroupReconciler {
     this.#options = options
   }
 
-  /** Call often. `isCurrent`: an old catalog may want a group made that was made, and removed, long ago. */
+  /** Call often. `isCurrent`: a stale catalog may ask to create a group that was created and removed long ago. */
   keep(catalog: Catalog, isCurrent: boolean, nowMs: number): void {
     const { host, self } = this.#options
-    // A node that is being removed still has what it is to leave.
+    // A node that is being removed still hosts the groups that it is leaving.
     host.shareMemory(Math.max(groupsOf(catalog, self).length, host.groups.size - 1))
-    // Most of the time nothing comes or goes.
+    // Usually nothing has changed.
     const isKnown = this.#seen?.catalog === catalog && this.#seen.groups === host.groups.size
     if (isKnown && pendingChanges(catalog).length === 0) return
     this.#seen = { catalog, groups: host.groups.size }
@@ -59,7 +56,7 @@ export class GroupReconciler {
     if (news !== null) this.#tell(news)
   }
 
-  /** What the catalog does not know yet of the groups that are led here. */
+  /** The next change of a locally led group that the catalog does not reflect yet. */
   #news(catalog: Catalog, nowMs: number): ClusterCommand | null {
     const led = [...this.#options.host.groups.values()].filter((group) => group.isLeader)
     for (const group of led) {
@@ -90,7 +87,7 @@ export class GroupReconciler {
     })
   }
 
-  /** Alone: until the catalog says that the group is there, nobody else may belong to it. */
+  /** Bootstraps the group with this node as its only member. Others may join once the catalog records its creation. */
   #found(group: GroupId): void {
     if (this.#isFounding) return
     this.#isFounding = true
@@ -104,7 +101,7 @@ export class GroupReconciler {
   }
 }
 
-/** A node that is being removed and has no part in the group any more, though the catalog counts it in. */
+/** Finds a node being removed that has left the Raft group, although the catalog still lists it there. */
 function goneFrom({ nodes }: Catalog, { id, raft }: AnyGroup): ReplicaId | null {
   const leaving = nodes.filter((node) => node.leaving?.includes(id) === true)
   if (leaving.length === 0) return null
@@ -113,7 +110,7 @@ function goneFrom({ nodes }: Catalog, { id, raft }: AnyGroup): ReplicaId | null 
   return gone?.replicaId ?? null
 }
 
-/** A replica move whose target votes and whose source is no member any more. */
+/** Finds a replica move whose target is a voter and whose source is no longer a member. */
 function finishedMove(catalog: Catalog, group: AnyGroup): ClusterCommand | null {
   const record = catalog.groups.find((one) => one.group === group.id)
   const [source] = record === undefined ? [] : movesInProgress(record)
@@ -122,7 +119,7 @@ function finishedMove(catalog: Catalog, group: AnyGroup): ClusterCommand | null 
   return { kind: 'replicaRemoved', group: group.id, move: source.move, voters: record.replicas }
 }
 
-/** In the control group it listens until the end, to learn of it. */
+/** A leaving node stays a learner of the control group until the end, to learn of its removal. */
 function hasPart(membership: Membership, group: GroupId, replica: ReplicaId): boolean {
   return group === CONTROL_GROUP ? isVoter(membership, replica) : allMembers(membership).includes(replica)
 }

@@ -1,4 +1,4 @@
-/** Simulated nodes and groups that come and go while a client counts, one story each; npm run sim has all of it at once. */
+/** Adds and removes simulated nodes and groups while a client increments counters. `npm run sim` combines these scenarios. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { ClientReply, RedisClient } from '../../../sim/cluster/redis-client.ts'
@@ -8,11 +8,11 @@ import { beginStory, type Story } from '../../../sim/cluster/story.ts'
 const KEYS = ['foo', 'bar', 'baz', 'qux', 'quux']
 
 type Growing = Story & {
-  /** Of HOLDFAST.PLACEMENT, which must not refuse. */
+  /** Runs HOLDFAST.PLACEMENT, which must succeed. */
   ask(client: RedisClient, ...words: readonly (string | number)[]): Promise<Placement>
-  /** Nothing that was asked for is still to come. */
+  /** Waits until no placement change or move is pending. */
   settled(client: RedisClient): Promise<void>
-  /** Counts up all keys, one after the other, until told to stop; fails when one answer is wrong. */
+  /** Increments all keys in turn until stopped, and fails on a wrong reply. */
   count(client: RedisClient): { stop(): Promise<number> }
 }
 
@@ -79,7 +79,7 @@ function groupsOf(node: SimNode): readonly number[] {
   return (node.running?.status().groups ?? []).map(({ gid }) => gid)
 }
 
-test('a node that leads is removed: others take its place, clients notice nothing, and its process ends', async () => {
+test('removing a leading node replaces its replicas without client errors, and it stops', async () => {
   const story = await tell(21, 4, 2)
   const [n1, n2] = story.cluster.nodes as [SimNode, SimNode]
   const [client, operator] = [await story.client(n2), await story.client(n2)]
@@ -95,7 +95,7 @@ test('a node that leads is removed: others take its place, clients notice nothin
   assert.deepEqual(nodes.map(({ nodeId }) => nodeId).sort(), ['n2', 'n3', 'n4'])
 })
 
-test('a machine that never comes back is replaced by one of another name, and then another may die', async () => {
+test('a dead node is replaced by one of another name, after which another node may fail', async () => {
   const story = await tell(22, 4, 1)
   const [n1, n2, n3, n4] = story.cluster.nodes as [SimNode, SimNode, SimNode, SimNode]
   const [client, operator] = [await story.client(n4), await story.client(n4)]
@@ -112,7 +112,7 @@ test('a machine that never comes back is replaced by one of another name, and th
   assert.ok(n1.isUp && story.cluster.scheduler.nowMs - before < 10_000)
 })
 
-test('groups are added and removed while a client counts, and nothing is left of them', async () => {
+test('groups are added and removed under client load, and removed groups leave no engine', async () => {
   const story = await tell(23, 3, 1)
   const { cluster } = story
   const [first, second] = cluster.nodes as [SimNode, SimNode]
@@ -133,7 +133,7 @@ test('groups are added and removed while a client counts, and nothing is left of
   await cluster.run(1_000)
   for (const node of cluster.nodes) assert.deepEqual(await node.engines.list(), ['group-0', 'group-3'])
 
-  // What is about all keys is sent as it is where there is one group; and an old catalog names the others.
+  // Keyspace-wide commands go straight to a single remaining group, and a replayed catalog lists the removed ones.
   const ask = (to: RedisClient, ...words: readonly string[]): Promise<ClientReply> =>
     story.settle(words.join(' '), to.call(...words), 2_000)
   assert.deepEqual(await ask(client, 'DBSIZE'), { kind: 'integer', value: KEYS.length })
@@ -145,7 +145,7 @@ test('groups are added and removed while a client counts, and nothing is left of
     assert.deepEqual(await ask(other, 'GET', key), { kind: 'bulk', text: String(rounds) })
 })
 
-test('a new group is on the nodes that have none, serves clients everywhere, and moves on when they are removed', async () => {
+test('a new group is placed on empty nodes, serves all clients and moves when they leave', async () => {
   const story = await tell(26, 6, 1)
   const { cluster } = story
   const [first, , , fourth, fifth, sixth] = cluster.nodes as readonly SimNode[]
@@ -171,7 +171,7 @@ test('a new group is on the nodes that have none, serves clients everywhere, and
   assert.deepEqual(groupsOf(first), [0, 1, 2])
 })
 
-test('a group is made by a node that is alive, and nobody waits for one that has nothing', async () => {
+test('a new group is created on a live node, and requests do not wait for an empty group', async () => {
   const story = await tell(24, 3, 1)
   const { cluster } = story
   const [first, second] = cluster.nodes as [SimNode, SimNode]
@@ -181,14 +181,14 @@ test('a group is made by a node that is alive, and nobody waits for one that has
   await story.ask(client, 'ADDGROUP')
   const size = await story.settle('DBSIZE', client.call('DBSIZE'), 1_000)
   assert.deepEqual(size, { kind: 'integer', value: 1 })
-  // It takes slots only when a third has it too.
+  // The group gets slots only once it has a third replica.
   await cluster.run(3_000)
   assert.deepEqual((await story.ask(client, 'SHOW')).changes, ['group 2 is being made'])
   first.start()
   await story.settled(client)
 })
 
-test('a node goes although a group that counted on it went first', async () => {
+test("a node's removal completes even if a group that depended on it is removed first", async () => {
   const story = await tell(25, 4, 2)
   const { nodes } = story.cluster
   const spare = nodes.find((node) => groupsOf(node).length === 1) ?? assert.fail('every node has keys')

@@ -21,12 +21,12 @@ import type { InheritedVersions } from '../upgrade/upgrade-status.ts'
 
 const PAUSE_MS_MIN = 100
 const PAUSE_MS_MAX = 2_000
-/** Why it takes long is said in the third round and then once in this many: it goes on, the others may just be starting. */
+/** The reason for the delay is logged in the third round and then once per this many. Other nodes may still be starting. */
 const ROUNDS_PER_WARNING = 10
 const FIRST_WARNING_ROUND = 2
-/** A process that has just died is missed within seconds: who is refused for longer would only wait for a living one to fall. */
+/** A dead process is detected within seconds. A longer refusal means that the conflicting node is alive. */
 const REFUSED_MS_MAX = 30_000
-/** A node that is frozen accepts connections and says nothing: the next one is asked. */
+/** A frozen node accepts connections but never responds, so the next address is tried after this timeout. */
 const ASK_TIMEOUT_MS = 3_000
 
 export type Joined = { readonly replicaId: ReplicaId; readonly catalog: Catalog } & Partial<InheritedVersions>

@@ -9,7 +9,7 @@ const [self, second, third] = VOTERS as [ReplicaId, ReplicaId, ReplicaId]
 
 type Led = { readonly leaders: ReplicaId[]; readonly offers: string[]; readonly groups: readonly AnyGroup[] }
 
-/** Groups 1, 2 … led by `leaders`, as replica 1 sees them. `unwilling` hands back what it is offered. */
+/** Groups 1, 2 … led by `leaders`, as seen by replica 1. `unwilling` never keeps a transferred leadership. */
 function groupsLedBy(
   leaders: ReplicaId[],
   unwilling: ReplicaId | null = null,
@@ -48,7 +48,7 @@ function keepFor(led: Led, seconds: number, staying: readonly ReplicaId[] = VOTE
     balance.keep(led.groups, (node) => staying.includes(node), nowMs)
 }
 
-test('whoever leads too many offers them, until nobody leads two more than another', () => {
+test('a node transfers leaderships until no node leads two more groups than another', () => {
   const led = groupsLedBy([self, self, self, self, self])
   keepFor(led, 60)
   assert.equal(led.offers.length, 3, 'not one more than it takes')
@@ -59,7 +59,7 @@ test('whoever leads too many offers them, until nobody leads two more than anoth
   )
 })
 
-test('nobody who is being removed is offered anything', () => {
+test('a node that is being removed gets no leadership', () => {
   const led = groupsLedBy([self, self, self, self, self])
   keepFor(led, 60, [self, third])
   assert.deepEqual(
@@ -68,7 +68,7 @@ test('nobody who is being removed is offered anything', () => {
   )
 })
 
-test('one group stays where it is, and so does what is spread as well as it can be', () => {
+test('a single group, or an already balanced set, is left alone', () => {
   for (const leaders of [[self], [self, self, second, third], [self, second]]) {
     const led = groupsLedBy(leaders)
     keepFor(led, 60)
@@ -76,15 +76,15 @@ test('one group stays where it is, and so does what is spread as well as it can 
   }
 })
 
-test('only groups that both have are compared: what another leads elsewhere is not known', () => {
-  // Two groups with the second node, two with the third: in each pair one more than the other leads.
+test('only groups in which both nodes vote are compared', () => {
+  // Two groups shared with the second node and two with the third. This node leads one of each pair.
   const voters = (at: number): readonly ReplicaId[] => (at < 2 ? [self, second] : [self, third])
   const led = groupsLedBy([self, second, self, third], null, voters)
   keepFor(led, 60)
   assert.deepEqual(led.offers, [])
 })
 
-test('a node that does not keep what it is offered is asked ever more seldom, the others are not', () => {
+test('transfers to a node that does not keep leadership back off, without affecting others', () => {
   const led = groupsLedBy([self, self, self], second)
   keepFor(led, 300)
   const refused = led.offers.filter((offer) => offer.endsWith(`to ${second}`)).length

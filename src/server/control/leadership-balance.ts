@@ -1,18 +1,18 @@
 /**
- * Spreads the leaders of the groups over the nodes: whoever leads at least two more than another voter, of the groups that
- * both have, offers it one.
+ * Balances group leaders across nodes. A node that leads at least two more of their shared groups than another voter
+ * transfers one to it.
  *
- * Each node decides for what it leads, by what its own replicas know of the others; two that choose the same successor
- * at once put it right the next time. A node that does not keep what it is offered (it is unfit, or short of something)
- * is asked ever more seldom.
+ * Each node decides for the groups that it leads, from its local replicas' view. If two nodes choose the same target at
+ * once, the next round corrects it. Transfers to a node that does not keep the leadership (it is unfit, or short of
+ * disk or memory) back off exponentially.
  */
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 import { isCaughtUp } from './membership-reconciler.ts'
 
-/** Between two offers of one node, and before the first: a start or a failure is over by then. */
+/** The delay before a node's first transfer and between transfers, which lets a start or a failure settle. */
 const PAUSE_MS = 2_000
-/** Before a node that did not keep what it was offered is asked again; doubles. */
+/** The initial backoff for a node that did not keep a transferred leadership. It doubles each time. */
 const REFUSED_MS_MIN = 10_000
 const REFUSED_MS_MAX = 600_000
 
@@ -30,7 +30,7 @@ export class LeadershipBalance {
     this.#self = self
   }
 
-  /** Call often. `groups`: those with keys. `mayLead`: false for a voter that is leaving the group. */
+  /** Call often. `groups`: the data groups. `mayLead`: false for a voter that is leaving the group. */
   keep(groups: readonly AnyGroup[], mayLead: MayLead, nowMs: number): void {
     this.#nextMs ??= nowMs + PAUSE_MS
     if (groups.length < 2 || nowMs < this.#nextMs) return
@@ -74,8 +74,8 @@ export class LeadershipBalance {
     return null
   }
   /**
-   * How many more groups are led here than by another voter, of those in which both vote: what it leads elsewhere nobody here
-   * knows, and two that counted it in would hand groups to and fro for ever.
+   * How many more groups this node leads than `voter`, among those in which both vote. Its other leaderships are
+   * unknown here, and counting unshared groups would make two nodes transfer back and forth forever.
    */
   #excess(groups: readonly AnyGroup[], voter: ReplicaId): number {
     let excess = 0

@@ -73,7 +73,7 @@ function statusOf(
 
 const wanted = (...numbers: number[]): Members => wantedMembers(catalogOf(...numbers), DATA_GROUP)
 
-test('those that the catalog names vote; in the control group the oldest do, and the rest listen', () => {
+test('assigned replicas vote; in the control group the oldest vote and the rest are learners', () => {
   assert.deepEqual(wanted(1, 3, 4, 7, 9), { voters: ids(1, 3, 4), learners: [] })
   assert.deepEqual(wantedMembers(catalogOf(1, 3, 4, 7, 9), CONTROL_GROUP), {
     voters: ids(1, 3, 4),
@@ -81,12 +81,12 @@ test('those that the catalog names vote; in the control group the oldest do, and
   })
 })
 
-test('a new replica listens first', () => {
+test('a new replica joins as a learner', () => {
   const next = nextMembership(statusOf([1], [], { 1: 5_000 }), wanted(1, 2, 3))
   assert.deepEqual(next, { voters: ids(1), learners: ids(2, 3) })
 })
 
-test('it votes once it has caught up, and not before', () => {
+test('a learner is promoted only once it has caught up', () => {
   assert.equal(nextMembership(statusOf([1], [2], { 1: 5_000, 2: 10 }), wanted(1, 2)), null)
   assert.deepEqual(nextMembership(statusOf([1], [2], { 1: 5_000, 2: 4_990 }), wanted(1, 2)), {
     voters: ids(1, 2),
@@ -94,7 +94,7 @@ test('it votes once it has caught up, and not before', () => {
   })
 })
 
-test('a replica that left is let go of in the change that brings its successor', () => {
+test('a departing replica is removed in the change that promotes its successor', () => {
   const next = nextMembership(
     statusOf([1, 2, 3], [4], { 1: 5_000, 2: 5_000, 3: 0, 4: 5_000 }),
     wanted(1, 2, 4),
@@ -102,7 +102,7 @@ test('a replica that left is let go of in the change that brings its successor',
   assert.deepEqual(next, { voters: ids(1, 2, 4), learners: [] })
 })
 
-test('no majority is made to need a replica that waits for the term of a dead voter', () => {
+test('no new quorum depends on a replica that waits for the term of a dead voter', () => {
   const next = (voters: number[], dead: number[], repairing: number[], ...wish: number[]) => {
     const learners = wish.filter((id) => !voters.includes(id))
     const status = statusOf(
@@ -128,14 +128,14 @@ test('no majority is made to need a replica that waits for the term of a dead vo
   assert.equal(next([1, 2, 3], [2, 3], [4], 1, 3, 4), null, 'and would be needed')
 })
 
-test('nothing happens while a change is pending, on followers, or when all is as it should be', () => {
+test('no change is proposed while one is pending, on followers, or if the membership matches', () => {
   const match = { 1: 5_000, 2: 5_000, 3: 5_000 }
   assert.equal(nextMembership(statusOf([1, 2, 3], [], match), wanted(1, 2, 3)), null)
   assert.equal(nextMembership(statusOf([1], [], match, { membershipPending: true }), wanted(1, 2, 3)), null)
   assert.equal(nextMembership(statusOf([1], [], match, { role: 'follower' }), wanted(1, 2, 3)), null)
 })
 
-test('a new group is not complete, and so gets no keys, while fewer disks have it than should', () => {
+test('a new group is not complete until all its replicas are committed voters', () => {
   const isCompleteWith = (status: RaftStatus): boolean =>
     isComplete(catalogOf(1, 2, 3), { id: DATA_GROUP, raft: { status: () => status } } as AnyGroup)
   assert(!isCompleteWith(statusOf([1], [2, 3], {})))

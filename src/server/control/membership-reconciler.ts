@@ -1,9 +1,8 @@
 /**
- * Keeps a group's voters what the catalog wants: run by the group's leader, one step at a time.
+ * Reconciles a group's membership with the catalog. The group's leader runs it, one step at a time.
  *
- * New replicas first listen (learners) until they have caught up; then one joint change makes
- * them voters and lets go of those that left. So a group never counts on a replica that can't
- * answer yet.
+ * New replicas join as learners until they have caught up. One joint consensus change then promotes them and removes
+ * the departing voters, so a quorum never depends on a replica that is not ready.
  */
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
@@ -13,21 +12,21 @@ import type { Membership } from '../../raft/membership.ts'
 import type { RaftStatus } from '../../raft/raft.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'
 
-/** A learner this many entries behind is near enough to become a voter. */
+/** A learner within this many entries of the commit index may be promoted. */
 const CAUGHT_UP_ENTRIES = 1_000
 
 export type Members = { readonly voters: readonly ReplicaId[]; readonly learners: readonly ReplicaId[] }
 
 const NOBODY: Members = { voters: [], learners: [] }
 
-/** Who should be in the group. In the control group all listen, to know the catalog. Nobody: the catalog does not say. */
+/** The desired membership; empty if the catalog has none. All other nodes are control group learners, to get the catalog. */
 export function wantedMembers(catalog: Catalog, group: GroupId): Members {
   if (group === CONTROL_GROUP) {
     const voters = controlVoters(catalog)
     const all = catalog.nodes.map(({ replicaId }) => replicaId)
     return { voters, learners: all.filter((replica) => !voters.includes(replica)) }
   }
-  // Its founder is alone with it until everybody knows that it is there.
+  // The bootstrap node stays the only member until the catalog records the group's creation.
   const found = catalog.groups.find((one) => one.group === group && one.founding?.isMade !== false)
   return found === undefined ? NOBODY : { voters: found.replicas, learners: [] }
 }
@@ -60,8 +59,9 @@ export function nextMembership(status: RaftStatus, wanted: Members): Members | n
 }
 
 /**
- * A replica whose vote may be lost counts only when every voter has told its term, or is none any more (raft/repair.ts). A change
- * that needs it to let go of a dead voter would never be committed, nor anything behind it: the dead go first.
+ * A replica that may have lost its vote counts only once every voter has reported its term or been removed
+ * (raft/repair.ts). A change that needs it in order to remove a dead voter would never commit and would block the log,
+ * so dead voters are removed first.
  */
 function withoutDeadVoters(status: RaftStatus, wanted: Members): Members | null {
   const { voters, learners } = status.membership
@@ -82,10 +82,10 @@ function isAlive({ id, progress }: RaftStatus, replica: ReplicaId): boolean {
   return replica === id || progress?.get(replica)?.recentlyActive === true
 }
 
-/** By group: what was compared last, and was as it should be. Most of the time neither changes. */
+/** By group: the last catalog and membership that were found to match. Usually neither changes. */
 const settled = new WeakMap<AnyGroup, { readonly catalog: Catalog; readonly membership: Membership }>()
 
-/** To be called often. */
+/** Call often. */
 export function keepMembership(group: AnyGroup, catalog: Catalog): void {
   const { id, raft } = group
   if (raft.role !== 'leader') return
@@ -108,11 +108,11 @@ export function keepMembership(group: AnyGroup, catalog: Catalog): void {
   }
   const isReplaced =
     !status.membershipPending && wanted.voters.every((one) => status.membership.voters.includes(one))
-  // Whoever leads next lets this one go: nobody has to wait for an election.
+  // The next leader removes this replica, which avoids an election timeout.
   if (mustGo && isReplaced) group.handOver()
 }
 
-/** All that should vote do, and no other. */
+/** Whether the committed voters are exactly the desired ones. */
 export function isComplete(catalog: Catalog, group: AnyGroup): boolean {
   const { membership, membershipPending } = group.raft.status()
   const { voters } = wantedMembers(catalog, group.id)
@@ -123,7 +123,7 @@ function withVoter({ voters, learners }: Members, replica: ReplicaId): Members {
   return { voters: [...voters, replica], learners: learners.filter((one) => one !== replica) }
 }
 
-/** It answers, and has nearly all that is committed. */
+/** Whether the replica is active and has nearly all committed entries. */
 export function isCaughtUp(status: RaftStatus, replica: ReplicaId): boolean {
   const progress = status.progress?.get(replica)
   return (

@@ -1,4 +1,4 @@
-/** After its start a node reads the catalogs of the past again, one after the other. None of them is to be acted on. */
+/** After a start, a node replays its past catalogs in order. It must not act on any of them. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimDisk } from '../../../sim/disk/disk.ts'
@@ -16,7 +16,7 @@ import { KnownCluster } from './known-cluster.ts'
 
 const SELF = makeReplicaId(3)
 const GROUP = makeGroupId(2)
-/** From before this node joined. */
+/** A catalog from before this node joined. */
 const EARLY: Catalog = {
   clusterId: 'c',
   replicationFactor: 3,
@@ -30,7 +30,7 @@ const EARLY: Catalog = {
   displacedTokens: [],
 }
 
-/** A node that has no replica yet, and so has heard of no leader. */
+/** A node that has no replica yet, and so knows no leader. */
 function startingNode(hasLosses: boolean = false) {
   const scheduler = createScheduler()
   const seen = {
@@ -80,7 +80,7 @@ test('a catalog from before a node joined does not expel it; a later one without
   assert.deepEqual(expulsions, [0, 1])
 })
 
-test('a group is made only by a catalog that is current: it may have been made, and removed, long ago', async () => {
+test('only a current catalog creates a group, which may have been removed since', async () => {
   const { scheduler, control, options, seen } = startingNode()
   const founding = { by: SELF, isMade: false }
   const catalog = {
@@ -94,7 +94,7 @@ test('a group is made only by a catalog that is current: it may have been made, 
   assert.deepEqual(seen.founded, [GROUP])
 })
 
-test('after a loss in the log no group is founded, and nothing settled, by a catalog that may be older than one seen before', async () => {
+test('after a WAL loss, only the newest catalog seen creates groups or settles the loss', async () => {
   const both = [CONTROL_GROUP, GROUP]
   const cases = [
     { repair: {}, applied: 7, leaving: null, founded: [], settled: [] },
@@ -117,7 +117,7 @@ test('after a loss in the log no group is founded, and nothing settled, by a cat
   }
 })
 
-test('a catalog is not current while the newer one could not be read, and that is tried again', async () => {
+test('a catalog is not current after a failed read, and the read is retried', async () => {
   const { scheduler, control, groups } = startingNode()
   const record = { ...STAYING_GROUP, group: GROUP, slots: [], replicas: [SELF] }
   control.start({ ...EARLY, groups: [record] }, null)
@@ -135,7 +135,7 @@ test('a catalog is not current while the newer one could not be read, and that i
   assert.equal(control.mayBelongTo(GROUP), true)
 })
 
-test('a peer that connected before any catalog could be read is answered: it will not say again where it is', () => {
+test('the address of a peer that connected before any catalog was read is kept', () => {
   const { control, seen } = startingNode()
   const [peer, address] = [makeReplicaId(1), { host: 'n1', port: 7400 }]
   const cluster = new KnownCluster()
@@ -144,7 +144,7 @@ test('a peer that connected before any catalog could be read is answered: it wil
   assert.deepEqual([...seen.peers], [[peer, address]])
 })
 
-test('a leader that the catalog does not name yet is answered, if a group here counts it as a member', () => {
+test('a leader missing from the catalog is connected to if a local group lists it', () => {
   const { control, groups, seen } = startingNode()
   const [leader, removed] = [makeReplicaId(4), makeReplicaId(2)]
   const membership = { voters: [SELF, leader], votersOutgoing: [], learners: [] }
@@ -155,7 +155,7 @@ test('a leader that the catalog does not name yet is answered, if a group here c
   assert.deepEqual([...seen.peers], [[leader, { host: 'n4', port: 7400 }]])
 })
 
-test('a peer that has joined since the catalog is answered, one that was removed before it is not', () => {
+test('a peer that joined after the catalog is connected to, and a removed one is not', () => {
   const { control, seen } = startingNode()
   control.start({ ...EARLY, nodes: [{ replicaId: SELF } as NodeRecord], nextReplicaId: 4 }, null)
   for (const number of [2, 4]) control.learnAddress(makeReplicaId(number), { host: `n${number}`, port: 7400 })

@@ -1,4 +1,4 @@
-/** What HOLDFAST.PLACEMENT asks of a node: the control group decides, wherever it is led. */
+/** Implements HOLDFAST.PLACEMENT by routing its requests to the control group's leader. */
 
 import { redisErrorLine } from '../../base/errors/error-edges.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
@@ -19,18 +19,18 @@ import { isCaughtUp } from './membership-reconciler.ts'
 
 const COMMAND_BYTES = 64
 
-/** Writes wait as long: enough for a second attempt. */
+/** Long enough for a second attempt. Writes wait during a transfer. */
 const TRANSFER_MS_MAX = 2_000
 const TRANSFER_POLL_MS = 10
 
 export type PlacementSources = {
   readonly clock: Clock
   readonly groupHere: (group: GroupId) => AnyGroup | null
-  /** Null: it is not known. */
+  /** Returns null if the leader is unknown. */
   readonly leaderOf: (group: GroupId) => ReplicaId | null
   /** Null: the node does not belong to a cluster yet. */
   readonly router: () => ControlRouter | null
-  /** Nodes that are alive, best first. */
+  /** The live nodes, in order of preference. */
   readonly reachable: () => readonly ReplicaId[]
   readonly moves: () => MoveService | null
   readonly random: Random
@@ -67,7 +67,7 @@ export function placementControl(sources: PlacementSources): PlacementControl {
 
 type Transfer = PlacementChange & { readonly kind: 'transferLeader' }
 
-/** Null: it is done. */
+/** Returns null on success, and otherwise the reason for the failure. */
 async function transferLeader(
   { clock, groupHere }: PlacementSources,
   { nodes }: Catalog,
@@ -87,7 +87,7 @@ async function transferLeader(
     if (leader === to) return null
     if (leader !== null && leader !== group.raft.id) return `another node has just taken over group ${number}`
     if (clock.monotonicMs() >= endMs) return `node ${nodeId} did not take over group ${number} in time`
-    // Again and again: somebody else may have been asked before, and a campaign can fail.
+    // Retry: a transfer to another node may be pending, and a campaign can fail.
     if (group.raft.transferLeadership(to)) group.schedule()
     await sleep(clock, TRANSFER_POLL_MS)
   }
@@ -136,7 +136,7 @@ export function askCluster(
   })
 }
 
-/** `sentBytes`: of the moves that this node drives. */
+/** `sentBytes` is known only for the moves that this node drives. */
 function describe(catalog: Catalog, sources: PlacementSources): object {
   const { configuration, nodes, groups, moves } = catalog
   const nameOf = (replica: ReplicaId | null): string | null =>

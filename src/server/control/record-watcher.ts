@@ -1,6 +1,6 @@
 /**
- * A record of the control group as this node's own replica has it, looked at whenever that has applied something. It may lag
- * behind the leader's, never run ahead of what is committed.
+ * Watches a record in the local replica of the control group, and rereads it after each apply. The value may lag behind
+ * the leader's, but is always committed.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import type { StateStore } from '../../replica/state/state-store.ts'
@@ -14,24 +14,24 @@ export class RecordWatcher {
   #isStale = false
   #hasFailed = false
 
-  /** `onRecord`: of each that differs from the last one. `onFailure`: of the first of several in a row. */
+  /** `onRecord` is called for each changed value. `onFailure` is called for the first of consecutive failures. */
   constructor(key: ByteString, onRecord: (record: ByteString) => void, onFailure: (error: unknown) => void) {
     this.#key = key
     this.#onRecord = onRecord
     this.#onFailure = onFailure
   }
 
-  /** Nothing newer is being read, or could not be. */
+  /** No read of a newer value is pending or has failed. */
   get isCurrent(): boolean {
     return !this.#isReading && !this.#isStale
   }
 
-  /** The last read failed and no other is under way: it takes a `refresh` to become current. */
+  /** The last read failed and no other is running. A `refresh` is needed to become current. */
   get isStuck(): boolean {
     return this.#isStale && !this.#isReading
   }
 
-  /** The control group applied something: look. */
+  /** Call after the control group has applied an entry. */
   refresh(store: StateStore): void {
     const known = store.get(this.#key)
     if (known !== undefined) {
@@ -51,7 +51,7 @@ export class RecordWatcher {
       ({ values }) => {
         this.#isReading = false
         this.#hasFailed = false
-        // The cache keeps only what it has room for.
+        // The cache may not have kept the fetched value.
         const known = store.get(this.#key)
         const found = known !== undefined ? known : values.get(this.#key)
         if (found !== undefined) this.#take(found)
