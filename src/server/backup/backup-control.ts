@@ -1,4 +1,4 @@
-/** What HOLDFAST.BACKUP asks of a node. */
+/** Implements HOLDFAST.BACKUP on a node. */
 import { redisErrorLine } from '../../base/errors/error-edges.ts'
 import { storageError, toStorageError } from '../../base/errors/errors.ts'
 import { error } from '../../kv/reply.ts'

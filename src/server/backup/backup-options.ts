@@ -1,14 +1,14 @@
-/** What a node is given so that it can make backups. */
+/** The options and dependencies that a node needs for backups. */
 import type { Compression } from '../../env/compression.ts'
 import type { ObjectStores } from '../../env/object-store.ts'
 import type { Verification } from '../../storage/backup/manifest.ts'
 import type { BackupKey } from '../../storage/objects/backup-key.ts'
 
-/** What a backup needs of the world besides what every node has. */
+/** The dependencies of backups, in addition to a node's `World`. */
 export type BackupWorld = { readonly stores: ObjectStores; readonly compression: Compression }
 
 export type BackupOptions = {
-  /** Where backups go unasked; null: nowhere. */
+  /** The destination of scheduled backups; null disables them. */
   readonly to: string | null
   readonly intervalMs: number
   readonly keepMs: number

@@ -1,8 +1,8 @@
 /**
- * Makes backups of this cluster, one at a time: on demand, and by a schedule while this node leads the control
- * group. Whatever fails is in the status and in the log; a scheduled one is tried again.
+ * Backs up this cluster, one backup at a time: on demand, and on a schedule while this node leads the control group.
+ * Failures appear in the status and the log, and a scheduled backup is retried.
  *
- * It holds the main loop for a few milliseconds at once.
+ * It blocks the event loop for a few milliseconds at a time.
  */
 import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
@@ -23,14 +23,14 @@ import type { BackupStatus, FailedBackup, FinishedBackup, RunningBackup } from '
 import { type FrozenGroups, freezeGroups } from './frozen-groups.ts'
 import type { FrozenState } from './frozen-state.ts'
 
-/** Of work without a pause. Each page comes from another thread, so others have had their turns in between. */
+/** The working time between pauses. Pages come from another thread, so the event loop also runs between them. */
 const WORK_MS = 3
 const PAUSE_MS = 1
-/** How often a node looks whether the next scheduled backup is due. */
+/** How often a node checks whether a scheduled backup is due. */
 const SCHEDULE_POLL_MS = 10_000
-/** After a scheduled one that failed. */
+/** The retry delay after a failed scheduled backup. */
 const RETRY_MS = 5 * 60_000
-/** For a backup that is under way to say in the store that it is given up. */
+/** How long a stop waits for a running backup to record its cancellation in the store. */
 const STOP_MS = 500
 
 export type BackupServiceOptions = {
@@ -43,7 +43,7 @@ export type BackupServiceOptions = {
   readonly machines: Machines
   readonly nodeId: string
   readonly directoryId: string
-  /** The scheduled ones are made by the node that leads the control group. */
+  /** Only the control group's leader runs scheduled backups. */
   readonly isLeader: () => boolean
   readonly freeze: (group: GroupId) => Promise<FrozenState>
   readonly catalog: () => Catalog | null
@@ -55,7 +55,7 @@ export class BackupService {
   #running: RunningBackup | null = null
   #last: FinishedBackup | null = null
   #failure: FailedBackup | null = null
-  /** Nobody here waits for it: whoever makes the next one tells of its own. */
+  /** The failure is of a scheduled backup, so it is cleared once another node takes over the schedule. */
   #isScheduledFailure = false
   #attempts = 0
   #timer: Timer | null = null
@@ -74,7 +74,7 @@ export class BackupService {
     return { running: this.#running, last: this.#last, failure: this.#failure, schedule }
   }
 
-  /** Begins the schedule. */
+  /** Starts the schedule. */
   start(): void {
     if (this.#parts.options.to === null || this.#isStopped) return
     const pollMs = Math.min(SCHEDULE_POLL_MS, this.#parts.options.intervalMs)
@@ -85,8 +85,8 @@ export class BackupService {
   }
 
   /**
-   * Returns at once with the number of the attempt; `status` tells how it goes on. `url: null`: where the schedule puts
-   * them. Throws when one is running.
+   * Starts a backup and returns its attempt number; `status` reports its progress. A null `url` means the scheduled
+   * destination. Throws if a backup is already running.
    */
   begin(url: string | null, isFull: boolean): number {
     const target = url ?? this.#parts.options.to
@@ -109,7 +109,7 @@ export class BackupService {
     return this.#attempts
   }
 
-  /** Gives up what is under way: the next one, here or on another node, goes on with it. */
+  /** Cancels the running backup. The next one, on this node or another, resumes it. */
   async stop(): Promise<void> {
     this.#isStopped = true
     this.#timer?.cancel()
@@ -168,7 +168,7 @@ export class BackupService {
           version: HOLDFAST_VERSION,
           isFull,
           verifies: options.verifies,
-          // Elsewhere somebody else decides what is kept.
+          // Retention applies only to the scheduled destination.
           keepMs: url === options.to ? options.keepMs : null,
           freeze: async () => {
             const isStopped = (): boolean => this.#isStopped
@@ -195,7 +195,7 @@ export class BackupService {
     return catalog
   }
 
-  /** Others have their turns, however fast the engine answers. */
+  /** Returns a function that yields to the event loop regularly, however fast the engine is. */
   #pacer(): () => Promise<void> {
     const { clock } = this.#parts
     let sinceMs = clock.monotonicMs()
@@ -212,7 +212,7 @@ export class BackupService {
     const { clock, logger, options, isLeader, catalog } = this.#parts
     if (!isLeader()) return this.#forgetScheduledFailure()
     if (catalog() === null || this.#running !== null || clock.monotonicMs() < this.#dueMs) return
-    // Whatever comes of it, not again at the next look.
+    // Whatever the outcome, do not try again at the next poll.
     this.#dueMs = clock.monotonicMs() + Math.min(RETRY_MS, options.intervalMs)
     const url = options.to as string
     this.#untilDue(url).then(
@@ -237,7 +237,7 @@ export class BackupService {
     if (this.#isScheduledFailure && this.#running === null) this.#failure = null
   }
 
-  /** By the newest one of this cluster, whichever node made it. One from a clock that is far ahead says nothing. */
+  /** The time until the next backup is due, from the cluster's newest one. Ignores backups dated far in the future. */
   async #untilDue(url: string): Promise<number> {
     const { world, clock, options } = this.#parts
     const store = await world.stores.open(url)
@@ -253,7 +253,7 @@ export class BackupService {
   }
 }
 
-/** Two nodes that both believe to have created an object would take each other's backups apart. */
+/** Requires write preconditions: two nodes that both believed they created an object would corrupt each other's backups. */
 async function assertFit(store: ObjectStore): Promise<void> {
   const { createsOnce, comparesVersions, readsBack } = await store.probe()
   if (createsOnce && comparesVersions && readsBack) return

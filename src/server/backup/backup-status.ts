@@ -1,12 +1,12 @@
-/** What a node says of the backups it makes: plain data, for `/status`, HOLDFAST.BACKUP STATUS and the metrics. */
+/** A node's backup status as plain data, for `/status`, HOLDFAST.BACKUP STATUS and the metrics. */
 
 export type BackupStatus = {
   readonly running: RunningBackup | null
-  /** Of those this process made, the newest. */
+  /** The latest backup that this process completed. */
   readonly last: FinishedBackup | null
-  /** Of the newest attempt, if it failed. */
+  /** Set if the latest attempt failed. */
   readonly failure: FailedBackup | null
-  /** null: none are made unasked. */
+  /** Null if no backups are scheduled. */
   readonly schedule: BackupSchedule | null
 }
 
@@ -16,7 +16,7 @@ export type RunningBackup = {
   readonly location: string
   readonly startedMs: number
   readonly phase: 'reading' | 'writing' | 'verifying' | 'tidying'
-  /** Read so far. */
+  /** The number of records read so far. */
   readonly records: number
   readonly storedBytes: number
 }
@@ -29,16 +29,16 @@ export type FinishedBackup = {
   readonly tookMs: number
   readonly isFull: boolean
   readonly records: number
-  /** By this backup alone. */
+  /** The bytes written by this backup alone. */
   readonly storedBytes: number
-  /** Older ones that it removed. */
+  /** The older backups that it removed. */
   readonly removed: readonly string[]
-  /** The backup is good; something behind it failed. */
+  /** The backup is valid, but a later step failed. */
   readonly problem: string | null
 }
 
 export type FailedBackup = {
-  /** 0: nobody could tell whether one was due. */
+  /** 0 if the check whether a backup was due failed. */
   readonly attempt: number
   readonly location: string
   readonly failedMs: number

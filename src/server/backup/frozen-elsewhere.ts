@@ -1,8 +1,8 @@
 /**
- * The state of a group of which this node has no replica, frozen by one that has (state-codec.ts).
+ * Reads the frozen state of a group without a local replica from a node that has one (state-codec.ts).
  *
- * Failure model: a lost answer is asked for again for as long as the other node may come back; when it was started again,
- * or says that its replica is damaged, the backup fails, and the next one asks whoever is well then.
+ * Failure model: a request without a response is retried while the other node may come back. If that node restarted or
+ * reports corruption, the backup fails, and the next backup chooses a healthy replica.
  */
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
@@ -17,7 +17,7 @@ import { readOutcome, readPage, Step } from './state-codec.ts'
 
 const ANSWER_ATTEMPTS_MAX = 60
 const PAUSE_MS = 500
-/** Well within what a state is kept for without a word (state-lender.ts). */
+/** The keepalive interval, well below the server's idle timeout (state-lender.ts). */
 const KEEP_MS = 30_000
 
 export type LenderWorld = {
@@ -27,7 +27,7 @@ export type LenderWorld = {
   readonly isStopping: () => boolean
 }
 
-/** By the first replica that can; throws what the last one said. */
+/** Uses the first replica that can freeze its state. Throws the last error if none can. */
 export async function freezeElsewhere(world: LenderWorld, group: GroupId): Promise<FrozenState> {
   let failure: StorageError = storageError('groupUnavailable', {
     message: `backup failed: no replica of group ${group} is reachable`,
@@ -65,7 +65,7 @@ class LentState implements FrozenState {
     this.#timer = this.#keep()
   }
 
-  /** The next page is on its way while the last one is used. */
+  /** Prefetches the next page while the caller processes the current one. */
   async *pages(): AsyncGenerator<readonly KeyValue[]> {
     this.#pass += 1
     const pass = this.#pass
@@ -74,7 +74,7 @@ class LentState implements FrozenState {
       const records = await reading
       if (records.length === 0) return
       reading = this.#page(pass, next)
-      // Met when it is awaited.
+      // The error surfaces when the promise is awaited.
       reading.catch(() => undefined)
       yield records
     }
@@ -84,7 +84,7 @@ class LentState implements FrozenState {
     await this.#ask(Step.check)
   }
 
-  /** If this does not arrive, the state is closed for want of readers. */
+  /** If the request is lost, the server closes the state after its idle timeout. */
   async close(): Promise<void> {
     this.#timer.cancel()
     await ask(this.#world, this.#lender, (writer) => this.#write(writer, Step.close)).catch(() => undefined)
@@ -97,7 +97,7 @@ class LentState implements FrozenState {
   #keep(): Timer {
     return this.#world.clock.setTimer(KEEP_MS, () => {
       this.#timer = this.#keep()
-      // What is wrong is met by whoever reads.
+      // Errors surface on the next read.
       ask(this.#world, this.#lender, (writer) => this.#write(writer, Step.check)).catch(() => undefined)
     })
   }
@@ -121,7 +121,7 @@ class LentState implements FrozenState {
   }
 }
 
-/** Null: no answer came. Throws the error that came instead of one. */
+/** Returns null if there was no response, and throws if the response is an error. */
 function ask(
   { transport }: LenderWorld,
   to: ReplicaId,

@@ -43,7 +43,7 @@ function stateWith(catalog: Catalog | null): FrozenState {
   }
 }
 
-test('slots that went to a group after it was frozen, and before the others were, let all be frozen again', async () => {
+test('a slot move between the freezes makes the backup freeze all groups again', async () => {
   const scheduler = createScheduler()
   const moving = moveSlots(FOUNDED, 0, 9, GROUPS[1] as GroupId)
   assert.ok('catalog' in moving)
@@ -58,7 +58,7 @@ test('slots that went to a group after it was frozen, and before the others were
     machines: makeMachines(1),
     freeze: async (group: GroupId) => {
       frozen.push(group)
-      // The whole move, behind the back of the group that got the slots.
+      // The whole move happens while the receiving group is frozen.
       if (group === GROUPS[1]) present = moved
       return stateWith(group === CONTROL_GROUP ? present : null)
     },
@@ -94,7 +94,7 @@ test('a restore that is published between the freezes makes the backup freeze ag
   assert.deepEqual(frozen, [2, 1, 0, 2, 1, 0])
 })
 
-test('a state of a newer version, from another node, goes into no backup', async () => {
+test('a remote state of a newer version fails the backup', async () => {
   const encoded = encodeApplied({
     ...emptyApplied(new Uint8Array(0)),
     machineVersion: CLUSTER_VERSION_MAX + 1,

@@ -1,4 +1,4 @@
-/** The states of all groups, frozen for a backup of the whole cluster: of one moment as far as slots go from group to group. */
+/** Freezes the states of all groups for a cluster backup, consistently with respect to slot moves. */
 import { storageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP, type GroupId } from '../../base/ids.ts'
 import { type Catalog, decodeCatalog } from '../../cluster/catalog.ts'
@@ -17,13 +17,13 @@ const MOVES_PATIENCE_MS = 600_000
 
 export type FrozenGroups = {
   readonly sources: readonly StateSource[]
-  /** Throws when a replica that was read has found damage since. */
+  /** Throws if a source replica has found corruption since it was frozen. */
   assertSound(): Promise<void>
   close(): Promise<void>
 }
 
 export type FreezeRequest = {
-  /** As this node knows it. */
+  /** This node's view of the catalog. */
   readonly catalog: () => Catalog
   /** The number of completed restore jobs, as this node knows it. */
   readonly publishedRestores: () => number
@@ -33,7 +33,7 @@ export type FreezeRequest = {
   readonly clock: Clock
 }
 
-/** Slots that move meanwhile would be in two of the states, or in none: where some do, all is frozen again. */
+/** Retries if slots move meanwhile, because they would appear in two of the states or in none. */
 export async function freezeGroups(request: FreezeRequest): Promise<FrozenGroups> {
   const endMs = request.clock.monotonicMs() + MOVES_PATIENCE_MS
   for (;;) {
@@ -49,7 +49,7 @@ export async function freezeGroups(request: FreezeRequest): Promise<FrozenGroups
   }
 }
 
-/** Null: the groups do not have what the catalog says. */
+/** Returns null if the frozen states do not match the catalog. */
 async function freezeOnce({
   catalog,
   publishedRestores,
@@ -58,7 +58,7 @@ async function freezeOnce({
 }: FreezeRequest): Promise<FrozenGroups | null> {
   const before = catalog()
   const published = publishedRestores()
-  // What is being made has no slots.
+  // A group that is being created has no slots.
   const founded = before.groups.filter(({ founding }) => founding === null)
   const wanted = [CONTROL_GROUP, ...founded.map(({ group }) => group)]
   const states = new Map<GroupId, FrozenState>()
@@ -69,7 +69,7 @@ async function freezeOnce({
     for (const state of states.values()) await state.assertSound()
   }
   try {
-    // The control group last: it knows of every move that the others may have a trace of.
+    // Freeze the control group last, so that it knows of every move that the other states may reflect.
     for (const id of wanted.toSorted((left, right) => right - left)) states.set(id, await freeze(id))
     const sources = [...states].map(([group, state]) => sourceOf(group, state, machines)).toReversed()
     // A restore that completed meanwhile would be in the control group's state, but only partly in the earlier ones.
@@ -103,8 +103,8 @@ function sourceOf(group: GroupId, state: FrozenState, machines: Machines): State
 }
 
 /**
- * A move that is half in a backup would never end in the cluster that is made of it. One that began and ended since `before`
- * may have left nothing: a group that was frozen early does not know yet of slots that it got.
+ * Whether no slot move overlapped the freezes. A partial move would never finish in the restored cluster. A move that
+ * began and ended since `before` may be invisible: a group frozen early lacks the slots that it received.
  */
 async function isSteady(states: ReadonlyMap<GroupId, FrozenState>, before: Catalog): Promise<boolean> {
   const encoded = await readRecord(states.get(CONTROL_GROUP) as FrozenState, CATALOG_KEY)
@@ -116,7 +116,7 @@ async function isSteady(states: ReadonlyMap<GroupId, FrozenState>, before: Catal
     catalog.nextMove === before.nextMove &&
     catalog.groups.every(({ group, slots, founding }) => {
       if (founding !== null) return true
-      // It came, or was ready, after those to be frozen were chosen.
+      // A group without a state was added, or became ready, after the groups to freeze were chosen.
       const state = states.get(group)
       if (state === undefined) return false
       const scope = scopeOf(decodeApplied(state.encoded).scope)

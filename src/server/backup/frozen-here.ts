@@ -1,6 +1,6 @@
 /**
- * The state of a group as the replica on this node has it, frozen for a backup. What was acknowledged anywhere in the
- * cluster before the call is in it: the replica first answers a linearizable read, so that it has applied all that.
+ * Freezes the local replica's state for a backup. It includes every write acknowledged anywhere in the cluster before
+ * the call, because the replica first completes a linearizable read.
  */
 import { storageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP, type GroupId } from '../../base/ids.ts'
@@ -12,7 +12,7 @@ import { WholeState } from '../../replica/state/whole-state.ts'
 import { engineTrouble } from '../../replica/trouble.ts'
 import type { FrozenState } from './frozen-state.ts'
 
-/** While there is no leader a read is refused at once. */
+/** Reads fail at once while there is no leader, so they are retried. */
 const READ_ATTEMPTS_MAX = 100
 const READ_PAUSE_MS = 100
 
@@ -29,7 +29,7 @@ export async function freezeHere(group: AnyGroup, clock: Clock): Promise<FrozenS
   }
 }
 
-/** What is wrong with the engine is found here, perhaps for the first time. */
+/** This scan may be the first to detect an engine fault. */
 async function* pagesOf(state: WholeState, group: GroupId): AsyncGenerator<readonly KeyValue[]> {
   try {
     yield* state.pages()
@@ -43,7 +43,7 @@ async function* pagesOf(state: WholeState, group: GroupId): AsyncGenerator<reado
   }
 }
 
-/** Throws when the replica here has damage that it knows of. */
+/** Throws if the local replica is unhealthy or has known corruption. */
 function assertSound({ health, raft, id }: AnyGroup): void {
   if (health.kind === 'healthy' && !raft.isRepairing) return
   const reason = health.kind === 'healthy' ? 'its log is corrupt' : health.reason

@@ -1,16 +1,16 @@
-/** A group's state at one index of its log, frozen for a backup: by the replica here, or by one on another node. */
+/** A group's state at one log index, frozen for a backup by a local or a remote replica. */
 import type { ByteString } from '../../base/bytes.ts'
 import type { KeyValue } from '../../base/machine.ts'
 
-/** Must be closed: until then its engine keeps on disk what it covers. */
+/** The caller must close it; until then the engine retains the snapshot's data on disk. */
 export type FrozenState = {
-  /** The applied record, as the engine has it. */
+  /** The applied record as stored in the engine. */
   readonly encoded: ByteString
-  /** The state hash that the replica has kept. */
+  /** The state hash that the replica stored. */
   readonly digest: string
-  /** Small pages, keys ascending; from the start at every call. */
+  /** Yields small pages in ascending key order. Each call starts from the beginning. */
   pages(): AsyncIterable<readonly KeyValue[]>
-  /** Throws when the replica has found damage. */
+  /** Throws if the replica has found corruption. */
   assertSound(): Promise<void>
   close(): Promise<void>
 }

@@ -1,4 +1,4 @@
-/** Freezes the states of groups for backups: of any group for one that is made here, and of those here for other nodes. */
+/** Freezes group states for backups: any group for a backup that runs here, and local groups for other nodes. */
 import type { GroupId } from '../../base/ids.ts'
 import type { Random } from '../../env/random.ts'
 import type { AnyGroup } from '../../replica/group-factory.ts'

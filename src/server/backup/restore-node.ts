@@ -1,9 +1,8 @@
 /**
- * Makes the data directory of a new node out of a backup: the founder of a new cluster with the state of the old
- * one (docs/internals/formats/backup.md). Other nodes then join it.
+ * Creates a node's data directory from a backup. The node bootstraps a new cluster with the old cluster's state
+ * (docs/internals/formats/backup.md), and other nodes then join it.
  *
- * Failure model: until the last step the directory is one that no node starts on, and that a second restore
- * takes over.
+ * Failure model: until the last step, no node starts on the directory, and a second restore can reuse it.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
@@ -30,7 +29,7 @@ import { appliedOf, refuseNewerBackup } from './saved-state.ts'
 
 const FOUNDER = makeReplicaId(1)
 const MEMBERS = { voters: [FOUNDER], votersOutgoing: [], learners: [], learnersNext: [] }
-/** Nothing is executed here: machines only say where records belong. */
+/** No commands are executed here. The state machines only map records to partitions. */
 const ANY_VALUE_BYTES = 1
 
 export type RestoreWorld = {
@@ -44,7 +43,7 @@ export type RestoreWorld = {
 export type RestoreRequest = {
   readonly source: RunSource
   readonly manifest: Manifest
-  /** null: drawn. */
+  /** Null generates a random ID. */
   readonly nodeId: NodeId | null
   readonly onProgress: (records: number) => void
   readonly logSegmentBytes?: number
@@ -80,7 +79,7 @@ async function restoreOne(
   const partitionOf = (key: ByteString): number => machine.partitionOf(key)
   const applied = appliedOf(backup)
   const isControl = group === CONTROL_GROUP
-  // What is written is not what was saved then: it is compared before.
+  // The control state is modified while it is restored, so verify it beforehand.
   if (isControl) await verifyState(source, manifest, backup, partitionOf)
   const engine = await engines.open(groupEngineName(group))
   try {
@@ -106,13 +105,13 @@ async function* countRecords(
   }
 }
 
-/** The nodes of the old cluster are not part of the new one. */
+/** Rewrites the catalog without the nodes of the old cluster. */
 async function* refound(
   batches: AsyncIterable<readonly KeyValue[]>,
   { clusterId, nodeId, directoryId }: Identity,
 ): AsyncGenerator<readonly KeyValue[]> {
   assert(clusterId !== null)
-  // Where it can be reached it announces at its start, as every member does.
+  // The node announces its real addresses at startup, like every member.
   const unknown = { host: '127.0.0.1', port: 0 }
   const founder: NodeRecord = {
     replicaId: FOUNDER,

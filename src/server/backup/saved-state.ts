@@ -1,4 +1,4 @@
-/** What a backup says of the state of each group, for those who are about to read its records. */
+/** Decodes and checks a backup's metadata for each group before its records are read. */
 
 import { Buffer } from 'node:buffer'
 import { MalformedBytes } from '../../base/byte-reader.ts'
@@ -19,7 +19,7 @@ export function appliedOf({ group, applied }: GroupBackup): AppliedRecord {
   }
 }
 
-/** Throws `newerFormat` where this program would misread the records of any group. */
+/** Throws `newerFormat` if this release would misread the records of any group. */
 export function refuseNewerBackup({ name, version, groups }: Manifest): void {
   const newer = groups.find((one) => appliedOf(one).machineVersion > newestVersionOf(makeGroupId(one.group)))
   if (newer === undefined) return

@@ -1,14 +1,14 @@
 /**
- * How one node reads the frozen state of a group that another has (request kind `frozenState`):
+ * The protocol for reading a group's frozen state from another node (request kind `frozenState`):
  *
  *   request  = step u8, then
  *     0 freeze: group varint
- *     1 page:   state varint, pass varint, page varint   (from 0; the last one may be asked for again)
- *     2 check:  state varint                             (the replica has found no damage; keeps the state)
+ *     1 page:   state varint, pass varint, page varint   (from 0; the last page may be requested again)
+ *     2 check:  state varint                             (fails on known corruption; also a keepalive)
  *     3 close:  state varint
  *   response = 0, error as JSON | 1, then
  *     freeze: state varint, applied record bytes, state hash bytes
- *     page:   count varint, count × (key bytes, value bytes)   (0: there are no more)
+ *     page:   count varint, count × (key bytes, value bytes)   (count 0: the end)
  */
 
 import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
@@ -33,7 +33,7 @@ export function writeError(writer: ByteWriter, error: StorageError): void {
   writer.byteString(utf8ToBytes(JSON.stringify(errorToJson(error))))
 }
 
-/** What follows is the answer; throws the other node's error. */
+/** Returns the reader positioned at the result, or throws the remote error. */
 export function readOutcome(body: ByteReader): ByteReader {
   const outcome = body.u8()
   if (outcome === DONE) return body

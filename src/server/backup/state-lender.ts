@@ -1,6 +1,6 @@
 /**
- * Lets another node read the state of a group that is here, for a backup that it makes (state-codec.ts). A state that nobody
- * asks for any more is closed after a while: whoever wanted it is gone.
+ * Serves the frozen states of local groups to another node that runs a backup (state-codec.ts). An idle state is closed
+ * after a timeout, on the assumption that its reader is gone.
  */
 
 import type { ByteReader } from '../../base/byte-reader.ts'
@@ -17,7 +17,7 @@ import { freezeHere } from './frozen-here.ts'
 import type { FrozenState } from './frozen-state.ts'
 import { Step, writeDone, writeError, writePage } from './state-codec.ts'
 
-/** Its reader says something every 30 seconds. */
+/** The idle timeout. A reader sends a keepalive every 30 seconds. */
 const IDLE_MS_MAX = 300_000
 const POLL_MS = 30_000
 const LENT_MAX = 256
@@ -27,7 +27,7 @@ type Lent = {
   readonly state: FrozenState
   usedMs: number
   pass: number
-  /** The number of the page that was read last, and what it is. */
+  /** The number and the contents of the last page read. */
   page: number
   reading: Promise<readonly KeyValue[]>
   pages: AsyncIterator<readonly KeyValue[]> | null
@@ -37,7 +37,7 @@ export class StateLender {
   readonly #clock: Clock
   readonly #groupHere: (group: GroupId) => AnyGroup | null
   readonly #lent = new Map<number, Lent>()
-  /** Not those of an earlier process: whoever borrowed from that one may still ask for them. */
+  /** The last handle issued. It starts at random, because readers may still use the handles of an earlier process. */
   #last: number
   #timer: Timer | null = null
   #isStopped = false
@@ -93,7 +93,7 @@ export class StateLender {
     const number = this.#last
     const usedMs = this.#clock.monotonicMs()
     this.#lent.set(number, { state, usedMs, pass: 0, page: -1, reading: Promise.resolve([]), pages: null })
-    // It was stopped while the state was being frozen.
+    // The node may have stopped while the state was being frozen.
     if (this.#isStopped) await this.#close(number)
     else this.#timer ??= this.#watch()
     return (writer) => {
@@ -123,7 +123,7 @@ export class StateLender {
   }
 }
 
-/** What the engine reads at once may be more than a frame takes. */
+/** Splits pages into chunks, because an engine page may exceed the frame limit. */
 async function* inPieces(
   pages: AsyncIterable<readonly KeyValue[]>,
 ): AsyncGenerator<readonly KeyValue[], void, undefined> {
@@ -142,7 +142,7 @@ async function* inPieces(
   }
 }
 
-/** The answer to the last request may have been lost: the same page again. */
+/** Returns the last page again if it is requested twice, because its response may have been lost. */
 function nextPage(lent: Lent, pass: number, page: number): Promise<readonly KeyValue[]> {
   if (pass === lent.pass && page === lent.page) return lent.reading
   const isNewPass = pass > lent.pass && page === 0
