@@ -12,14 +12,14 @@ import { forceNewCluster, type Survivor } from './force-new-cluster.ts'
 
 const SEGMENT_BYTES = 256 * 1024
 
-/** Logs were rewritten on purpose: who watches consensus would call that a violation. */
+/** Starts without the Raft checker, which would report the deliberately rewritten logs as a violation. */
 const startUnwatched: SimProgram = ({ makeRaft: _, ...world }, options) => startNode(world, options)
 
 function statusOf({ running }: SimNode): NodeStatus | undefined {
   return running?.status()
 }
 
-test('two of three machines are gone for good: the third goes on with what it has, and nothing old can join it', async () => {
+test('the survivor of three nodes forms a new cluster with its data, which empty nodes join', async () => {
   const story = await beginStory({
     seed: 41,
     nodes: 3,
@@ -45,7 +45,7 @@ test('two of three machines are gone for good: the third goes on with what it ha
       assert.equal(clusterId !== null, isMeant)
       return startUnwatched(world, options)
     }
-  // It is only asked first: then it waits for the others, as ever.
+  // Without confirmation nothing changes, and the node keeps waiting for its peers.
   first.start(recovering(false))
   await cluster.run(5_000)
   assert.ok(statusOf(first)?.groups.every(({ leader }) => leader === null))
@@ -64,7 +64,7 @@ test('two of three machines are gone for good: the third goes on with what it ha
   assert.notEqual(status?.clusterId, asked.clusterId)
   assert.ok(asked.groups.every(({ last }) => last.index > 0))
 
-  // On an empty disk they are welcome.
+  // The old nodes can join with an empty disk.
   for (const node of [second, third]) {
     node.wipe([{ host: 'n1', port: PEER_PORT }])
     node.start(startUnwatched)
@@ -74,14 +74,14 @@ test('two of three machines are gone for good: the third goes on with what it ha
       ?.status()
       .groups.every(({ replicas }) => replicas.filter(({ role }) => role === 'voter').length === 3) === true
   await cluster.runUntil('three vote again', isWhole, 20_000)
-  // Until then the first one's vote may still be needed.
+  // Until then, the first node's vote may still be needed.
   await cluster.run(1_000)
   first.crash('nothing', true)
   const last = await story.client(second)
   assert.deepEqual(await settle('GET', last.call('GET', 'new')), { kind: 'bulk', text: '1' })
 })
 
-test('a directory of nobody, and one whose log has lost something, are left as they are', async () => {
+test('a directory without a member, or with a lost WAL, is refused and left unchanged', async () => {
   const story = await beginStory({ seed: 42, nodes: 1 })
   const [node] = story.cluster.nodes as [SimNode]
   node.crash('nothing', true)
@@ -107,7 +107,7 @@ test('a directory of nobody, and one whose log has lost something, are left as t
   assert.match(String(node.startFailure), /belongs to no member of a cluster/)
 })
 
-test('a loss that was repaired, and that no majority is left to settle, keeps a node back only if it may hide a group', async () => {
+test('a repaired but unsettled WAL loss blocks recovery only if it may hide a group', async () => {
   const { cluster } = await beginStory({ seed: 44, nodes: 3, node: { logSegmentBytes: SEGMENT_BYTES } })
   const [node] = cluster.nodes as [SimNode]
   for (const one of cluster.nodes) one.crash('nothing', false)
@@ -135,7 +135,7 @@ test('a loss that was repaired, and that no majority is left to settle, keeps a 
   assert.equal(node.startFailure, null)
 })
 
-test('a node without the keys does not go on alone, nor one that a crash left between two clusters', async () => {
+test('a node without a data replica is refused, and an interrupted recovery blocks startup', async () => {
   const story = await beginStory({ seed: 43, nodes: 4, node: { logSegmentBytes: SEGMENT_BYTES } })
   const { cluster } = story
   for (const node of cluster.nodes) node.crash('nothing', true)
@@ -156,7 +156,7 @@ test('a node without the keys does not go on alone, nor one that a crash left be
   const spare = [...fates.keys()].find((fate) => /it has no replica of group 1/.test(fate))
   assert.ok(spare !== undefined && fates.has('Error: recovered'), [...fates.keys()].join())
 
-  // As a crash leaves it between the two: the identity is the new one, and the log is not.
+  // Simulate a crash between the two steps: the identity is new, and the WAL is not.
   const [node] = cluster.nodes as [SimNode]
   node.start(async (world, options) => {
     const identity = await readIdentity(world.disk)

@@ -1,11 +1,12 @@
 /**
- * Lets one node of a cluster that has lost its majority for good go on alone, with what it has (docs/operations/lost-majority.md).
+ * Forces a new cluster from one node of a cluster that has permanently lost its quorum
+ * (docs/operations/lost-majority.md).
  *
- * Its groups are told that it is their only member, in one append to its log: uncommitted entries count from then on, and
- * what it never got is lost. The cluster gets another id first, so that no node of the old one can ever talk to it: after a
- * crash in between the node refuses to start until the procedure was repeated.
+ * One WAL append makes the node the only member of all its groups. Its uncommitted entries then commit, and entries
+ * that it never received are lost. The cluster ID is changed first, so that no node of the old cluster can connect.
+ * After a crash between the two steps, the node refuses to start until the procedure is repeated.
  *
- * Works on the data directory of a node that is not running.
+ * It works on the data directory of a stopped node.
  */
 import { storageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
@@ -55,28 +56,28 @@ export type SurvivorWorld = {
 export type Survivor = {
   readonly nodeId: string
   readonly clusterId: string
-  /** Of each group what the node has of it. */
+  /** How far the node's log reaches in each group. */
   readonly groups: readonly SurvivingGroup[]
-  /** Ranges of slots that were on their way from one group to another. */
+  /** The number of slot moves in progress. */
   readonly moves: number
 }
 
 export type SurvivingGroup = {
   readonly group: GroupId
   readonly last: LogPosition
-  /** When the last command was written, in milliseconds since 1970; null: the log holds none. */
+  /** The time of the last command, in milliseconds since the Unix epoch. Null if the log holds none. */
   readonly lastMs: number | null
 }
 
-/** Nothing is decided or executed here. */
+/** No data commands are executed here, so the value limit does not matter. */
 const ANY_VALUE_BYTES = 1
 
-/** A group as log and engine have it. */
+/** A group's log and its engine's applied record. */
 type Whole = { readonly found: RecoveredGroup; readonly applied: AppliedRecord | null }
 
 /**
- * Tells what the node has, and asks `confirm` whether that is to go on alone. Answers the id of the new cluster; null: it
- * was not confirmed, and nothing was changed.
+ * Passes a summary of the node's data to `confirm`, and then forces the new cluster. Returns its ID, or null if the
+ * caller did not confirm, in which case nothing was changed.
  */
 export async function forceNewCluster(
   world: SurvivorWorld,
@@ -114,7 +115,7 @@ export async function forceNewCluster(
   }
 }
 
-/** Throws where a part of what the node had is missing: nobody could bring it. */
+/** Throws if any of the node's data is missing, because no peer could supply it. */
 async function readWhole({ engines }: SurvivorWorld, log: SharedLog): Promise<readonly Whole[]> {
   const groups: Whole[] = []
   const names = await engines.list()
@@ -124,7 +125,7 @@ async function readWhole({ engines }: SurvivorWorld, log: SharedLog): Promise<re
     const { group } = found
     if (found.damage !== null) throw refusal(`its log of group ${group} is corrupt: ${found.damage.detail}`)
     if (names.includes(droppedEngineName(group))) throw unfinished(group)
-    // To open one makes it.
+    // Check first, because opening a missing engine would create it.
     if (!names.includes(groupEngineName(group))) throw refusal(`the engine of group ${group} is missing`)
     const applied = await withEngine(engines, group, readApplied)
     const isBehind = (applied?.position.index ?? 0) < found.base.index
@@ -135,7 +136,7 @@ async function readWhole({ engines }: SurvivorWorld, log: SharedLog): Promise<re
   return groups
 }
 
-/** All of the log will count, also what is not committed. */
+/** Checks the whole log, because its uncommitted entries will commit too. */
 function refuseNewerVersion({ found: { group, entries }, applied }: Whole): void {
   const logged = entries.map(({ kind, payload }) =>
     kind === EntryKind.command ? payloadVersion(payload) : null,
@@ -147,7 +148,7 @@ function refuseNewerVersion({ found: { group, entries }, applied }: Whole): void
   })
 }
 
-/** As it is at the end of the log. Throws where the node has no part in a group that has keys. */
+/** The catalog at the end of the log. Throws if the node is not a voter of every established data group. */
 async function readCatalog(
   { engines }: SurvivorWorld,
   groups: readonly Whole[],
@@ -170,7 +171,7 @@ async function readCatalog(
   return catalog
 }
 
-/** A loss that is not settled may have taken all of a group, also of one that the catalog does not know to have keys yet. */
+/** An unsettled WAL loss may hide a whole group, even one that the catalog still shows as being created. */
 async function refuseHiddenGroups(
   { engines }: SurvivorWorld,
   groups: readonly Whole[],
@@ -183,7 +184,7 @@ async function refuseHiddenGroups(
   }
 }
 
-/** By its log. */
+/** Whether the last membership in the log lists this replica as a voter. */
 function votes(found: RecoveredGroup, self: ReplicaId): boolean {
   const last = lastMembership(found)
   return last.length > 0 && isVoter(decodeMembership(last), self)
@@ -198,7 +199,7 @@ async function carryOut(
 ): Promise<void> {
   for (const { found, applied } of groups)
     if (applied !== null) {
-      // What the state has a part of may never have reached this log: then the next entry is another one.
+      // A partly applied entry may never have reached this log. A different entry will then take its index.
       const hasNext = found.base.index + found.entries.length > applied.position.index
       const commandsAhead = hasNext ? applied.commandsAhead : 0
       await rewriteApplied(world, found.group, { ...applied, commandsAhead, membership: alone(self) })
@@ -210,7 +211,7 @@ function alone(self: ReplicaId): Uint8Array {
   return encodeMembership({ voters: [self], votersOutgoing: [], learners: [], learnersNext: [] })
 }
 
-/** The membership in it is that of the log's beginning, once the log is cut there. */
+/** The record's membership becomes the log's base membership when the log is compacted there. */
 function rewriteApplied({ engines }: SurvivorWorld, group: GroupId, record: AppliedRecord): Promise<void> {
   return withEngine(engines, group, async (engine) => {
     await engine.write([{ kind: 'put', key: APPLIED_KEY, value: encodeApplied(record) }])
@@ -231,7 +232,7 @@ async function withEngine<Result>(
   }
 }
 
-/** The same log, in which no group ever had another member. */
+/** Rewrites each log as if its group had never had another member. */
 function rewrite(groups: readonly Whole[], clusterId: string, self: ReplicaId): readonly LogRecord[] {
   return groups.map(({ found: { group, base, entries, hardState } }) => {
     const changed = entries.map((entry) =>
@@ -247,13 +248,13 @@ function rewrite(groups: readonly Whole[], clusterId: string, self: ReplicaId): 
   })
 }
 
-/** Lets the catalog forget the other nodes, as the last thing that happened. */
+/** Builds a final entry that removes the other nodes from the catalog. */
 function refounding(entries: readonly Entry[], base: LogPosition, what: Refounding): Entry {
   const { index, term } = entries.at(-1) ?? base
   const { machine } = makeMachines(ANY_VALUE_BYTES).cluster
   const payload = encodePayload(machine, {
     kind: 'commands',
-    // Logical time never runs backwards: that of the state counts where it is later.
+    // Logical time never decreases: the state's time is used if it is later.
     timeMs: lastTimeMs(entries) ?? 0,
     seed: 0,
     commands: [{ kind: 'refound', ...what }],

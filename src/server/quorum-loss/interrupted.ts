@@ -1,6 +1,6 @@
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 
-/** The node has left its old cluster, and its log has not: whoever joined it would be lost between the two. */
+/** The error for a node whose identity is in the new cluster while its WAL is still in the old one. No node may join it. */
 export function interrupted(clusterId: string): StorageError {
   return storageError('requestRefused', {
     message: 'the recovery of this node from a lost majority was interrupted',
