@@ -1,4 +1,4 @@
-/** Whole nodes in the simulated world, one story each: what a client and an operator see when things go wrong. */
+/** Failure scenarios on complete simulated nodes, as seen by a client and an operator. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { ClientReply } from '../../sim/cluster/redis-client.ts'
@@ -42,7 +42,7 @@ const votersOf = (node: SimNode, gid: number): readonly number[] =>
     .filter(({ role }) => role === 'voter')
     .map(({ replicaId }) => replicaId)
 
-test('every node takes reads and writes, also one without a replica of the keys', async () => {
+test('every node serves reads and writes, even one without a data replica', async () => {
   const story = await tell(4)
   let expected = 0
   for (const node of story.cluster.nodes) {
@@ -67,7 +67,7 @@ test('while there is no leader a command waits, and is answered as soon as there
   assert.ok(tookMs > 50 && tookMs < 1_500, `${tookMs} ms`)
 })
 
-test('cut off from the others, a follower says after the deadline that nothing was changed', async () => {
+test('a partitioned follower reports at the deadline that nothing was changed', async () => {
   const story = await tell(3)
   const [alone] = story.followers() as [SimNode]
   const client = await story.client(alone)
@@ -78,11 +78,11 @@ test('cut off from the others, a follower says after the deadline that nothing w
   assert.ok(reply.kind === 'error')
   assert.match(reply.text, /^CLUSTERDOWN 8002 noLeader: .*nothing was changed/)
   const tookMs = story.cluster.scheduler.nowMs - beforeMs
-  // By the node's own clock, which may run a little fast.
+  // The deadline follows the node's own clock, which may run slightly fast.
   assert.ok(tookMs >= 9_990 && tookMs < 10_200, `${tookMs} ms`)
 })
 
-test('a node that is cut off has alerts until it is back, and the others miss it', async () => {
+test('a partitioned node and its peers raise alerts until the partition heals', async () => {
   const story = await tell(3)
   const [alone, other] = story.followers() as [SimNode, SimNode]
   const client = await story.client(alone)
@@ -104,7 +104,7 @@ test('a node that is cut off has alerts until it is back, and the others miss it
   assert.deepEqual([alertsOf(alone), alertsOf(other)], [[], []])
 })
 
-test('cut off in the middle of a write, a leader says that it does not know; the write took no effect', async () => {
+test('a partitioned leader reports an unknown outcome for a write that takes no effect', async () => {
   const story = await tell(3)
   const alone = story.leader()
   const client = await story.client(alone)
@@ -124,7 +124,7 @@ test('a write whose leader dies between executing and answering takes effect onc
     const [gateway, other] = story.followers() as [SimNode, SimNode]
     const client = await story.client(gateway)
     assert.deepEqual(await story.settle('INCR', client.call('INCR', 'n')), count(1))
-    // The gateway's request gets through; its answer does not.
+    // The gateway's request arrives, but the response is lost.
     story.cluster.network.block(leader.host, gateway.host)
     const answer = client.call('INCR', 'n')
     await story.cluster.run(delayMs)
@@ -137,7 +137,7 @@ test('a write whose leader dies between executing and answering takes effect onc
   }
 })
 
-test('a pipeline of writes through a gateway keeps its order when the leader dies under it', async () => {
+test('pipelined writes through a gateway keep their order when the leader crashes', async () => {
   for (const delayMs of [1, 2, 4, 6]) {
     const story = await tell(3)
     const leader = story.leader()
@@ -213,7 +213,7 @@ test('a stopping leader hands over at once, and no client of another node notice
   assert.ok(slowestMs < 50, `the slowest answer took ${slowestMs} ms`)
 })
 
-test('a stop ends in time although the other nodes are gone and a client reads nothing', async () => {
+test('a stop finishes in time with a write in flight and all other nodes down', async () => {
   const story = await tell(3)
   const leader = story.leader()
   const client = await story.client(leader)
@@ -226,7 +226,7 @@ test('a stop ends in time although the other nodes are gone and a client reads n
   assert.ok(reply.kind === 'lost' || reply.kind === 'error', reply.kind)
 })
 
-test('a node that asks to join again is the same member', async () => {
+test('a node that repeats its join request stays the same member', async () => {
   const story = await tell(2)
   const [first, second] = story.cluster.nodes as [SimNode, SimNode]
   second.crash('reset', true)
@@ -240,7 +240,7 @@ test('a node that asks to join again is the same member', async () => {
   assert.deepEqual(votersOf(first, 0), [1, 2])
 })
 
-test('a wiped machine comes back under its name as a new replica; the old one is let go', async () => {
+test('a wiped node rejoins under its name as a new replica, and the old replica is removed', async () => {
   const story = await tell(3)
   const [first, , third] = story.cluster.nodes as [SimNode, SimNode, SimNode]
   const client = await story.client(first)
@@ -261,7 +261,7 @@ test('a wiped machine comes back under its name as a new replica; the old one is
   assert.deepEqual(await story.settle('GET', other.call('GET', 'k')), { kind: 'bulk', text: 'v' })
 })
 
-test('a node that comes back at other ports is found again', async () => {
+test('a node that restarts on other ports is found again', async () => {
   const story = await tell(3)
   const [first, second, third] = story.cluster.nodes as [SimNode, SimNode, SimNode]
   third.crash('reset', true)
@@ -278,7 +278,7 @@ test('a node that comes back at other ports is found again', async () => {
   assert.deepEqual(await story.settle('INCR', client.call('INCR', 'n')), count(1), 'it counts as a voter')
 })
 
-test('a machine that was replaced under its name stops and says why, running or started again', async () => {
+test('a node that was replaced under its name stops with a reason, also after a restart', async () => {
   const story = await tell(4)
   const { nodes, network } = story.cluster
   const votes = ({ replicas }: SimNode): boolean =>
@@ -291,7 +291,7 @@ test('a machine that was replaced under its name stops and says why, running or 
   successor.start()
   await story.cluster.run(5_000)
   assert.deepEqual([successor.running, third.failure], [null, null], 'nobody replaces a node that is alive')
-  // Cut off, it is as good as gone.
+  // A partitioned node counts as dead.
   const others = nodes.filter((node) => node !== third)
   for (const { host } of others) network.block(host, third.host)
   for (const { host } of others) network.block(third.host, host)
@@ -308,7 +308,7 @@ test('a machine that was replaced under its name stops and says why, running or 
   assertExpelled(third.startFailure ?? third.failure)
 })
 
-test('a machine that was displaced before its replica was ever filled learns of it at its next start', async () => {
+test('a node replaced before its replica had any data learns of it at its next start', async () => {
   const story = await tell(3)
   const [first, second, third] = story.cluster.nodes as [SimNode, SimNode, SimNode]
   third.crash('reset', true)
@@ -316,7 +316,7 @@ test('a machine that was displaced before its replica was ever filled learns of 
   third.start()
   await story.cluster.runUntil('it has joined', () => third.replicas.length > 0, 20_000)
   for (const { host } of [first, second]) story.cluster.network.block(host, 'n3')
-  // Long enough to write down who it is, too short for any group to count on it.
+  // Long enough to persist its identity, but too short for any group to promote it.
   await story.cluster.run(20)
   third.crash('reset', true)
   for (const { host } of [first, second]) story.cluster.network.unblock(host, 'n3')
@@ -327,7 +327,7 @@ test('a machine that was displaced before its replica was ever filled learns of 
   assertExpelled(third.startFailure)
 })
 
-test('a follower whose loop stood still for a second causes no election', async () => {
+test('a one-second event loop stall on a follower causes no election', async () => {
   const story = await tell(3)
   const termOf = (node: SimNode): number => Math.max(...statusOf(node).groups.map(({ term }) => term))
   const before = story.cluster.nodes.map(termOf)
@@ -341,7 +341,7 @@ test('a follower whose loop stood still for a second causes no election', async 
   assert.deepEqual(story.cluster.nodes.map(termOf), before)
 })
 
-test('a client that is silent for longer than CONFIG timeout is closed; one that is not stays', async () => {
+test('a client that is idle beyond CONFIG timeout is closed, and an active one is not', async () => {
   const story = await tell(1)
   const [node] = story.cluster.nodes as [SimNode]
   const silent = await story.client(node)
@@ -371,7 +371,7 @@ function assertExpelled(error: unknown): void {
   assert.match(error.hint, /--join and an empty data directory/)
 }
 
-/** What a node asked for before its disk was replaced is carried out now, under the address it still has. */
+/** Delivers a delayed join request from the node's previous data directory, with the address that it still has. */
 async function joinLate(story: Story, nodeId: string, joinToken: string): Promise<void> {
   const { scheduler, network, log, random } = story.cluster
   const clock = createSimClock(scheduler)
@@ -416,12 +416,12 @@ async function cutOff(story: Story, node: SimNode): Promise<void> {
   }
 }
 
-test('a node whose control engine turns out to be damaged when it starts serves once it has another', async () => {
+test('a node whose control engine is corrupt at startup serves once the engine is replaced', async () => {
   const story = await tell(3)
   const { cluster } = story
   const [victim] = story.followers(0)
   assert(victim !== undefined)
-  // Nothing is written any more, not even a comparison of the replicas: no entry wakes it up.
+  // Wait until no more entries are written, not even state checks, so that no apply can wake the node.
   await cluster.run(10_000)
   victim.rotEngines(1)
   victim.crash('reset', false)
@@ -430,7 +430,7 @@ test('a node whose control engine turns out to be damaged when it starts serves 
   await cluster.runUntil('it is well', () => statusOf(victim).storage.state === 'healthy', 10_000)
 })
 
-test('who takes old reads gets them also from a node that is cut off; what has expired is gone there', async () => {
+test('a partitioned node serves stale reads to READONLY clients, without expired keys', async () => {
   const story = await tell(3)
   const [alone] = story.followers() as [SimNode]
   const client = await story.client(alone)

@@ -1,11 +1,11 @@
-/** Why a member whose log is gone does not start. */
+/** Prevents a member whose WAL is missing from starting. */
 import { type StorageError, storageError } from '../base/errors/errors.ts'
 import type { Disk } from '../env/disk.ts'
 import type { Identity } from '../storage/identity.ts'
 import { segmentNumber } from '../storage/log/log-format.ts'
 import { LOG_DIRECTORY } from '../storage/log/open-shared-log.ts'
 
-/** A member without its log has lost its votes: it must not come back as if it had never voted. */
+/** A member without its WAL has lost its votes, and must not rejoin as if it had never voted. */
 export function lostLog(identity: Identity): StorageError {
   return storageError('logDamaged', {
     message: `node ${identity.nodeId} is replica ${identity.replicaId} of cluster ${identity.clusterId}, but its WAL is missing`,
@@ -15,8 +15,8 @@ export function lostLog(identity: Identity): StorageError {
 }
 
 /**
- * A member without a log has lost its votes: it must not come back as if it had never voted. Looked at
- * before the log is opened, which makes the first file of a new one: the next start would take that for the old.
+ * Throws `lostLog` if the WAL has no segment. Call it before the WAL is opened: opening creates a first segment, which
+ * the next start would mistake for the old WAL.
  */
 export async function refuseLostLog(disk: Disk, identity: Identity): Promise<void> {
   const names = await disk.list(LOG_DIRECTORY)

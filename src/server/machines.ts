@@ -1,4 +1,4 @@
-/** The machine of each group: group 0 runs the cluster, all others hold keys. */
+/** The state machine of each group. Group 0 is the control group, and all others hold keys. */
 
 import type { ByteString } from '../base/bytes.ts'
 import { CONTROL_GROUP, type GroupId } from '../base/ids.ts'
@@ -21,7 +21,7 @@ export type Machines = {
   readonly keys: MachineCodec<KvCommand, Reply>
 }
 
-/** Those that Redis refuses when it is out of memory. */
+/** The commands that Redis rejects when it is out of memory. */
 function makesStateGrow(command: KvCommand): boolean {
   if (command.kind === 'transaction') return command.commands.some(isGrowing)
   if (command.kind === 'shard') return makesShardGrow(command.args)
@@ -32,7 +32,7 @@ function isGrowing(args: readonly ByteString[]): boolean {
   return kvCommands.get(args[0] as ByteString)?.info.flags.includes('denyoom') === true
 }
 
-/** Of the group's machine, that this program can run. */
+/** The highest version of the group's state machine that this release supports. */
 export function newestVersionOf(group: GroupId): number {
   return (group === CONTROL_GROUP ? createControlMachine() : createKvMachine()).version
 }

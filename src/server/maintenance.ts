@@ -1,7 +1,7 @@
 /**
- * The leader's housekeeping of a data group: proposes what logical time has made due. All of it
- * goes through the log, in small pieces, so that every replica does the same and no client waits long.
- * How many pieces at once follows from how much there is and how long the last ones took.
+ * Background maintenance of a data group, run by its leader: proposes the work that logical time has made due. All of
+ * it goes through the log in small commands, so that every replica does the same and no client waits long. The number
+ * of commands per round adapts to the backlog and to the duration of the last round.
  */
 import { backoff } from '../base/backoff.ts'
 import type { Clock, Timer } from '../env/clock.ts'
@@ -12,20 +12,20 @@ import { prefetchKeyCount } from './redis/count-keys.ts'
 
 type Duty = { readonly command: MaintenanceCommand & { readonly limit: number }; readonly everyMs: number }
 
-/** Records of one command: executing it takes a few milliseconds, and other work comes between two of them. */
+/** `limit` is the number of records per command. A command takes a few milliseconds, and other work runs in between. */
 const DUTIES: readonly Duty[] = [
   { command: { kind: 'expireDue', limit: 200 }, everyMs: 100 },
   { command: { kind: 'collectGarbage', limit: 200 }, everyMs: 200 },
   { command: { kind: 'expireSessions', limit: 200 }, everyMs: 60_000 },
   { command: { kind: 'clearSlots', limit: 200 }, everyMs: 200 },
 ]
-/** While nothing is found to do, looks become as rare as this: each reads from the engine. */
+/** While there is no work, the poll interval backs off to this, because each poll reads from the engine. */
 const IDLE_PAUSE_MS = 400
-/** A command that does this part of its limit leaves more behind: the machine does not fill it to the last piece. */
+/** A command that processes 1 / `WORK_SHARE` of its limit may leave more work: the state machine does not use all of it. */
 const WORK_SHARE = 8
-/** Commands of one round, which is one entry of the log: twice as many next time while there is more to do. */
+/** The limit on commands per round, which is one log entry. The count doubles while there is more work. */
 const ROUND_COMMANDS_MAX = 32
-/** Whoever writes waits behind a round: one that took longer is followed by a smaller one. */
+/** Client writes wait behind a round, so a round that took longer than this is followed by a smaller one. */
 const ROUND_MS = 60
 const COMMAND_BYTES = 16
 
@@ -34,9 +34,9 @@ export class Maintenance {
   readonly #groups: () => Iterable<Group<KvCommand, Reply>>
   readonly #timers = new Set<Timer>()
   readonly #busy = new Set<string>()
-  /** Nothing is to be done there until a time, unless something is applied before. */
+  /** Duties that have no work until `untilMs`, unless an entry is applied before then. */
   readonly #quiet = new Map<string, { readonly applied: number; readonly untilMs: number }>()
-  /** Before the next look at a duty. */
+  /** The delay before each duty's next poll. */
   readonly #pausesMs = new Map<Duty, number>()
   #isStopped = false
 
@@ -77,9 +77,8 @@ export class Maintenance {
   }
 
   /**
-   * Asks whether anything is due before putting an entry into the log. The leader's own state is enough for
-   * that: where it is behind, an entry that finds nothing to do, or one that comes a moment later, is the
-   * whole price, and a round among the replicas many times a second would be a high one.
+   * Checks whether work is due before proposing an entry. A stale local read is enough: at worst it causes a useless or
+   * a slightly late entry, which is cheaper than several quorum rounds per second.
    */
   #look(group: Group<KvCommand, Reply>, duty: Duty): void {
     const name = `${group.id}/${duty.command.kind}`
@@ -101,7 +100,7 @@ export class Maintenance {
     })
   }
 
-  /** One round after the other until less is found than was looked for. */
+  /** Runs rounds until a command finds little work. */
   #work(group: Group<KvCommand, Reply>, duty: Duty, name: string, commands = 1): void {
     const { limit } = duty.command
     const beginMs = this.#clock.monotonicMs()

@@ -2,18 +2,18 @@
 import { DEFAULT_GROUP_OPTIONS, type GroupOptions } from '../replica/group-options.ts'
 import type { NodeOptions } from './node-options.ts'
 
-/** Shares of the memory limit: the cache of values, and writes on their way to the engine. */
+/** Shares of the memory limit for the value cache and for unflushed writes. */
 const CACHE_SHARE = 0.4
 const OVERLAY_SHARE = 0.1
-/** With an entry on top it is one batch of the engine. */
+/** The overlay, plus one entry, is written as a single engine batch. */
 const OVERLAY_BYTES_MAX = 256 * 1024 * 1024
-/** The log's end, which is in memory until it is cut; three times as much while the engine is slow to persist. */
+/** The share for the uncompacted log, which is held in memory. It can triple while the engine is slow to persist. */
 const LOG_SHARE = 0.03
 const LOG_BYTES_MIN = 8 * 1024 * 1024
 const MIB = 1024 * 1024
 /**
- * A heartbeat comes with every second tick. Election timeouts are drawn in ticks: of twice as long ones too few
- * would be left to choose from, and shorter ones cost an idle node processor time for nothing.
+ * A heartbeat is sent every second tick. Election timeouts are randomized in ticks, so longer ticks would leave too few
+ * distinct values, and shorter ones would waste CPU time on an idle node.
  */
 const TICKS_PER_HEARTBEAT = 2
 const TICK_MS_MIN = 10

@@ -1,9 +1,9 @@
 /**
- * The face of a node: what it is started with, and what whoever started it may do with it.
+ * The public interface of a node: its options, and the operations on a running node.
  *
- * The command (`cli`) builds these from flags, environment and file; the simulator builds them by
- * hand. Everything is already validated: a node asserts, it does not explain options. `startNode` of
- * `server/node.ts` resolves when the node serves, and rejects with a `StorageError` that says why it can not.
+ * The CLI builds the options from flags, the environment and the configuration file; the simulator builds them
+ * directly. They are already validated, so a node only asserts. `startNode` in `server/node.ts` resolves once the node
+ * serves, or rejects with a `StorageError`.
  */
 
 import type { Access } from '../auth/access.ts'
@@ -39,41 +39,41 @@ import type { SnapshotApi } from './vector/collections/snapshots/snapshot-api.ts
 import type { SnapshotOptions } from './vector/collections/snapshots/snapshot-options.ts'
 import type { MilvusService } from './vector/milvus/milvus-service.ts'
 
-/** Everything a node needs of the world. Two nodes share nothing of it but the network. */
+/** A node's environment. Two nodes share only the network. */
 export type World = {
   readonly clock: Clock
   readonly random: Random
   readonly disk: Disk
   readonly network: Network
-  /** Between the nodes. Absent: as everywhere. */
+  /** The network for peer connections. Defaults to `network`. */
   readonly peerNetwork?: Network
-  /** Absent: peers hear nothing from this node while its event loop is busy. */
+  /** Absent: peers receive nothing from this node while its event loop is busy. */
   readonly keepalive?: Keepalive
   readonly engines: EngineStore
   /** Absent when the engines use no disk space. */
   readonly engineSpace?: EngineSpace
-  /** Told after each measurement how much of the space budget is left for index files. */
+  /** Called after each measurement with the space budget that is left for index files. */
   readonly onDiskAvailable?: (bytes: number) => void
   readonly logger: Logger
   readonly passwordHasher: PasswordHasher
   /** For the alert webhook; absent: the node sends no requests. */
   readonly http?: HttpClient
-  /** Whoever made this world has counted and timed in it already; its logger counts errors. */
+  /** Set if the caller has already begun to collect measurements. Its logger must then count errors. */
   readonly measurements?: Measurements
   /** Absent: this node makes no backups. */
   readonly backups?: BackupWorld
-  /** Where rows of collections are kept and searched; absent: in the thread of the node. */
+  /** Stores and searches the rows of collections. Absent: this runs on the node's main thread. */
   readonly views?: CollectionViews
   /** Absent: scripts fail when this node leads. */
   readonly lua?: LuaRuntime
   /** For the simulator: see replica/group-factory.ts. */
   readonly makeRaft?: MakeRaft
-  /** For the simulator: the machines of another release. */
+  /** For the simulator: the state machines of another release. */
   readonly makeMachines?: (maxValueBytes: number, v1MaxValueBytes: () => number) => Machines
 }
 
 export type NodeOptions = {
-  /** null: the one in the data directory, or a new one at the first start. */
+  /** Null uses the ID in the data directory, or generates one at the first start. */
   readonly nodeId: NodeId | null
   /** Every listener binds here. */
   readonly host: string
@@ -82,22 +82,22 @@ export type NodeOptions = {
   /** 0: any free port. */
   readonly redisPort: number
   readonly peerPort: number
-  /** Where the caller already answers HTTP, so that peers can be told; null: nowhere. */
+  /** The caller's HTTP listener, which is announced to peers. Null if there is none. */
   readonly httpAddress: Address | null
-  /** Where the caller already answers eRaft's clients, by `RunningNode.eraft`; absent: nowhere. */
+  /** The caller's listener for eRaft clients, backed by `RunningNode.eraft`. Absent if there is none. */
   readonly eraftAddress?: Address
   /** Reported in the status; absent if the node has no Milvus listener. */
   readonly milvusAddress?: Address
-  /** What INFO and CONFIG GET say of the machine; absent: nothing. */
+  /** Host details that INFO and CONFIG GET report. Empty if absent. */
   readonly operatingSystem?: string
   readonly dataDirectory?: string
   /** Shown in the status, so that an operator finds the process. */
   readonly processId: number
-  /** Memory that the process occupies; absent: INFO does not tell. */
+  /** The resident memory of the process. Absent: INFO omits it. */
   readonly residentMemoryBytes?: () => number
-  /** Readings of the process for metrics and alerts; absent: there are none. */
+  /** Process metrics, also used by alerts. Absent: there are none. */
   readonly processMetrics?: () => readonly Metric[]
-  /** Where alerts are told by HTTP; absent or null: nowhere. */
+  /** The webhook URL for alerts. Absent or null: none. */
   readonly alertWebhook?: string | null
   /** Profiles the process or reports on it; the result is plain data. Absent in the simulator. */
   readonly diagnose?: (request: DiagnosticsRequest) => Promise<unknown>
@@ -105,7 +105,7 @@ export type NodeOptions = {
   readonly logsDebug?: boolean
   /** Overrides of the alert rules' default thresholds. */
   readonly alertThresholds?: AlertThresholds
-  /** Peer addresses of the cluster to join at the first start; empty: create a cluster, or go on with the one on disk. */
+  /** Peer addresses of the cluster to join at the first start. Empty: bootstrap a cluster, or resume the one on disk. */
   readonly join: readonly Address[]
   /** Instead of `join`: peer addresses that all nodes share. An empty node joins them, unless all are empty. */
   readonly members?: readonly Address[]
@@ -130,7 +130,7 @@ export type NodeOptions = {
   readonly retryPolicy?: RetryPolicy
   /** The log size at which a group compacts its log; absent or null: derived from `maxMemoryBytes`. */
   readonly snapshotThresholdBytes?: number | null
-  /** Among which the slots of a new cluster are shared; of no meaning later. */
+  /** The number of data groups in a new cluster. Ignored after bootstrap. */
   readonly dataGroups: number
   /** The password of the built-in users; null: clients need not authenticate. */
   readonly password: string | null
@@ -143,30 +143,30 @@ export type NodeOptions = {
   readonly v1MaxValueBytes?: number | null
   /** The cluster version does not rise above this while this node is a member. Absent or null: no hold. */
   readonly holdClusterVersion?: number | null
-  /** Ceiling of caches and of writes that are not yet in the engine. */
+  /** The memory limit for caches and unflushed writes. */
   readonly maxMemoryBytes: number
-  /** What the process may still take; absent: nobody watches it. */
+  /** The memory that the process may still allocate. Absent: it is not monitored. */
   readonly availableMemoryBytes?: () => number
-  /** With less of it what makes data grow is refused. */
+  /** Below this much available memory, writes that add data are rejected. */
   readonly minFreeMemoryBytes?: number
-  /** With less room on the disk what makes data grow is refused. */
+  /** Below this much free disk space, writes that add data are rejected. */
   readonly minFreeBytes: number
-  /** Attempts to heal storage are at most so far apart, and at most so many (0: no limit) before an operator is needed. */
+  /** The longest delay between storage recovery attempts, and their limit (0: none) before an operator is needed. */
   readonly resumeIntervalMs: number
   readonly resumeAttemptsMax: number
-  /** Everything stored is read again so often, and so fast. */
+  /** The interval and the read rate of the scrub, which verifies all stored data. */
   readonly scrubIntervalMs: number
   readonly scrubBytesPerSecond: number
   /** Client connections beyond this are refused with an error. */
   readonly maxConnections: number
   /** The initial value of Redis' `notify-keyspace-events`. */
   readonly notifyKeyspaceEvents?: string
-  /** Size of one file of the log; whole sectors of 512 bytes. Absent: the default of base/limits.ts. */
+  /** The size of a WAL segment, a multiple of 512 bytes. Absent: the default in base/limits.ts. */
   readonly logSegmentBytes?: number
-  /** Absent: none are made unasked, and none are encrypted. */
+  /** Absent: backups are neither scheduled nor encrypted. */
   readonly backup?: BackupOptions
   readonly snapshots?: Partial<SnapshotOptions>
-  /** Instead of what follows from the options above: small limits, to reach them often. */
+  /** Overrides the derived group options, so that tests can use small limits and reach them often. */
   readonly groupOptions?: Partial<GroupOptions>
   /** How long `stop` hands over leadership and drains before it closes what is left. */
   readonly drainTimeoutMs: number
@@ -188,8 +188,8 @@ export interface RunningNode extends NodeStatusSource {
   readonly dashboard: { state(): Promise<DashboardState> }
   openKeySession(): KeySession
   /**
-   * Hands over leadership, answers what is in flight, flushes, closes. Never takes much longer
-   * than `drainTimeoutMs`; a second call waits for the first.
+   * Hands over leadership, completes in-flight requests, flushes and closes. Never takes much longer than
+   * `drainTimeoutMs`. A second call waits for the first.
    */
   stop(): Promise<void>
   /** Resolves with the reason if the node cannot go on; the caller then ends the process. Otherwise never settles. */

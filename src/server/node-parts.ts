@@ -59,7 +59,7 @@ import { type RedisGateway, wireRedis } from './wiring/wire-redis.ts'
 import { wireGroupHost, wireRouters } from './wiring/wire-replication.ts'
 import { wireSnapshots } from './wiring/wire-snapshots.ts'
 
-/** Leadership is handed over within this, or lost to an election. */
+/** The timeout for leadership transfers at a stop. After it, the groups hold an election. */
 const HANDOVER_MS = 1_000
 
 export type Founding = { readonly groups: readonly GroupId[]; readonly founding: Membership }
@@ -149,7 +149,7 @@ export class NodeParts implements RunningNode {
     return this.#node.isStopping
   }
 
-  /** Why this node can not go on; null: it can. */
+  /** The fatal error of this node, or null if it can continue. */
   get failure(): Error | null {
     return this.#node.failure
   }
@@ -163,7 +163,7 @@ export class NodeParts implements RunningNode {
     return { redis: this.#advertised(this.#redis.service.address), peer: this.#advertised(this.#peerAddress) }
   }
 
-  /** How this node wants to be known in the catalog. */
+  /** The facts that this node announces to the catalog. */
   get facts(): NodeFacts {
     const { redis, peer } = this.endpoints
     const { httpAddress, eraftAddress, processId, zone = null, isGatewayOnly } = this.#node.options
@@ -210,7 +210,7 @@ export class NodeParts implements RunningNode {
     this.transport.identify(this.#node.transportIdentity(this.endpoints.peer))
   }
 
-  /** From here on this node is replica `self` of the cluster. */
+  /** Starts this node as replica `self` of the cluster. */
   async begin(
     clusterId: string,
     self: ReplicaId,
@@ -247,7 +247,7 @@ export class NodeParts implements RunningNode {
     this.#readiness.start()
     if (this.#node.options.failsOnCorruption === true)
       this.#corruptionWatch = watchSoleCorruption(this.#node, () => this.status().storage)
-    // Also after a crash between founding the groups and the first entry.
+    // Also runs after a crash between the creation of the groups and the first entry.
     if (this.#node.identity.origin === 'created' && foreseen === null) {
       startBootstrap(this.#node, this.facts, clusterId, founding !== null)
     }
@@ -337,7 +337,7 @@ export class NodeParts implements RunningNode {
     return this.#stopping
   }
 
-  /** After a start that failed: whatever was opened is closed. */
+  /** Closes everything that was opened, without draining. Also used after a failed start. */
   async close(): Promise<void> {
     this.#node.isStopping = true
     this.#stopping ??= Promise.resolve()
@@ -395,7 +395,7 @@ export class NodeParts implements RunningNode {
       : storageError(worst.name, { message: `${worst.part}: ${worst.message}`, hint: worst.hint })
   }
 
-  /** None before it serves: until then the identity may still change. */
+  /** Empty until the node serves, because the identity may still change before then. */
   #scrubParts(): readonly ScrubPart[] {
     if (this.#state !== 'serving' || this.#node.host === null) return []
     const identity = { ...this.#node.identity, clusterId: this.#node.clusterId, replicaId: this.#node.self }

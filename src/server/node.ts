@@ -1,8 +1,8 @@
 /**
- * A node: everything of a process but its sockets, disks and clocks, which come in as `World`.
+ * A node: everything in a process except its sockets, disks and clocks, which are injected as `World`.
  *
- * Start: take the identity, open log and ports, bootstrap, join or recover, serve. Stop: hand over
- * every leadership, answer what was asked, flush, close. The simulator runs the same code.
+ * Start: load the identity, open the WAL and the ports, bootstrap, join or recover, then serve. Stop: hand over all
+ * leaderships, complete in-flight requests, flush and close. The simulator runs the same code.
  */
 
 import assert from 'node:assert/strict'
@@ -35,7 +35,7 @@ export async function startNode(world: World, options: NodeOptions): Promise<Run
     joins: options.join.length > 0,
   })
   const measurements = world.measurements ?? createMeasurements(world.clock)
-  // Who measured before has a logger that counts.
+  // A caller that supplies measurements also supplies a counting logger.
   const counting =
     world.measurements === undefined ? countingLogger(world.logger, measurements.errors) : world.logger
   const logger = counting.with({ node: identity.nodeId })
@@ -94,7 +94,7 @@ async function bootstrap(parts: NodeParts, world: World, options: NodeOptions): 
   await assignReplica(world.disk, identity, { clusterId: identity.clusterId, replicaId: FIRST_REPLICA })
 }
 
-/** The log knows the control group before the identity has a number: a member whose log does not has lost it. */
+/** The control group is in the WAL before the replica ID is in the identity, so a member without it has lost its WAL. */
 async function join(parts: NodeParts, world: World, joined: Joined): Promise<void> {
   const { identity } = parts
   const { replicaId, catalog, ...inherited } = joined
