@@ -1,8 +1,8 @@
 /**
- * For every alert a story in which it fires and is over again: told to the node's own evaluator and to
- * Prometheus, which must both see the same.
+ * For every alert, a scenario in which it fires and resolves. It is run against the node's own evaluator and against
+ * Prometheus, which must agree.
  *
- * Two minutes all is well, eight minutes it is bad, two minutes it is nearly well, two minutes well again.
+ * The metric is good for two minutes, bad for eight, nearly good for two, and good again for two.
  */
 import assert from 'node:assert/strict'
 import type { Labels, Metric } from '../../src/server/monitoring/metrics-text.ts'
@@ -13,11 +13,11 @@ export type AlertScenario = {
   readonly labels: Labels
   readonly good: number
   readonly bad: number
-  /** No reason to fire, and none to be over yet. */
+  /** A value that neither fires the alert nor resolves it. */
   readonly nearlyGood?: number
-  /** Beside it, all the time. */
+  /** Other series, which stay constant. */
   readonly others?: readonly Series[]
-  /** Of the alert, where they are not those of the series. */
+  /** The alert's labels, if they differ from those of the series. */
   readonly alertLabels?: Labels
 }
 
@@ -41,7 +41,7 @@ export const ALERT_SCENARIOS: readonly AlertScenario[] = [
     good: 0,
     bad: 7,
     nearlyGood: 3,
-    // Neither type is many; together they are.
+    // Neither type exceeds the threshold, but their sum does.
     others: [{ metric: 'holdfast_errors_per_minute', labels: { type: 'network' }, value: 4 }],
     alertLabels: {},
   },
@@ -132,7 +132,7 @@ export const ALERT_SCENARIOS: readonly AlertScenario[] = [
     alert: 'HoldfastNodeUnreachable',
     metric: 'holdfast_node_state',
     labels: { node: 'n2', state: 'unreachable' },
-    // As long as it is reachable the series does not exist.
+    // The series does not exist while the node is reachable.
     good: Number.NaN,
     bad: 1,
     others: [{ metric: 'holdfast_node_state', labels: { node: 'n1', state: 'serving' }, value: 1 }],
@@ -179,12 +179,12 @@ export const ALERT_SCENARIOS: readonly AlertScenario[] = [
     good: 0.012,
     bad: 0.25,
     nearlyGood: 0.07,
-    // One long turn in a minute is no reason.
+    // One long event loop stall per minute does not fire the alert.
     others: [{ metric: 'holdfast_event_loop_delay_seconds', labels: { quantile: '1' }, value: 0.4 }],
   },
 ]
 
-/** On a file system below the cap the share decides; on one far above it, the absolute amount. */
+/** Below the cap, the threshold is a share of the file system. Far above it, the threshold is an absolute amount. */
 function spaceScenarios(name: string, metric: string, of: string, cap: number): readonly AlertScenario[] {
   return [cap / 10, cap * 10].flatMap((total) => {
     const size = Math.min(total, cap)

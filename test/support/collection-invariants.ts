@@ -1,4 +1,4 @@
-/** The invariants of collection records, written against docs/internals/formats/keyspace.md and not against the code. */
+/** The invariants of aggregate records, written against docs/internals/formats/keyspace.md and not against the code. */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../src/base/bytes.ts'
 
@@ -66,7 +66,7 @@ function countStream(members: Members, body: ByteString): number {
   return readTree(members, entries).length
 }
 
-/** `value`: version, count and body. `garbagePages`: the subtrees of this version that await collection. */
+/** `value`: version, count and body. `garbagePages`: the subtrees of this version that await garbage collection. */
 export function checkCollection(
   type: number,
   value: ByteString,

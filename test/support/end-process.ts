@@ -1,4 +1,4 @@
-/** Ends a child process that has nothing to save, and waits until it is gone. */
+/** Kills a child process that has nothing to save, and waits for it to exit. */
 import type { ChildProcess } from 'node:child_process'
 
 export function endProcess(child: ChildProcess): Promise<void> {

@@ -1,7 +1,7 @@
 /**
- * A client that does what eRaft's own does (shardkv and shardctrler of github.com/eraft-io/eraft at 2adc7da): a command keeps its
- * number and is repeated, at one server after the other, until it is answered; the controller is asked again when nobody in
- * the group answers. It speaks by the product's .proto files, over grpc-js.
+ * A client that behaves like eRaft's own (shardkv and shardctrler of github.com/eraft-io/eraft at 2adc7da). A command
+ * keeps its number and is retried at each server in turn until it is answered. The controller is queried again if no
+ * server of the group responds. It uses the product's .proto files and grpc-js.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
@@ -77,7 +77,7 @@ export class EraftClerk {
     return (await this.configure({ num, op: 'QUERY' })).config as ClerkConfig
   }
 
-  /** Null: no answer in time. */
+  /** Returns null on an error or a timeout. */
   call(service: Service, server: string, method: string, request: object): Promise<Response | null> {
     const name = `${service} ${server}`
     let client = this.#clients.get(name)
@@ -119,7 +119,7 @@ export class EraftClerk {
     }
   }
 
-  /** Null: all of them were asked, or it is the wrong group. */
+  /** Returns null if no server answered, or if it is the wrong group. */
   async #askGroup(gid: number, servers: readonly string[], request: object): Promise<Response | null> {
     const first = this.#servers.get(gid) ?? 0
     for (let step = 0; step < servers.length; step++) {

@@ -1,7 +1,7 @@
-/** What proposer, reader and log compactor see of consensus, with the answers laid down by the test. */
+/** A fake Raft core for tests of the proposer, the reader and the log compactor. */
 import type { Raft } from '../../src/raft/raft.ts'
 
-/** Every member that the test does not give fails when it is used. */
+/** Accessing a member that the test did not supply throws. */
 export function fakeRaft(given: Partial<Raft>): Raft {
   return new Proxy(given, {
     get(target, name) {

@@ -1,17 +1,17 @@
 /**
- * An engine whose answers wait until they are let through, oldest first: for tests of what may
- * happen between a question and its answer. Effects and readings happen at the call, or (`isLate`,
- * reads only) at the answer, as both may with a real engine.
+ * An engine whose calls block until the test releases them, oldest first, to test what can happen between a call and
+ * its completion. Operations take effect at the call or, for reads with `isLate`, at completion. A real engine may do
+ * either.
  */
 import type { Engine, EngineReader } from '../../src/env/engine.ts'
 
 export type GatedEngine = {
   readonly engine: Engine
-  /** Calls that wait for their answer. */
+  /** The number of blocked calls. */
   readonly waiting: number
   isOpen: boolean
   isLate: boolean
-  /** Answers the oldest call, and lets what follows from it happen. */
+  /** Completes the oldest call and lets its continuations run. */
   release(): Promise<void>
   releaseAll(): Promise<void>
 }
@@ -55,7 +55,7 @@ export function createGatedEngine(below: Engine, isOpen = true): GatedEngine {
   return gated
 }
 
-/** Every microtask has run. */
+/** Resolves after all pending microtasks have run. */
 export function settled(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve))
 }

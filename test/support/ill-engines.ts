@@ -1,8 +1,8 @@
-/** What tests of replicas whose engines fail have in common. */
+/** Shared helpers for tests of replicas with failing engines. */
 import { EngineFault } from '../../src/env/engine.ts'
 import { type ClusterNode, groupOf, type ReplicaCluster } from './replica-cluster.ts'
 
-/** The state is flushed and the log cut after every few entries. */
+/** Flushes the state and compacts the log every few entries. */
 export const SMALL = {
   logBytesMax: 2_000,
   logKeepBytes: 500,

@@ -1,6 +1,6 @@
 /**
- * Talks to a key machine in a test as a client would: words in, reply out, with a clock that the
- * test moves. Reads go through `query`, all else through the log.
+ * A test client for the key state machine: it takes arguments and returns the reply, with a clock that the test
+ * controls. Reads go through `query`, and all other commands through the log.
  */
 import type { ByteString } from '../../src/base/bytes.ts'
 import type { Context } from '../../src/base/machine.ts'
@@ -16,11 +16,11 @@ export type KvClient = {
   readonly host: MachineHost<KvCommand, Reply>
   /** Logical time; the test may set it forward. */
   timeMs: number
-  /** Of `call` and `log`. */
+  /** The database that `call` and `log` use. */
   database: number
   machineVersion: number
   call(...args: readonly ByteString[]): Reply
-  /** Through the log even when it only reads. */
+  /** Executes the command as a log entry, even if it only reads. */
   log(args: readonly ByteString[], session?: SessionTag): Reply
   /** MULTI … EXEC through the log. */
   transact(commands: readonly (readonly ByteString[])[], watches?: readonly WatchedKey[]): Reply
@@ -116,7 +116,7 @@ function showBytes(bytes: ByteString): string {
   return `${shown}"`
 }
 
-/** Words separated by spaces; `"…"` with `\"`, `\\` and `\xhh` for everything else. */
+/** Parses space-separated words. Quoted words support the escapes `\"`, `\\` and `\xhh`. */
 export function parseWords(line: string): readonly ByteString[] {
   const words: ByteString[] = []
   for (const match of line.matchAll(/"((?:[^"\\]|\\.)*)"|(\S+)/g)) {

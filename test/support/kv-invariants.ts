@@ -1,6 +1,6 @@
 /**
- * What must hold between the records of a key machine after every command, however it came about.
- * Written against docs/internals/formats/keyspace.md, not against the code, so offsets are spelled out again.
+ * The invariants between the records of the key state machine, which hold after every command. Written against
+ * docs/internals/formats/keyspace.md, not against the code, so offsets are spelled out again.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../src/base/bytes.ts'
@@ -16,7 +16,7 @@ export function checkKeyRecords(records: readonly KeyValue[]): void {
   const expiries = new Set<ByteString>()
   const members = new Map<ByteString, Map<ByteString, ByteString>>()
   const garbage = new Set<ByteString>()
-  /** By counter record: what it holds, less what the key records add up to. */
+  /** By counter record: its value minus the total derived from the key records. */
   const imbalances = new Map<string, number>()
   const count = (name: string, change: number): unknown =>
     imbalances.set(name, (imbalances.get(name) ?? 0) + change)
@@ -73,7 +73,7 @@ export function checkKeyRecords(records: readonly KeyValue[]): void {
   }
   for (const [name, imbalance] of imbalances) assert.equal(imbalance, 0, name)
   assert.equal(expiries.size, 0, 'the index names expiries that no key has')
-  // An emptied collection can leave garbage pages behind.
+  // An emptied aggregate can leave garbage pages behind.
   for (const owner of members.keys())
     assert(garbage.has(owner) || garbagePages(garbage, owner).length > 0, 'members without a key')
 }

@@ -1,6 +1,6 @@
 /**
- * The Redis data model in the plainest JavaScript, to compare the key machine with. It knows nothing of
- * records, indexes or rounds, and deletes expired keys when it looks at them.
+ * A minimal reference model of Redis data, to compare the key state machine with. It has no records, indexes or fetch
+ * rounds, and deletes expired keys on access.
  */
 import type { Reply } from '../../src/kv/reply.ts'
 import { error, OK } from '../../src/kv/reply.ts'

@@ -1,10 +1,9 @@
 /**
- * The smallest host of a machine: all records in one sorted in-memory map. Runs the contract of
- * `src/base/machine.ts` to the letter: rounds of need, writes in order, `clearsData`.
+ * A minimal state machine host that keeps all records in one in-memory map. It follows the contract of
+ * `src/base/machine.ts` exactly: fetch rounds, ordered writes and `clearsData`.
  *
- * `isCold` makes the view forget everything at the beginning of each command, so that every read has to
- * be asked for: the outcome must be the same as when all is in memory. `readsPerRound` lets it answer only so many keys and ranges
- * of a need at a time.
+ * `isCold` empties the view's cache before each command, so that every read needs a fetch; the outcome must be the same
+ * as with a warm cache. `readsPerRound` limits the keys and ranges that one round supplies.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../src/base/bytes.ts'
@@ -32,23 +31,23 @@ import {
 } from '../../src/base/machine.ts'
 
 export type MachineHost<Command, Reply> = {
-  /** As a log entry: applies the writes. */
+  /** Executes the command as a log entry and applies its writes. */
   execute(command: Command, context: Context): Done<Reply>
   query(command: Command, context: QueryContext): Done<Reply> | NeedTime
   /** All records in key order. */
   records(): readonly KeyValue[]
-  /** Rounds of need of the last command. */
+  /** The number of fetch rounds of the last command. */
   readonly rounds: number
   /** How often the last executed command let the host run other work, and how many point reads it made. */
   readonly pauses: number
   readonly reads: number
-  /** Keys that the last command wrote without having read them, and without saying what it replaces. */
+  /** Keys that the last command wrote without reading them or supplying their old value. */
   readonly blindWrites: readonly ByteString[]
-  /** What the machine has to know for every command. */
+  /** The scope that the state machine receives with every command. */
   readonly scope: ByteString
-  /** Logical time is at least this. */
+  /** A lower bound on logical time. */
   readonly timeMs: number
-  /** Of the partitions in [from, to). */
+  /** The hashes of the partitions in [from, to). */
   hashes(from: number, to: number): ByteString
 }
 

@@ -1,4 +1,4 @@
-/** The status of a healthy node, for tests of what is made of it and for the pages that list the metrics. */
+/** The status of a healthy node, for tests of its consumers and for the pages that list the metrics. */
 import { createSimClock } from '../../sim/world/clock.ts'
 import { createSimLog } from '../../sim/world/logger.ts'
 import { createSimRandom } from '../../sim/world/random.ts'
@@ -94,7 +94,7 @@ export const STATUS: NodeStatus = {
   },
 }
 
-/** What the HTTP routes ask, over a status that a test makes up. */
+/** A status source for the HTTP routes, backed by a status that the test supplies. */
 export function nodeWith(
   status: NodeStatus,
   change: (measurements: Measurements) => void = () => {},

@@ -1,6 +1,6 @@
 /**
- * One replica on a workbench: told by hand-made messages, answering at once, with a disk that is as fast as
- * the test wants it. After every step the replica's own invariants are checked.
+ * A test harness for one Raft replica. The test feeds it messages, gets its responses synchronously, and controls when
+ * its writes become durable. The replica's invariants are checked after every step.
  */
 import assert from 'node:assert/strict'
 import type { ReplicaId } from '../../src/base/ids.ts'
@@ -31,7 +31,7 @@ export const entry = (index: number, inTerm: number, text = ''): Entry => ({
   kind: EntryKind.command,
   payload: Buffer.from(text),
 })
-/** Entries from index 1 on, of these terms. */
+/** Entries with these terms, starting at index 1. */
 export const logOf = (...terms: number[]): Entry[] => terms.map((each, slot) => entry(slot + 1, each))
 
 export type Start = Partial<Omit<RaftState, 'hardState'>> & {
@@ -41,10 +41,10 @@ export type Start = Partial<Omit<RaftState, 'hardState'>> & {
 }
 export type Body<Kind extends Message['kind']> = Omit<Extract<Message, { kind: Kind }>, 'kind' | 'to'>
 
-/** Replica 1 of three, unless told otherwise; its disk is as fast as `work` is called. */
+/** Replica 1 of three by default. Its writes become durable when `work` is called. */
 export class Bench {
   readonly raft: Raft
-  /** What left at once, and what left once it was durable. */
+  /** All sent messages, including those that waited for durability. */
   readonly sent: Message[] = []
   readonly applied: Entry[] = []
   readonly reads: ReadGrant[] = []
@@ -84,14 +84,14 @@ export class Bench {
     )
   }
 
-  /** Delivers, and works until nothing is left to do. */
+  /** Delivers a message and processes all resulting Readys. */
   step<Kind extends Message['kind']>(kind: Kind, body: Body<Kind>): Message[] {
     this.raft.step({ kind, to: id(1), ...body } as Message)
     this.raft.checkInvariants()
     return this.work()
   }
 
-  /** Takes Readys and makes them durable; what they sent. */
+  /** Takes and persists all Readys, and returns the messages that they sent. */
   work(): Message[] {
     const before = this.sent.length
     while (this.raft.hasReady()) this.persist(this.take())

@@ -1,4 +1,4 @@
-/** Group hosts over simulated disks, network and clocks, with the tiny machine: `src/replica` without a server. */
+/** Group hosts on simulated disks, network and clocks, with the tiny state machine: `src/replica` without a server. */
 import assert from 'node:assert/strict'
 import { slowEngineStore } from '../../sim/cluster/slow-engine.ts'
 import { createSimDisk, type SimDisk } from '../../sim/disk/disk.ts'
@@ -36,7 +36,7 @@ export type ClusterNode = {
   readonly host: string
   disk: SimDisk
   readonly engines: MemoryEngineStore
-  /** What each call of its engine takes beside the usual. */
+  /** Extra latency for each engine call. */
   engineDelayMs: number
   /** Makes calls of its engines fail. */
   engineFaults: ((call: EngineCall, name: string) => EngineFault | null) | null
@@ -80,7 +80,7 @@ export class ReplicaCluster {
     return sleep(this.#clock, ms)
   }
 
-  /** `size` founding voters, all started. */
+  /** Bootstraps and starts a group of `size` voters. */
   async found(size: number): Promise<void> {
     this.#size = size
     for (let id = 1; id <= size; id++) {
@@ -156,7 +156,7 @@ export class ReplicaCluster {
     node.transport.setPeers(this.#addresses())
   }
 
-  /** The process dies; with `losesPower` what was not synced is gone too. */
+  /** Kills the process. With `losesPower`, unsynced data is lost too. */
   crash(node: ClusterNode, losesPower = true): void {
     node.isUp = false
     node.clock.kill()
@@ -177,7 +177,7 @@ export class ReplicaCluster {
     node.engines.crash()
   }
 
-  /** The one that leads with the support of a majority of living nodes; waits for it. */
+  /** Waits for a live leader and returns the one with the highest term. */
   async leader(among: readonly ClusterNode[] = this.nodes): Promise<ClusterNode> {
     for (let attempt = 0; attempt < 2_000; attempt++) {
       const leaders = among.filter((node) => node.isUp && groupOf(node)?.isLeader === true)
@@ -188,7 +188,7 @@ export class ReplicaCluster {
     throw new Error('no leader')
   }
 
-  /** Tries until it is known to have happened exactly once; only for commands known not to have happened otherwise. */
+  /** Executes the command exactly once. Retries only failures that prove it did not execute, and asserts on any other. */
   async execute(command: TinyCommand, among: readonly ClusterNode[] = this.nodes): Promise<string> {
     for (let attempt = 0; attempt < 200; attempt++) {
       const outcome = await propose(await this.leader(among), command)

@@ -1,4 +1,4 @@
-/** Parts that the unit tests of `src/replica` share: a clock by hand, an empty store, entries. */
+/** Shared helpers for the unit tests of `src/replica`: a manual clock, an empty store and log entries. */
 
 import { type Entry, EntryKind, makeLogIndex, makeTerm } from '../../src/base/log-entry.ts'
 import type { Clock } from '../../src/env/clock.ts'
@@ -28,11 +28,11 @@ export const FRESH_APPLIED: AppliedRecord = {
   scope: '',
 }
 
-/** Time stands still unless the test moves it; timers and ends of turns run when the test says so. */
+/** A manual clock. Time advances, and timers and `endOfTurn` callbacks run, only when the test says so. */
 export class HandClock implements Clock {
   wall = 1_000
   monotonic = 0
-  /** Each look at the monotonic clock finds it so much later. */
+  /** Each read of the monotonic clock advances it by this much. */
   stepMs = 0
   readonly #timers: { readonly dueMs: number; readonly run: () => void }[] = []
   readonly #turn: (() => void)[] = []
@@ -65,7 +65,7 @@ export class HandClock implements Clock {
     return this.#timers.length
   }
 
-  /** The oldest timer that is due. False: none. */
+  /** Runs the oldest due timer. Returns false if none is due. */
   runTimer(): boolean {
     const at = this.#timers.findIndex((timer) => timer.dueMs <= this.monotonic)
     const [timer] = at < 0 ? [] : this.#timers.splice(at, 1)

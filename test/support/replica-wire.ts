@@ -1,4 +1,4 @@
-/** Transports on the simulated network, for tests of what travels between nodes. */
+/** Transports on the simulated network, for tests of peer communication. */
 
 import { createSimNetwork, type SimNetwork } from '../../sim/network/network.ts'
 import { createSimClock, type SimClock } from '../../sim/world/clock.ts'
@@ -19,7 +19,7 @@ export type WireNode = {
   readonly id: ReplicaId
   readonly transport: Transport
   readonly network: Network
-  /** Of its machine, and what it makes of that. */
+  /** The host's clock, and the cluster clock derived from it. */
   readonly ownClock: SimClock
   readonly clock: ClusterClock
   readonly events: string[]
@@ -30,9 +30,9 @@ export type Wire = {
   readonly scheduler: Scheduler
   readonly network: SimNetwork
   readonly clock: SimClock
-  /** A listening transport that knows nobody yet. */
+  /** Adds a listening transport without peers. */
   add(id: number, clusterId?: string, isMember?: boolean): Promise<WireNode>
-  /** Each keeps a connection to all the others. */
+  /** Connects each node to all the others. */
   connect(nodes: readonly WireNode[]): void
   wait(ms: number): Promise<void>
   run<Result>(body: () => Promise<Result>): Promise<Result>

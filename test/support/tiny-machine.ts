@@ -1,7 +1,7 @@
 /**
- * The smallest machine that makes use of the whole machine contract: cold keys, dependent rounds,
- * ranges, bookkeeping, clearing, logical time and seeds. Every reply tells what was read, so that a
- * wrong read or an entry applied twice shows.
+ * A minimal state machine that uses the whole state machine contract: cache misses, dependent fetch rounds, ranges,
+ * metadata, clears, logical time and seeds. Every reply includes what was read, which exposes a wrong read or an entry
+ * that was applied twice.
  */
 import type { ByteReader } from '../../src/base/byte-reader.ts'
 import { MalformedBytes } from '../../src/base/byte-reader.ts'
@@ -27,14 +27,14 @@ export type TinyCommand =
   | { readonly kind: 'list'; readonly prefix: ByteString; readonly limit: number }
   | { readonly kind: 'set'; readonly key: ByteString; readonly value: ByteString }
   | { readonly kind: 'delete'; readonly key: ByteString }
-  /** Reads, and writes what it read with `value` behind it: executing twice shows. */
+  /** Appends `value` to the current value, which exposes a duplicate execution. */
   | { readonly kind: 'append'; readonly key: ByteString; readonly value: ByteString }
-  /** Follows values as keys, one round of need per step, and sets the last key to `value`. */
+  /** Follows values as keys, with one fetch round per step, and sets the last key to `value`. */
   | { readonly kind: 'follow'; readonly key: ByteString; readonly value: ByteString }
   /** Deletes every record of the prefix. */
   | { readonly kind: 'drop'; readonly prefix: ByteString; readonly limit: number }
   | { readonly kind: 'clear'; readonly key: ByteString; readonly value: ByteString }
-  /** Counts in the bookkeeping. */
+  /** Increments a counter in the metadata. */
   | { readonly kind: 'count' }
   | { readonly kind: 'time' }
   /** As a query: answered once logical time has reached `timeMs`, if the clock has. */
