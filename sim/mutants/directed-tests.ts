@@ -30,11 +30,11 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   },
   'flush-amid-an-entry': {
     file: 'src/replica/state/state-store.test.ts',
-    title: 'half an entry is never flushed',
+    title: 'persist does not flush a partly applied entry',
   },
   'frame-between-nodes-not-checked': {
     file: 'src/replica/transport/frame.test.ts',
-    title: 'every flipped bit is noticed',
+    title: 'every bit flip is detected, and no corrupt frame is delivered',
   },
   'frozen-slots-still-served': {
     file: 'src/kv/slots/moves.test.ts',
@@ -50,7 +50,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   },
   'log-failure-taken-for-a-refusal': {
     file: 'src/replica/group-host.test.ts',
-    title: 'a sole replica whose log fails: unknown at once',
+    title: 'a sole replica with a failed WAL fails writes at once, serves reads and recovers',
   },
   'log-written-again-behind-writes-that-are-under-way': {
     file: 'src/raft/raft-paper-extensions.test.ts',
@@ -58,7 +58,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   },
   'loss-during-opening-untold': {
     file: 'src/replica/recovery/troubled-repair.test.ts',
-    title: 'a replica hears of a loss that the log found while it was being opened',
+    title: 'a replica is notified of a WAL loss that was found while it was being opened',
   },
   'lost-log-accepted': {
     file: 'sim/regressions/cluster/lost-files.test.ts',
@@ -78,7 +78,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   },
   'refusal-taken-for-proof': {
     file: 'src/server/routing/proposal-sender.test.ts',
-    title: 'a leader that refuses decides nothing',
+    title: 'a refusal fails no write, but closing the stream fails the unaccepted ones',
   },
   'refused-command-loses-its-mark': {
     file: 'src/server/routing/operation.test.ts',
@@ -94,7 +94,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   },
   'sequences-acknowledged-too-early': {
     file: 'src/server/routing/gateway-session.test.ts',
-    title: 'sequences count up',
+    title: 'sequence numbers increase, and tags carry the lowest unacknowledged one',
   },
   'sessions-stay-behind': {
     file: 'src/kv/slots/moves.test.ts',
@@ -102,7 +102,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   },
   'skipped-entry-taken-for-lost': {
     file: 'src/replica/proposer.test.ts',
-    title: 'a snapshot that covers entries leaves their fate unknown',
+    title: 'proposals covered by a snapshot fail as unknown, and later ones complete',
   },
   'slots-stay-in-a-removed-group': {
     file: 'src/cluster/growing.test.ts',
@@ -122,7 +122,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   },
   'unknown-outcome-called-refused': {
     file: 'src/server/routing/group-router.test.ts',
-    title: 'it is called unknown at the deadline',
+    title: 'a write sent earlier fails as unknown, even if the last attempt was not sent',
   },
   'wiped-first-node-bootstraps': {
     file: 'sim/regressions/cluster/bootstrap.test.ts',
