@@ -1,7 +1,7 @@
 /**
- * Replicas differ in what they have in memory, in what is flushed, and in how the engine's answers are cut. Random commands are
- * carried out on such a replica and on a plain one, with limits so low that they are met all the time: replies and state must be
- * the same, and every command must come to an end.
+ * Replicas differ in what is cached, what is flushed, and where the engine truncates its results. Random
+ * commands run on such a replica and on a plain one, with limits so low that they are hit constantly. Replies
+ * and state must be equal, and every command must terminate.
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -20,7 +20,7 @@ import type { Reply } from './reply.ts'
 
 const RUNS = 30
 const ENTRIES = 80
-/** One of the largest ranges comes in hundreds of trips. */
+/** The largest ranges take hundreds of I/O batches. */
 const TRIPS_MAX = 300
 const START_MS = 1_700_000_000_000
 const LIMITS = { maxValueBytes: 1_024, readBytesMax: 4_096, pieceBytesMax: 512 }
@@ -32,7 +32,7 @@ const value: Draw = (random) => random.pick(['x', 'y']).repeat(random.pick([1, 1
 const field: Draw = (random) => 'f'.repeat(random.pick([1, 1, 1, 60])) + random.below(12)
 const count: Draw = (random) => String(random.between(1, 30))
 
-/** A word stands for itself; several draws in a list come up to six times. */
+/** A string is a literal argument; a nested list of draws repeats up to six times. */
 const COMMANDS: readonly (readonly (string | Draw | readonly Draw[])[])[] = [
   ['set', key, value],
   ['set', key, value, 'px', count],
@@ -75,7 +75,7 @@ function drawCommand(random: SimRandom): KvCommand {
   return { kind: 'transaction', watches: [], commands, session: null }
 }
 
-/** As the applier does it. */
+/** Applies a command as the applier does. */
 async function apply(
   machine: Machine<KvCommand, Reply>,
   store: StateStore,
@@ -132,6 +132,6 @@ async function compare(seed: number): Promise<void> {
   }
 }
 
-test('replies and state do not depend on what is in memory, or on how the engine answers', async () => {
+test('replies and state do not depend on the cache or on where the engine truncates results', async () => {
   for (let seed = 1; seed <= RUNS; seed++) await compare(seed)
 })

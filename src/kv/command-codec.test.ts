@@ -33,7 +33,7 @@ function encoded(value: KvCommand): Buffer {
   return writer.takeBytes()
 }
 
-test('commands come back equal, and nothing beyond them is read', () => {
+test('commands round-trip, and decoding reads no trailing bytes', () => {
   const property = fc.property(fc.array(command, { minLength: 1, maxLength: 4 }), (commands) => {
     const reader = new ByteReader(Buffer.concat(commands.map(encoded)))
     for (const expected of commands) assert.deepEqual(decodeCommand(reader), structuredClone(expected))
@@ -42,7 +42,7 @@ test('commands come back equal, and nothing beyond them is read', () => {
   fc.assert(property, { seed: 1 })
 })
 
-test('bytes cut short are malformed', () => {
+test('truncated input is malformed', () => {
   const property = fc.property(command, fc.nat(), (value, cut) => {
     const bytes = encoded(value)
     const reader = new ByteReader(bytes.subarray(0, cut % bytes.length))
@@ -51,7 +51,7 @@ test('bytes cut short are malformed', () => {
   fc.assert(property, { seed: 1 })
 })
 
-test('the log form never changes', () => {
+test('the WAL encoding never changes', () => {
   const tag = { id: '0123456789abcdef', startedMs: 300, sequence: 2, lowestUnacknowledged: 1 }
   const known: readonly (readonly [KvCommand, string])[] = [
     [{ kind: 'client', args: ['get', '\xff'], session: null }, '01020367657401ff'],

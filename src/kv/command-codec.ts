@@ -1,5 +1,5 @@
 /**
- * The log form of the key machine's commands.
+ * The WAL encoding of the key-value state machine's commands.
  *
  *   command  := kind:u8 body
  *   1 client            args
@@ -11,7 +11,7 @@
  *   7 transaction       transaction
  *   8 tagged transaction   the tag as in 2, transaction
  *   9 clearSlots        limit:varint
- *   10 step of a move   as slots/slot-command-codec.ts says
+ *   10 slot move step   see slots/slot-command-codec.ts
  *   11 shard            length:varint=10 id args
  *   12 tagged shard     the tag as in 2, length:varint=10 id args
  *   13 with value limit maxValueBytes:varint, then a command of kind 1, 2, 7 or 8 (version 2)
@@ -23,8 +23,8 @@
  *                  (more than 16,384 watches or commands: version 4)
  *   args     := count:varint (length:varint bytes)*
  *
- * Bytes that are none of this throw `MalformedBytes`: a log entry that passed its checksum and still
- * can't be decoded was written by a newer build.
+ * Any other input throws `MalformedBytes`: a log entry that passed its checksum and still can't be decoded
+ * was written by a newer build.
  */
 import assert from 'node:assert/strict'
 import { type ByteReader, MalformedBytes } from '../base/byte-reader.ts'

@@ -1,7 +1,7 @@
 /**
- * What is known about a command besides how it runs: one table yields the arity check, routing,
- * COMMAND, COMMAND DOCS, ACL categories and docs/reference/commands.md. Names and meanings as in
- * Redis' own command reference (redis.io/docs/latest/develop/reference/key-specs, COMMAND INFO).
+ * Command metadata. One table drives the arity check, routing, COMMAND, COMMAND DOCS, ACL categories and
+ * docs/reference/commands.md. Names and meanings follow the Redis command reference
+ * (redis.io/docs/latest/develop/reference/key-specs, COMMAND INFO).
  */
 
 export type CommandFlag =
@@ -51,7 +51,7 @@ export type CommandDocs = {
 export type CommandInfo = {
   /** Lower case. */
   readonly name: string
-  /** Number of arguments with the name; negative: at least that many. */
+  /** The number of arguments, including the name. A negative value means at least that many. */
   readonly arity: number
   readonly flags: readonly CommandFlag[]
   /** Null when the command takes no keys. */

@@ -1,4 +1,4 @@
-/** Which arguments of a command are keys; for routing, sessions and COMMAND GETKEYS. */
+/** Finds the key arguments of a command, for routing, sessions and COMMAND GETKEYS. */
 import type { ByteString } from '../base/bytes.ts'
 import { SLOT_COUNT } from '../base/ids.ts'
 import type { CommandInfo } from './command-info.ts'
@@ -20,13 +20,13 @@ export function arityFits(info: CommandInfo, argumentCount: number): boolean {
   return info.arity < 0 ? argumentCount >= -info.arity : argumentCount === info.arity
 }
 
-/** The slot a command belongs to: that of its first key; one that nobody has when it takes none. */
+/** The slot of the command's first key, or the pseudo-slot SLOT_COUNT if it has no keys. */
 export function commandSlot(info: CommandInfo, args: readonly ByteString[]): number {
   const first = firstKey(info, args)
   return first === undefined ? SLOT_COUNT : slotOf(first)
 }
 
-/** The slot that a transaction's session belongs to: that of the first key it names, watched keys first. */
+/** The slot of a transaction's session: that of its first key, with watched keys first. */
 export function transactionSlot(
   watches: readonly { readonly key: ByteString }[],
   commands: readonly (readonly ByteString[])[],

@@ -1,13 +1,13 @@
-/** What one row of the command table holds: what is known about the command, and how it runs. */
+/** One row of the command table: the command's metadata and its executor. */
 import type { ByteString } from '../base/bytes.ts'
 import type { CommandInfo } from './command-info.ts'
 import type { Reply } from './reply.ts'
 import type { KvTransaction } from './transaction.ts'
 
 /**
- * Runs the command. `args[0]` is its name; their number fits the arity. Returns undefined when
- * something it must read isn't in memory: the transaction has noted what. It then runs again from
- * the start, so it must not write before it has read everything.
+ * Runs the command. `args[0]` is its name, and the arity was checked. Returns undefined after a cache miss,
+ * which the transaction records. The command then runs again from the start, so it must finish all reads
+ * before its first write.
  */
 export type KvExecutor = (transaction: KvTransaction, args: readonly ByteString[]) => Reply | undefined
 

@@ -1,6 +1,6 @@
 /**
- * Every command of the key machine by name, in lower case. What a command is, how it is routed and
- * documented, and how it runs are one row: a command that isn't here doesn't exist.
+ * All commands of the key-value state machine, by lower-case name. One row holds a command's metadata,
+ * routing, documentation and executor. There is no other registry of commands.
  */
 import type { KvCommandSpec } from './command-spec.ts'
 import { clusterCountkeysinslotCommand } from './commands/cluster-countkeysinslot.ts'

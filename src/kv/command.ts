@@ -1,4 +1,4 @@
-/** The commands of the key machine: what a log entry of a data group carries. */
+/** The commands of the key-value state machine: the payload of a data group's log entries. */
 import type { ByteString } from '../base/bytes.ts'
 import type { Done, MachineEvent } from '../base/machine.ts'
 import type { Reply } from './reply.ts'
@@ -17,7 +17,7 @@ export type RequireVersion = { readonly kind: 'requireVersion'; readonly version
 
 export type ClientCommand = {
   readonly kind: 'client'
-  /** `args[0]` is the name in lower case; the rest as the client sent it. Arity was checked. */
+  /** `args[0]` is the lower-case name; the other arguments are as the client sent them. The arity was checked. */
   readonly args: readonly ByteString[]
   /** Absent: 0. */
   readonly database?: number
@@ -38,11 +38,11 @@ export type ScriptCaller = {
   readonly rules: readonly ByteString[]
 }
 
-/** MULTI … EXEC: all of `commands`, or none when a watched key was changed. Replies as EXEC does. */
+/** MULTI … EXEC: runs all of `commands`, or none if a watched key changed. The reply is that of EXEC. */
 export type TransactionCommand = {
   readonly kind: 'transaction'
   readonly watches: readonly WatchedKey[]
-  /** Each as `args` of a client's command. Neither empty when `watches` is. */
+  /** Each element has the form of a client command's `args`. `commands` and `watches` are never both empty. */
   readonly commands: readonly (readonly ByteString[])[]
   /** The database of each command. Absent: all use database 0. */
   readonly databases?: readonly number[]
@@ -66,7 +66,7 @@ export type ScriptOutcome = Pick<Done<Reply>, 'writes' | 'clearsData'> & {
   readonly events: readonly MachineEvent[]
 }
 
-/** For whoever executes commands on shards: base/shard.ts. Replies what that answers. */
+/** A command for the shard executor (base/shard.ts), which also produces the reply. */
 export type ShardCommand = {
   readonly kind: 'shard'
   readonly shard: ByteString
@@ -74,40 +74,40 @@ export type ShardCommand = {
   readonly session: SessionTag | null
 }
 
-/** A key and the revision that `holdfast.revisions` or `holdfast.watch` answered for it. */
+/** A key and the revision that `holdfast.revisions` or `holdfast.watch` returned for it. */
 export type WatchedKey = { readonly key: ByteString; readonly revision: number; readonly database?: number }
 
 /**
- * Exactly-once for retries (Raft §8). A gateway that may send a command twice tags it; the machine
- * keeps the reply until `lowestUnacknowledged` has passed `sequence`, and answers a repeat with it.
+ * Exactly-once execution of retries (Raft §8). A gateway tags a command that it may send twice. The state
+ * machine keeps the reply until `lowestUnacknowledged` passes `sequence`, and returns it for a duplicate.
  */
 export type SessionTag = {
-  /** 16 random bytes, drawn by the gateway; a new one at least every 12 h. */
+  /** 16 random bytes. The gateway generates a new id at least every 12 h. */
   readonly id: ByteString
   /**
-   * The gateway's time when it drew the id. The machine refuses to open a session that started so long ago
-   * that an earlier record of it could have expired: a forgotten session never executes again.
+   * The gateway's time when it generated the id. The state machine refuses to open a session so old that an
+   * earlier record of it could have expired, so an expired session never executes again.
    */
   readonly startedMs: number
-  /** Counts up by one from 1 per session. */
+  /** Starts at 1 in each session and increases by one. */
   readonly sequence: number
-  /** Replies to lower sequences have reached the gateway and may be forgotten. */
+  /** The gateway has received the replies to lower sequences, so they may be deleted. */
   readonly lowestUnacknowledged: number
 }
 
 /**
- * Proposed by the leader, never by clients; each does about `limit` records of work and replies how
- * much it found to do. As a query it changes nothing and replies how many pieces of work wait by
- * the reader's clock, at most `limit`: 0 means that there is nothing to propose.
+ * Proposed by the leader, never by clients. Each processes about `limit` records and replies with the amount
+ * of work that it found. As a query it changes nothing and replies with the number of items that are due by
+ * the reader's clock, at most `limit`; 0 means that there is nothing to propose.
  */
 export type MaintenanceCommand =
-  /** Only moves logical time forward (the entry's stamp does it). Replies 0. */
+  /** Only advances logical time, through the entry's timestamp. Replies 0. */
   | { readonly kind: 'advanceTime' }
-  /** Deletes keys whose expiry is past, the oldest first. Replies how many. */
+  /** Deletes expired keys, oldest first. Replies with their number. */
   | { readonly kind: 'expireDue'; readonly limit: number }
-  /** Deletes members of values that were deleted or replaced as a whole. Replies how many records. */
+  /** Deletes the members of deleted or replaced aggregates. Replies with the number of records. */
   | { readonly kind: 'collectGarbage'; readonly limit: number }
-  /** Forgets sessions idle for longer than their time limit, whole ones, so it may exceed `limit` once. Replies how many. */
+  /** Deletes idle sessions and replies with their number. Sessions are deleted whole, so one may exceed `limit`. */
   | { readonly kind: 'expireSessions'; readonly limit: number }
-  /** Removes records of slots that went to another group. Replies how many, or `limit` while there may be more. */
+  /** Deletes the records of slots that moved to another group. Replies with their number, or `limit` if more may remain. */
   | { readonly kind: 'clearSlots'; readonly limit: number }

@@ -1,4 +1,4 @@
-/** Error replies in Redis' words: clients and their libraries compare these texts. */
+/** Error replies with the exact texts of Redis, because client libraries match on them. */
 import type { ByteString } from '../base/bytes.ts'
 import { redisErrorLine } from '../base/errors/error-edges.ts'
 import { storageError } from '../base/errors/errors.ts'

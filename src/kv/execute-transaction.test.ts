@@ -1,4 +1,4 @@
-/** A transaction does what its commands do one after the other, or nothing. */
+/** A transaction has the effect of its commands in sequence, or no effect. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
@@ -36,7 +36,7 @@ function isNotAnArray(reply: Reply): boolean {
   return !Array.isArray(reply)
 }
 
-test('a transaction answers and writes what its commands do one by one, in few rounds', () => {
+test('a transaction replies and writes as its commands do one by one, in few fetch rounds', () => {
   const property = fc.property(commands, commands, (before, together) => {
     const [apart, warm, cold] = [createKvClient(), createKvClient(), createKvClient({ isCold: true })]
     for (const client of [apart, warm, cold]) for (const args of before) client.log(args)
@@ -52,7 +52,7 @@ test('a transaction answers and writes what its commands do one by one, in few r
   fc.assert(property, { seed: 11, numRuns: 400 })
 })
 
-test('hashes that are copied from one to the next cost no round each', () => {
+test('a chain of hash copies does not cost one fetch round per copy', () => {
   const client = createKvClient({ isCold: true })
   client.log(['hset', 'h0', 'f', 'v'])
   const steps = Array.from({ length: 200 }, (_, at) => ['copy', `h${at}`, `h${at + 1}`, 'replace'])
@@ -71,7 +71,7 @@ function watch(client: KvClient, name: string): { readonly key: string; readonly
   return { key: name, revision }
 }
 
-/** Whether EXEC runs, when `between` happens after WATCH of `k`. */
+/** Whether EXEC succeeds if `between` runs after WATCH of `k`. */
 function succeeds(before: readonly string[][], between: (client: KvClient) => void): boolean {
   const client = createKvClient()
   for (const args of before) client.log(args)
@@ -96,7 +96,7 @@ const wait =
     if (isExpiring) client.maintain({ kind: 'expireDue', limit: 10 })
   }
 
-test('a watched key that was changed, in whatever way, lets nothing happen', () => {
+test('any change of a watched key aborts the transaction', () => {
   const string = [['set', 'k', 'v']]
   const hash = [['hset', 'k', 'f', 'v']]
   const short = [['set', 'k', 'v', 'px', '10']]
@@ -118,7 +118,7 @@ test('a watched key that was changed, in whatever way, lets nothing happen', () 
   assert.equal(succeeds(short, wait(10, true)), false)
 })
 
-test('a watched key that does not exist: made, made and deleted, made and expired', () => {
+test('creating a watched absent key aborts EXEC, even if it is then deleted or expires', () => {
   const made = ['set', 'k', 'v']
   assert.equal(succeeds([], log()), true)
   assert.equal(succeeds([], log(['del', 'k'], ['get', 'k'])), true)
@@ -130,7 +130,7 @@ test('a watched key that does not exist: made, made and deleted, made and expire
     wait(5, true)(client)
   }
   assert.equal(succeeds([], expired), false)
-  // What was expired when WATCH came was absent: that it is cleaned away changes nothing.
+  // A key that had expired before WATCH counts as absent, so its deletion is not a change.
   const client = createKvClient()
   client.log(['set', 'k', 'v', 'px', '1'])
   client.timeMs += 1
@@ -148,7 +148,7 @@ test('two clients watch one absent key: the first to write wins', () => {
   assert.equal(client.call('get', 'k'), '1')
 })
 
-test('a trace is no key, and goes', () => {
+test('a tombstone is not counted as a key, and expires', () => {
   const client = createKvClient()
   const watched = watch(client, 'k')
   assert.equal(client.call('dbsize'), 0)
@@ -158,11 +158,11 @@ test('a trace is no key, and goes', () => {
   client.timeMs = TEST_START_MS + TRACE_MS
   assert.equal(client.maintain({ kind: 'expireDue', limit: 10 }), 1)
   assert(!client.host.records().some((record) => record.key.startsWith('d')))
-  // Longer than that nobody may wait: what happened meanwhile is not known any more.
+  // Once the tombstone has expired, changes can no longer be detected, so EXEC aborts.
   assert.deepEqual(client.transact([['ping']], [watched]), NIL_ARRAY)
 })
 
-test('a trace is kept for longer when it is watched again, with the same revision', () => {
+test('watching again extends a tombstone and keeps its revision', () => {
   const client = createKvClient()
   const first = watch(client, 'k')
   client.timeMs += (TRACE_MS / 4) * 3
@@ -181,7 +181,7 @@ test('replies beyond the limit are refused and nothing is executed', () => {
   assert.equal(client.call('exists', 'done'), 0)
 })
 
-test('a repeat of a tagged transaction answers what the first did', () => {
+test('a duplicate of a tagged transaction gets the original reply', () => {
   const client = createKvClient()
   const session = {
     id: 'i'.repeat(16),
@@ -206,12 +206,12 @@ test('a repeat of a tagged transaction answers what the first did', () => {
   assert.equal(client.call('get', 'n'), '1')
 })
 
-test('however many commands hide what those behind them need, all of it is fetched in the end', () => {
+test('a transaction completes even if each cache miss hides the next one', () => {
   const chain = 80
   const results = [false, true].map((isCold) => {
     const client = createKvClient({ isCold })
     for (let at = 0; at <= chain; at++) client.call('hset', `{t}h${at}`, 'f', String(at).repeat(5_000))
-    // While a hash lacks its members its copy seems not to be there, and the next one takes that name.
+    // Until a hash's members are fetched its copy appears absent, so the next hash takes that name.
     const commands = Array.from({ length: chain }, (_, at) => [
       ['copy', `{t}h${at}`, `{t}x${at}`],
       ['renamenx', `{t}h${at + 1}`, `{t}x${at}`],

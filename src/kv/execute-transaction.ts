@@ -1,6 +1,6 @@
 /**
- * MULTI … EXEC as one command of the log: the watched keys are compared, then the commands run in order, each on the writes
- * of those before it. Either all of their writes become the state, or none (docs/internals/design/0006-watch.md).
+ * MULTI … EXEC as one log entry: checks the watched keys, then runs the commands in order, each on the writes
+ * of the earlier ones. The writes take effect atomically (docs/internals/design/0006-watch.md).
  *
  * A single command that runs in parts (parts.ts) takes the same path.
  */
@@ -23,7 +23,7 @@ import { beginSession, finishSession, type SessionVerdict } from './session.ts'
 import { type CommandList, type MissPolicy, READ_LIMIT_EXCEEDED, StagedRun } from './staged-run.ts'
 import { type KvLimits, KvTransaction } from './transaction.ts'
 
-/** All replies of one transaction: they are kept for repeats, and travel in one message. */
+/** Limits the total reply size, because the replies are stored for deduplication and sent in one message. */
 export const TRANSACTION_REPLY_BYTES_MAX = 128 * 1024 * 1024
 
 export const REPLY_TOO_LARGE = error(
@@ -43,7 +43,7 @@ export function* executeStaged(
   const list = commandListOf(command, context)
   const run = new StagedRun(view, list, context, limits, policy)
   for (;;) {
-    // It holds the session and the watched keys.
+    // The outer transaction handles the session and the watched keys.
     const outer = new KvTransaction(view, context, context.timeMs, limits)
     const verdict = openSession(outer, command, list)
     if (verdict?.kind === 'answer') return finish(outer, verdict.reply, null)
@@ -106,7 +106,7 @@ function finish(outer: KvTransaction, reply: Reply, run: StagedRun | null): Done
   return { kind: 'done', reply, writes: staged.writes.concat(around), clearsData: staged.clearsData, events }
 }
 
-/** Undefined when that isn't known in memory. */
+/** Undefined after a cache miss. */
 function areUntouched(outer: KvTransaction, watches: readonly WatchedKey[]): boolean | undefined {
   const entries = watches.map(({ key, database }) => outer.open(key, database))
   if (!entries.every((entry) => entry !== undefined)) return undefined
@@ -121,7 +121,7 @@ function joinNeeds(left: Need, right: Need): Need {
   return { kind: 'need', keys: [...keys], ranges: [...left.ranges, ...right.ranges] }
 }
 
-/** Two commands of one transaction draw different numbers. */
+/** Gives each command of a transaction a different random seed. */
 export function stepSeed(seed: number, ordinal: number): number {
   const mixed = Math.imul((seed ^ Math.imul(ordinal + 1, 0x9e37_79b1)) >>> 0, 0x85eb_ca6b)
   return (mixed ^ (mixed >>> 15)) >>> 0

@@ -1,9 +1,9 @@
 /**
- * Turns what clients say about expiries (seconds or milliseconds, from now or since 1970) into
- * absolute milliseconds, with Redis' errors.
+ * Converts expiry arguments (seconds or milliseconds, from now or since 1970) into absolute milliseconds,
+ * with Redis' errors.
  *
- * Redis stores 64-bit times and Holdfast 53 bits (until the year 287,396). A later time that Redis accepts is clamped from
- * cluster version 3, and refused before it.
+ * Redis stores 64-bit times and Holdfast 53 bits (until the year 287,396). A later time that Redis accepts is
+ * clamped from cluster version 3, and refused before it.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
@@ -23,7 +23,7 @@ export type ExpireUnit = {
   readonly isAbsolute: boolean
 }
 
-/** The options by which SET and GETEX name a time, in lower case. */
+/** Maps a lower-case expiry option of SET or GETEX to its unit. */
 export function expireUnitOf(option: string): ExpireUnit | null {
   switch (option) {
     case 'ex':
@@ -52,7 +52,7 @@ export function parsePositiveExpireMs(
   return absoluteMs(value, unit, now) ?? invalidExpireTime(commandName)
 }
 
-/** For EXPIRE and its relatives: a time in the past, even below 0, means "delete now". */
+/** For the EXPIRE family: a time in the past, even a negative one, means "delete now". */
 export function parseExpireMs(
   text: ByteString,
   unit: ExpireUnit,

@@ -1,4 +1,4 @@
-/** The row of a command in a table, or the error that says why there is none for these arguments. */
+/** Looks up a command's row in a table, or returns the error reply for an unknown command or a wrong arity. */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
 import { arityFits } from './command-keys.ts'

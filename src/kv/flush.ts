@@ -19,7 +19,7 @@ import { NOTHING_YET, writeProgress } from './slots/move-progress.ts'
 import type { KvTransaction } from './transaction.ts'
 
 const FLUSH_KEYS_MAX = 10_000
-/** How much of the selected database and of database 0 a flush searches for the tombstones of watched keys. */
+/** How much of the selected database and of database 0 a flush searches for the markers of watched keys. */
 const TOMBSTONE_SEARCH = { records: 256, bytes: 256 * 1024 }
 
 /** Nothing was deleted. Outside a transaction, the gateway then deletes the keys in batches. */
@@ -66,7 +66,7 @@ function clear(transaction: KvTransaction): Reply | undefined {
   return OK
 }
 
-/** A flush does not change an absent key, so its WATCH should survive. Missing a tombstone only aborts that EXEC. */
+/** A flush does not change an absent key, so its WATCH should survive. Missing a watch marker only aborts that EXEC. */
 function findTombstones(transaction: KvTransaction): readonly (KeyValue & { readonly database: number })[] {
   if (transaction.machineVersion < DATABASES_VERSION) return []
   return [...new Set([0, transaction.database])].flatMap((database) => {
@@ -82,7 +82,7 @@ function deleteEach(transaction: KvTransaction): Reply | undefined {
   const count = transaction.keyCount()
   if (count === undefined) return undefined
   if (count > FLUSH_KEYS_MAX) return FLUSH_TOO_LARGE
-  // The range also holds tombstones and the records of slots in migration.
+  // The range also holds watch markers and the records of slots in migration.
   const range = keyRecordRange(0, SCAN_POSITION_END, 2 * FLUSH_KEYS_MAX, transaction.database)
   const part = transaction.part({ ...range, bytesMax: transaction.limits.pieceBytesMax })
   if (part === undefined) return undefined

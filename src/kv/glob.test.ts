@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import fc from 'fast-check'
 import { matchesGlob } from './glob.ts'
 
-/** Written for clarity alone: a class of single bytes and ranges, no escapes. */
+/** A naive reference implementation: classes of single bytes and ranges, no escapes. */
 function matchesNaively(pattern: string, subject: string): boolean {
   if (pattern === '') return subject === ''
   const first = pattern[0]
@@ -18,7 +18,7 @@ function matchesNaively(pattern: string, subject: string): boolean {
   return first === subject[0] && matchesNaively(pattern.slice(1), subject.slice(1))
 }
 
-test('stars and question marks agree with a matcher that tries everything', () => {
+test('stars and question marks agree with a brute-force matcher', () => {
   const text = (...units: string[]) => fc.string({ unit: fc.constantFrom(...units), maxLength: 8 })
   const property = fc.property(text('a', 'b', '*', '?'), text('a', 'b'), (pattern, subject) => {
     assert.equal(matchesGlob(pattern, subject), matchesNaively(pattern, subject))
@@ -33,7 +33,7 @@ test('classes and escapes match as in Redis', () => {
   }
 })
 
-test('a hostile pattern takes no exponential time', () => {
+test('a pathological pattern does not take exponential time', () => {
   const pattern = `${'a*'.repeat(500)}b`
   assert.equal(matchesGlob(pattern, 'a'.repeat(5_000)), false)
   assert.equal(matchesGlob(`${'*[a-z]'.repeat(100)}!`, 'q'.repeat(2_000)), false)

@@ -1,9 +1,9 @@
 /**
  * Redis' glob patterns, as KEYS and SCAN MATCH use them: `*`, `?`, `[abc]`, `[^a-z]`, `\x`.
  *
- * Time is at most pattern × subject: after a mismatch only the last `*` is tried again one byte
- * further, which is enough, because whatever an earlier `*` could still take, the last one can take too. So no pattern,
- * however hostile, takes exponential time.
+ * Matching takes O(pattern × subject) time: after a mismatch only the last `*` is retried, one byte further
+ * on. That suffices because the last `*` can consume whatever an earlier one could. No pattern takes
+ * exponential time.
  */
 import type { ByteString } from '../base/bytes.ts'
 
@@ -44,12 +44,12 @@ export function matchesGlob(pattern: ByteString, subject: ByteString): boolean {
   return at >= pattern.length
 }
 
-/** True when the pattern matches everything, so that nobody needs to look. */
+/** True if the pattern matches everything, so that the caller can skip matching. */
 export function matchesEverything(pattern: ByteString): boolean {
   return pattern === '*'
 }
 
-/** The index behind the element (a class, an escape, or one byte) that begins at `at`. */
+/** The index after the element (a class, an escape or one byte) that starts at `at`. */
 function elementEnd(pattern: ByteString, at: number): number {
   const first = pattern.charCodeAt(at)
   if (first === BACKSLASH && at + 1 < pattern.length) return at + 2

@@ -25,7 +25,7 @@ function readScript(name: string): readonly Step[] {
   return steps
 }
 
-/** A subcommand is one word for the machine: `object|encoding OBJECT … `. */
+/** The state machine takes a subcommand as one word: `object|encoding OBJECT … `. */
 function wordsOf(step: Step): readonly string[] {
   const words = parseWords(step.command)
   const joined = `${words[0]}|${words[1]}`

@@ -7,7 +7,7 @@ const MAX = 9_223_372_036_854_775_807n
 const MIN = -9_223_372_036_854_775_808n
 const int64 = fc.oneof(fc.bigInt({ min: MIN, max: MAX }), fc.bigInt({ min: -1000n, max: 1000n }))
 
-test('every 64-bit integer is read in its one spelling, small ones as numbers', () => {
+test('every 64-bit integer parses from its canonical form, small ones as numbers', () => {
   const property = fc.property(int64, (value) => {
     const parsed = parseInteger(value.toString())
     assert(parsed !== null)
@@ -50,7 +50,7 @@ test('sums are exact or refused', () => {
   fc.assert(property, { seed: 1, numRuns: 1000 })
 })
 
-test('the smallest integer has no opposite', () => {
+test('negating the smallest integer overflows', () => {
   assert.equal(negateInteger(MIN), null)
   assert.equal(negateInteger(MAX), -MAX)
   assert(Object.is(negateInteger(0), 0))

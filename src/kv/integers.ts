@@ -1,8 +1,8 @@
 /**
- * Redis' integers: signed, 64 bits, in one spelling only: no `+`, no leading zeros, no `-0`, no spaces.
+ * Redis integers: signed, 64 bits, in canonical form only (no `+`, leading zeros, `-0` or spaces).
  *
- * A result that a JavaScript number holds exactly is a number; only what lies beyond is a bigint,
- * so that counters cost no bigint arithmetic.
+ * A safe integer is represented as a number and only larger values as a bigint, so that typical counters
+ * avoid bigint arithmetic.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
@@ -11,7 +11,7 @@ export type RedisInteger = number | bigint
 
 const INTEGER_MAX = 0x7fff_ffff_ffff_ffffn
 const INTEGER_MIN = -0x8000_0000_0000_0000n
-/** Any number of so many digits is a safe integer. */
+/** Any number with this many digits is a safe integer. */
 const SAFE_DIGITS = 15
 /** `-9223372036854775808` */
 const LONGEST_INTEGER = 20

@@ -13,7 +13,7 @@ export type KeyCounts = readonly number[]
 export type DatabaseCounts = {
   readonly keys: number
   readonly expiring: number
-  /** Of the expiry times, in Unix milliseconds; approximate above 2^53. */
+  /** The sum of the expiry times, in Unix milliseconds; approximate above 2^53. */
   readonly expirySumMs: number
 }
 
@@ -48,7 +48,7 @@ function add(counts: number[], at: number, change: number): void {
   counts[at] = (counts[at] as number) + change
 }
 
-/** Passes each changed record to `write`. Skips a record that is not in memory: `read` notes the need. */
+/** Passes each changed record to `write`. Skips a record that is not in memory: `read` records the miss. */
 export function storeCounts(
   changes: KeyCounts,
   read: ReadRecord,

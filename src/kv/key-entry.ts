@@ -1,4 +1,4 @@
-/** A key's record as one execution of a command holds it (transaction.ts). */
+/** The state of a key's record during one execution of a command (transaction.ts). */
 import type { ByteString } from '../base/bytes.ts'
 import {
   countedExpiryOfStored,
@@ -18,20 +18,20 @@ export type KeyEntry = {
   readonly database: number
   readonly slot: number
   readonly recordKey: ByteString
-  /** The record as stored, also when it is past its expiry. Null for a trace. */
+  /** The stored record, even if it has expired. Null for a tombstone. */
   stored: ByteString | null
-  /** The record, null when there is none or it is past its expiry. */
+  /** The record, or null if it is absent or expired. */
   live: ByteString | null
-  /** When the trace of a key that doesn't exist goes; NO_EXPIRY when there is none. */
+  /** The expiry time of an absent key's tombstone; NO_EXPIRY if there is none. */
   traceExpireMs: number
   leavesTrace: boolean
   /** The expiry that the counters include for the key, or NO_EXPIRY. */
   countedExpireMs: number
-  /** Of the last change before this command; 0 when nothing is stored. */
+  /** The revision of the last change before this command; 0 if nothing is stored. */
   readonly revision: number
 }
 
-/** `bytes`: what is stored under `recordKey`. The caller clears `live` if the key has expired. */
+/** `bytes`: the value stored under `recordKey`. The caller clears `live` if the key has expired. */
 export function makeKeyEntry(
   key: ByteString,
   database: number,
@@ -60,7 +60,7 @@ export function trailerFlagsOf({ leavesTrace, countedExpireMs }: KeyEntry): numb
   return (leavesTrace ? LEAVES_TRACE : 0) | (countedExpireMs === NO_EXPIRY ? 0 : EXPIRY_COUNTED)
 }
 
-/** When the index lets maintenance look at what is stored for the key. */
+/** The time under which the expiry index lists the key's record or tombstone. */
 export function expiryOf(entry: KeyEntry): number {
   return entry.stored === null ? entry.traceExpireMs : recordExpireMs(entry.stored)
 }

@@ -1,11 +1,11 @@
-/** What is read at once has a limit, and is the same whether it is in memory or comes bit by bit. */
+/** The read limit gives the same results whether records are cached or fetched incrementally. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { createKvClient, type KvClient } from '../../test/support/kv-client.ts'
 import { TOO_MUCH_READ } from './errors.ts'
 import type { Reply } from './reply.ts'
 
-/** As if a value of 60 MB had 60 kB. */
+/** Scaled down, so that 60 kB stands for a value of 60 MB. */
 const LIMITS = { maxValueBytes: 64_000, readBytesMax: 256_000, pieceBytesMax: 32_000 }
 
 function fill(
@@ -20,12 +20,12 @@ function fill(
   return keys
 }
 
-/** Calls it until there is nothing to do; answers how often there was. */
+/** Runs maintenance until no work remains. Returns the number of calls that found work. */
 function repeat(client: KvClient, kind: 'expireDue' | 'collectGarbage'): number {
   for (let calls = 0; ; calls++) if (client.maintain({ kind, limit: 200 }) === 0) return calls
 }
 
-/** All that a walk with cursors shows, and the most at a time. */
+/** The results of a full cursor scan, and the size of its largest page. */
 function scanAll(client: KvClient, ...words: readonly string[]): { found: Reply[]; most: number } {
   const found: Reply[] = []
   let [cursor, most] = ['0', 0]
@@ -41,7 +41,7 @@ function scanAll(client: KvClient, ...words: readonly string[]): { found: Reply[
 
 for (const options of [LIMITS, { ...LIMITS, isCold: true, readsPerRound: 2 }]) {
   describe('isCold' in options ? 'a few reads at a time' : 'all in memory', () => {
-    test('a command that needs too much changes nothing; one that only reads looks at a little after the other', () => {
+    test('a write over the read limit changes nothing, while a query reads incrementally', () => {
       const client = createKvClient(options)
       const keys = fill(client, 5, 60_000)
       const before = client.host.records().length
@@ -65,7 +65,7 @@ for (const options of [LIMITS, { ...LIMITS, isCold: true, readsPerRound: 2 }]) {
       )
     })
 
-    test('a hash of large fields is deleted, and read in a transaction as far as there is room', () => {
+    test('a hash of large fields can be deleted, and read in a transaction up to the read limit', () => {
       const client = createKvClient(options)
       for (let at = 0; at < 30; at++) client.call('hset', 'h', `f${at}`, 'x'.repeat(10_000))
       assert.deepEqual(client.transact([['hgetall', 'h']]), TOO_MUCH_READ)
@@ -79,11 +79,11 @@ for (const options of [LIMITS, { ...LIMITS, isCold: true, readsPerRound: 2 }]) {
       assert.equal(client.call('del', 'h'), 1)
       const calls = repeat(client, 'collectGarbage')
       assert(calls >= 7 && calls <= 10, `${calls} calls`)
-      // What counts keys, and revisions.
+      // Only the key counter and the revision counter remain.
       assert.equal(client.host.records().length, 2)
     })
 
-    test('values that expire together go in pieces, and the leader is told that there are more', () => {
+    test('values that expire together are deleted in batches, and the reply says that more remain', () => {
       const client = createKvClient(options)
       fill(client, 40, 5_000, 'PX', '100')
       client.timeMs += 100
@@ -93,7 +93,7 @@ for (const options of [LIMITS, { ...LIMITS, isCold: true, readsPerRound: 2 }]) {
       assert.equal(client.call('dbsize'), 0)
     })
 
-    test('SCAN and HSCAN show a few large values at a time, each once, however large', () => {
+    test('SCAN and HSCAN return large values a few at a time, each exactly once', () => {
       const client = createKvClient(options)
       const keys = new Set([...fill(client, 12, 15_000), ...fill(client, 2, 64_000), 'small'])
       client.call('set', 'small', 'x')
@@ -105,7 +105,7 @@ for (const options of [LIMITS, { ...LIMITS, isCold: true, readsPerRound: 2 }]) {
       assert(keys.has(client.call('randomkey') as string))
     })
 
-    test('SCAN in a transaction sees what the commands before it did, among large values too', () => {
+    test('SCAN in a transaction sees the writes of earlier commands, also among large values', () => {
       const client = createKvClient(options)
       const keys = fill(client, 12, 15_000)
       const gone = scanAll(client, 'scan', 'CURSOR').found[1] as string

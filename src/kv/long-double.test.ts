@@ -13,7 +13,7 @@ function sum(left: string, right: string): string {
 }
 
 test('sums print as redis-server prints them', () => {
-  // Left operand stored, right operand added by INCRBYFLOAT of redis-server 7.0.15 on x86-64.
+  // Recorded from redis-server 7.0.15 on x86-64: INCRBYFLOAT of the right operand to the stored left one.
   for (const [left, right, expected] of RECORDED)
     assert.equal(sum(left, right), expected, `${left} + ${right}`)
 })
@@ -27,7 +27,7 @@ test('small sums of numbers with few decimals are exact', () => {
   fc.assert(property, { seed: 1, numRuns: 1000 })
 })
 
-test('what is printed reads back as the same number', () => {
+test('a printed number parses back to the same number', () => {
   const property = fc.property(fc.double({ min: -1e15, max: 1e15, noNaN: true }), (value) => {
     const printed = sum(String(value), '0')
     assert(Math.abs(Number(printed) - value) <= 1e-17 + Math.abs(value) * Number.EPSILON)
@@ -36,7 +36,7 @@ test('what is printed reads back as the same number', () => {
   fc.assert(property, { seed: 1 })
 })
 
-test('what is not a number is refused, also when it is long', () => {
+test('non-numeric input is refused, also when it is long', () => {
   const refused = [
     '',
     '.',

@@ -30,7 +30,7 @@ const MINUS = 0x2d
 const PLUS = 0x2b
 const POINT = 0x2e
 
-/** Null when the text is not a number or out of range, 'infinity' when it says so. */
+/** Null if the text is not a number or is out of range; 'infinity' if it spells infinity. */
 export function parseLongDouble(text: ByteString): LongDouble | 'infinity' | null {
   if (text.length === 0 || text.length > INPUT_BYTES_MAX) return null
   let index = 0
@@ -82,7 +82,7 @@ function digitsFrom(text: ByteString, from: number): number {
 
 function fromDecimal(magnitude: bigint, decimalExponent: number): LongDouble | null {
   if (magnitude === 0n) return ZERO_VALUE
-  // Far outside the range: don't raise ten to such a power only to find that out.
+  // Far out of range: avoid computing such a large power of ten.
   if (decimalExponent > 5_000 || decimalExponent < -12_000) return null
   const value =
     decimalExponent >= 0
@@ -124,12 +124,12 @@ function roundQuotient(dividend: bigint, divisor: bigint): LongDouble {
   assert(dividend !== 0n && divisor > 0n)
   const isNegative = dividend < 0n
   const magnitude = isNegative ? -dividend : dividend
-  // Two bits more than the mantissa, so that what is cut off is told apart from a half.
+  // Two bits more than the mantissa, to distinguish the discarded remainder from an exact half.
   const shift = MANTISSA_BITS + 2 - (bitLength(magnitude) - bitLength(divisor))
   const scaled = shift >= 0 ? magnitude << BigInt(shift) : magnitude
   const scaledDivisor = shift >= 0 ? divisor : divisor << BigInt(-shift)
   const quotient = scaled / scaledDivisor
-  // A last bit of 1 stands for "and something more": it never lies on a rounding boundary.
+  // The sticky bit marks a non-zero remainder, so that the value never lies on a rounding boundary.
   const sticky = (quotient << 1n) | (quotient * scaledDivisor === scaled ? 0n : 1n)
   const excess = bitLength(sticky) - MANTISSA_BITS
   assert(excess > 0)

@@ -1,4 +1,4 @@
-/** Reads that are walks: the same answers as short ones, and clear refusals where they can't be. */
+/** Long reads run as walks. They reply as short reads do, and fail with a clear error where a walk is impossible. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createKvClient, type KvClient } from '../../test/support/kv-client.ts'
@@ -38,7 +38,7 @@ test('KEYS of many keys finds each once, without the expired ones', () => {
   assert.deepEqual(client.call('keys', 'other'), [])
 })
 
-test('KEYS of many keys waits for the clock that it began with, whatever expires meanwhile', () => {
+test('a long KEYS waits only for its start time, even if keys expire meanwhile', () => {
   const client = createKvClient()
   for (let at = 0; at < LONG_READ_RECORDS; at++) client.call('set', `key:${at}`, 'v')
   client.call('psetex', 'expiring', '10', 'v')
@@ -51,7 +51,7 @@ test('KEYS of many keys waits for the clock that it began with, whatever expires
   assert.equal(outcome.reply.length, LONG_READ_RECORDS)
 })
 
-test('a large hash is answered whole by each command that reads all of it', () => {
+test('each command that reads a whole hash returns all fields of a large one', () => {
   const client = createKvClient()
   const members = fillHash(client, MANY)
   const all = client.call('hgetall', 'h')
@@ -69,7 +69,7 @@ test('a large hash is answered whole by each command that reads all of it', () =
   })
 })
 
-test('HRANDFIELD of a large hash: as many as asked for, different ones unless repeated, all of them its own', () => {
+test('HRANDFIELD of a large hash returns the requested count, distinct unless it is negative', () => {
   const client = createKvClient()
   const members = fillHash(client, MANY)
   const one = client.call('hrandfield', 'h')
@@ -86,7 +86,7 @@ test('HRANDFIELD of a large hash: as many as asked for, different ones unless re
   assert(repeated.entries.every(([field, value]) => members.get(field as string) === value))
 })
 
-test('inside a transaction reads have a limit, and say what to do instead', () => {
+test('a read over the limit of a transaction fails with an error that names an alternative', () => {
   const client = createKvClient()
   client.machineVersion = 3
   const keys = Array.from({ length: 10_000 }, (_, at) => [`k${at}`, ''])
@@ -101,14 +101,14 @@ test('inside a transaction reads have a limit, and say what to do instead', () =
   assert.equal((client.transact([['keys', '*']]) as string[][])[0]?.length, 10_001)
 })
 
-test('a machine of another limit on values keeps to it in a long DUMP', () => {
+test('a long DUMP respects the configured value size limit', () => {
   const client = createKvClient({ maxValueBytes: 1_000 })
   fillHash(client, MANY)
   const reply = client.call('dump', 'h')
   assert(isError(reply))
 })
 
-test('commands on many keys and fields answer in their order, missing and expired ones too', () => {
+test('commands on many keys and fields reply in argument order, including missing and expired ones', () => {
   const client = createKvClient()
   const names = Array.from({ length: MANY }, (_, at) => `key:${at}`)
   for (const [at, name] of names.entries()) {
@@ -131,7 +131,7 @@ test('commands on many keys and fields answer in their order, missing and expire
   assert(isError(client.call('hmget', 'key:0', ...fields)))
 })
 
-test('LCS of long strings answers as a short way to compute it does', () => {
+test('LCS of long strings agrees with a simple reference implementation', () => {
   const client = createKvClient()
   const one = 'ab'.repeat(1_500)
   const other = 'b'.repeat(2_000)

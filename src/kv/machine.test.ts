@@ -1,4 +1,4 @@
-/** The machine as a whole against a plain model, with records in memory and fetched on demand. */
+/** The whole state machine against a simple model, with records both cached and fetched on demand. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
@@ -86,7 +86,7 @@ function take(client: KvClient, taken: Step): Reply {
   return null
 }
 
-test('every reply is that of the plain model, and the records keep their invariants', () => {
+test('every reply equals that of the model, and the records keep their invariants', () => {
   const property = fc.property(history, (steps) => {
     const client = createKvClient()
     const model = new KvModel(TEST_START_MS)
@@ -100,7 +100,7 @@ test('every reply is that of the plain model, and the records keep their invaria
   fc.assert(property, { seed: 1, numRuns: 150 })
 })
 
-test('records that must be fetched first change neither replies nor records', () => {
+test('cache misses change neither replies nor records', () => {
   const property = fc.property(history, (steps) => {
     const [warm, cold] = [createKvClient(), createKvClient({ isCold: true })]
     for (const taken of steps) {
@@ -112,7 +112,7 @@ test('records that must be fetched first change neither replies nor records', ()
   fc.assert(property, { seed: 2, numRuns: 100 })
 })
 
-test('what a command replaces it has read, or it tells: looking that up would cost each one a trip to the disk', () => {
+test('no command makes a blind write, which would cost a disk read for the old value', () => {
   const property = fc.property(history, (steps) => {
     const client = createKvClient()
     for (const taken of steps) {
@@ -124,7 +124,7 @@ test('what a command replaces it has read, or it tells: looking that up would co
   fc.assert(property, { seed: 3, numRuns: 50 })
 })
 
-test('after all has expired and all garbage is collected, nothing is left', () => {
+test('no data record remains after expiry and garbage collection', () => {
   const property = fc.property(history, (steps) => {
     const client = createKvClient()
     for (const taken of steps) take(client, taken)
@@ -143,7 +143,7 @@ test('after all has expired and all garbage is collected, nothing is left', () =
 
 const context = { timeMs: TEST_START_MS, seed: 1, machineVersion: KV_MACHINE_VERSION, scope: '' }
 
-test('a query behind the clock of its reader asks for time instead of answering', () => {
+test('a query behind the clock of its reader asks for time to advance instead of replying', () => {
   const client = createKvClient()
   client.call('set', 'a', 'v', 'px', '100')
   client.call('set', 'b', 'v', 'px', '200')
@@ -187,7 +187,7 @@ test('expired keys are hidden, counted by DBSIZE, and deleted oldest first', () 
   checkKeyRecords(client.host.records())
 })
 
-test('maintenance commands as queries tell how much work waits', () => {
+test('a maintenance command run as a query reports the pending work', () => {
   const client = createKvClient()
   client.call('set', 'a', 'v', 'px', '10')
   client.call('hset', 'h', 'f', 'v'.repeat(5_000))
@@ -202,7 +202,7 @@ test('maintenance commands as queries tell how much work waits', () => {
   assert.equal(waiting('expireSessions', TEST_START_MS), 0)
 })
 
-test('deleting a large hash takes few writes, and its garbage goes in bounded steps', () => {
+test('deleting a large hash takes few writes, and its garbage is collected in bounded steps', () => {
   const client = createKvClient()
   const fields = Array.from({ length: 500 }, (_, index) => [`f${index}`, 'v']).flat()
   client.call('hset', 'h', ...fields)
@@ -226,7 +226,7 @@ test('values above the limit are refused', () => {
   assert.equal(client.call('dbsize'), 1)
 })
 
-test('keys and fields that no record can have are refused by every command, and change nothing', () => {
+test('every command refuses keys and fields that are too long for a record, and changes nothing', () => {
   const client = createKvClient()
   const long = 'k'.repeat(RECORD_KEY_BYTES_MAX)
   const refused = (reply: Reply): void =>
@@ -256,7 +256,7 @@ test('keys and fields that no record can have are refused by every command, and 
   assert.equal(client.call('get', shorter), 'v')
 })
 
-test('what would write too much at once changes nothing, and is told so', () => {
+test('a command over the write limit fails and changes nothing', () => {
   const client = createKvClient()
   client.call('set', 'large', 'x'.repeat(1_000_000))
   const before = client.host.records()
@@ -267,12 +267,12 @@ test('what would write too much at once changes nothing, and is told so', () => 
   ])
   assert.deepEqual(client.transact([['incr', 'n'], ...copies]), TOO_MUCH_WRITTEN)
   assert.deepEqual(client.host.records(), before)
-  // Written again and again it is one record.
+  // Repeated writes of one record count once.
   const appends = copies.map(() => ['append', 'large', 'x'])
   assert.equal((client.transact(appends) as readonly Reply[]).at(-1), 1_000_000 + copies.length)
 })
 
-test('what a client got wrong is a reply, what the host got wrong is a failure', () => {
+test('a client error is a reply, and a host error is an exception', () => {
   const client = createKvClient()
   assert.deepEqual(client.call('nosuch', 'a', 'b'), {
     kind: 'error',

@@ -184,7 +184,7 @@ function query(
   const transaction = new KvTransaction(view, context, context.clockMs, limits, walks, databaseOf(command))
   const refusal = transaction.scope === null ? null : outOfScope(transaction.scope, command)
   const reply = refusal ?? ask(transaction, command, context.clockMs, shards)
-  // Few records, and large ones: then it is a walk, if it can be.
+  // Few but large records: retry as a walk, if the command supports one.
   if (transaction.needsTooMuch && walks === 'long')
     return query(view, command, context, limits, shards, 'all')
   if (transaction.isWaiting) return transaction.need()

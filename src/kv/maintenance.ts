@@ -1,8 +1,8 @@
 /**
- * The work the leader orders through the log, so that every replica does it alike and no local
- * clock decides: deleting what has expired, removing the members of deleted aggregates.
- * Each call does at most about `limit` records of work, and answers how much it found, or `limit` when
- * there was more than it could read, so the leader knows whether to call again.
+ * Maintenance that the leader proposes through the log, so that all replicas do the same work and no local
+ * clock decides: deleting expired keys and the members of deleted aggregates. Each call processes at most
+ * about `limit` records. It replies with the amount of work found, or `limit` if it could not read all of it,
+ * so the leader knows whether to call again.
  */
 import assert from 'node:assert/strict'
 import type { KeyRange } from '../base/machine.ts'
@@ -29,15 +29,15 @@ import { collectPages, type GarbagePage } from './types/aggregate/collect-pages.
 /** More work than this in one log entry would stall the group. */
 export const MAINTENANCE_LIMIT_MAX = 100_000
 const ELSEWHERE_MAX = 2_000
-/** Deleted hashes worked on by one call. */
+/** The number of deleted aggregates that one call processes. */
 const GARBAGE_VERSIONS_MAX = 64
-/** One deleted hash gets a share of the limit: a fixed part, but not less than a minimum. */
+/** Each deleted aggregate gets a fixed fraction of the limit, subject to a minimum. */
 const SHARES = 8
 const SHARE_MIN = 16
 /** A tree page counts as this many records of the limit. */
 const PAGE_WEIGHT = 8
 
-/** How much was done; undefined when something it must read isn't in memory. */
+/** Returns the amount of work done, or undefined after a cache miss. */
 export function maintain(transaction: KvTransaction, command: MaintenanceCommand): number | undefined {
   switch (command.kind) {
     case 'advanceTime':
@@ -55,12 +55,12 @@ export function maintain(transaction: KvTransaction, command: MaintenanceCommand
   }
 }
 
-/** How many pieces of work there are at least; or that there are none until a time, unless something is written before. */
+/** A lower bound of the pending items, or the time until which there are none, barring new writes. */
 export type Waiting = number | readonly ['none until', number]
 
 const FOREVER = Number.MAX_SAFE_INTEGER
 
-/** What there is to do at `clockMs`; changes nothing. */
+/** The work that is due at `clockMs`. Read-only. */
 export function waitingWork(
   transaction: KvTransaction,
   command: MaintenanceCommand,
@@ -98,11 +98,11 @@ function untilNextExpiry(transaction: KvTransaction, clockMs: number): Waiting |
   const first = transaction.whole(firstExpiryRange())
   if (first === undefined) return undefined
   const [next] = first
-  // One that is due, and whose slot moves, is looked for again and again.
+  // A due key in a migrating slot is polled repeatedly.
   return noneUntil(next === undefined ? FOREVER : Math.max(clockMs, timeOfExpiryIndex(next.key)))
 }
 
-/** Records of slots that move are left alone: so many more are read, to find others behind them. */
+/** Records of migrating slots are skipped, so read extra records to find others after them. */
 function reach(transaction: KvTransaction, limit: number): number {
   return checkedLimit(limit) + (transaction.scope === null ? 0 : ELSEWHERE_MAX)
 }
@@ -128,7 +128,7 @@ function expireDue(transaction: KvTransaction, limit: number): number | undefine
     if (entry.stored === null) transaction.removeTrace(entry)
     else transaction.removeRecord(entry)
   }
-  // The others wait for the next call.
+  // The next call handles the remainder.
   return piece.isAll ? piece.found.length : limit
 }
 
@@ -141,7 +141,7 @@ function collectGarbage(transaction: KvTransaction, limit: number): number | und
   const [first] = garbage
   if (first !== undefined && first.page !== null) return collectGarbagePages(transaction, limit)
   const versions = garbage.filter(({ page }) => page === null)
-  // Many small hashes at once, or a large one in several calls; never 64 times `limit` records read.
+  // Collects many small aggregates at once, or a large one over several calls, without reading 64 × `limit` records.
   const share = Math.max(SHARE_MIN, Math.ceil(limit / SHARES))
   const bytesMax = transaction.limits.pieceBytesMax
   const piece = readPiece(transaction, versions, ({ slot, version }) =>
@@ -155,7 +155,7 @@ function collectGarbage(transaction: KvTransaction, limit: number): number | und
     if (room <= 0) break
     for (const member of records.slice(0, room)) transaction.write(slot, member.key, null, member.value)
     removed += Math.min(records.length, room)
-    // As many as were asked for, or as fit: there may be more.
+    // More members may remain if the read reached its count or byte limit.
     const isEmptied = !isCut && records.length < share && records.length < room
     if (!isEmptied) continue
     transaction.write(slot, garbageKey, null, '')

@@ -76,7 +76,7 @@ test('an error in a late part changes nothing, also inside a transaction', () =>
   assert.equal(call('dbsize'), 1)
 })
 
-test('a repeat under a session gets the stored reply', () => {
+test('a duplicate in a session gets the stored reply', () => {
   const client = createKvClient({ isCold: true })
   const tag = { id: 'x'.repeat(16), startedMs: TEST_START_MS, sequence: 1, lowestUnacknowledged: 1 }
   const push = ['rpush', 'l', ...many(COUNT, () => ['a'])]

@@ -9,7 +9,7 @@ import type { KvTransaction } from './transaction.ts'
 /** As a `KvExecutor`, it runs again after a cache miss. An error reply ends the whole command with that error. */
 export type Part = (transaction: KvTransaction) => Reply | undefined
 
-/** Yields a part and receives its reply, or yields null after a stretch of computation. */
+/** Yields a part and receives its reply, or yields null to pause a long computation. */
 export type Parts<Result = Reply> = Generator<Part | null, Result, Reply>
 
 /** Returns null if the command is small enough to run at once. `args[0]` is the name; the arity was checked. */

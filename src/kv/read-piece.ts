@@ -1,9 +1,10 @@
-/** Housekeeping takes a piece at a time: what is to be removed must be read first, and may be large. */
+/** Batches the reads of maintenance: a record must be read before it is deleted, and may be large. */
 import type { KvTransaction } from './transaction.ts'
 
 /**
- * What `read` finds for each item, for the first at least, until it has read a piece; `isAll`: for each of them. Undefined when
- * something isn't in memory: then `read` has asked for whatever is missing, and the host gives as much of it as there is room for.
+ * Calls `read` for each item until the batch reaches its byte limit, and for at least one item. `isAll`:
+ * every item was read. Returns undefined after a cache miss; `read` has then requested the missing records,
+ * and the host fetches as many as fit its memory budget.
  */
 export function readPiece<Item, Found>(
   transaction: KvTransaction,

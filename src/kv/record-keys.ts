@@ -1,7 +1,7 @@
 /**
- * The keys of all records: docs/internals/formats/keyspace.md in code. Only this file knows prefixes and
- * offsets. Its parsers are given records of our own machine: a key that doesn't fit is a bug or
- * damage, so they assert.
+ * The keys of all records, as specified in docs/internals/formats/keyspace.md. Only this file knows prefixes
+ * and offsets. The parsers see only this state machine's own records, so a malformed key means a bug or
+ * corruption and fails an assertion.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
@@ -45,7 +45,7 @@ const SLOT_BYTES: readonly ByteString[] = Array.from({ length: SLOT_COUNT + 1 },
   String.fromCharCode(slot >>> 8, slot & 0xff),
 )
 
-/** Slot numbers, and SLOT_COUNT as the bound above the last. */
+/** Encodes a slot number, or SLOT_COUNT as the upper bound. */
 function slotBytes(slot: number): ByteString {
   const bytes = SLOT_BYTES[slot]
   return bytes ?? assert.fail(`not a slot: ${slot}`)
@@ -71,7 +71,7 @@ export function u32Bytes(value: number): ByteString {
   return String.fromCharCode(value >>> 24, (value >>> 16) & 0xff, (value >>> 8) & 0xff, value & 0xff)
 }
 
-// Apart: a text made for every number that is written would cost more than the writing.
+// A separate function: building the message for every number would cost more than encoding the number.
 function notUnsigned(value: number): never {
   assert.fail(`not an unsigned integer of its length: ${value}`)
 }
@@ -103,7 +103,7 @@ function uncheckedU32(bytes: ByteString, at: number): number {
   )
 }
 
-/** The partition of any record of this machine. */
+/** The partition of any record of this state machine. */
 export function partitionOf(recordKey: ByteString): number {
   const prefix = recordKey[0]
   if (prefix === META_PREFIX) return META_PARTITION
@@ -136,7 +136,7 @@ export function keyRecordKey(slot: number, hash: number, key: ByteString, databa
   return head + key
 }
 
-/** The key whose record this is. */
+/** The user key of a key record. */
 export function keyOfKeyRecord(recordKey: ByteString): ByteString {
   assert(isKeyRecord(recordKey) && recordKey.length >= KEY_RECORD_HEADER_BYTES)
   return recordKey.slice(KEY_RECORD_HEADER_BYTES)
@@ -147,7 +147,7 @@ export function databaseOfKeyRecord(recordKey: ByteString): number {
   return KEY_PREFIXES.indexOf(recordKey[0] as string)
 }
 
-/** slot · 2^32 + hash: where the key stands in SCAN's order. */
+/** slot · 2^32 + hash: the key's position in SCAN order. */
 export function positionOfKeyRecord(recordKey: ByteString): number {
   assert(isKeyRecord(recordKey) && recordKey.length >= KEY_RECORD_HEADER_BYTES)
   return readU16(recordKey, 1) * TWO_TO_32 + readU32(recordKey, 3)
@@ -178,17 +178,17 @@ function keyRecordBound(position: number, database: number): ByteString {
   )
 }
 
-/** What all members of one life of a hash begin with. */
+/** The common prefix of all members of one version of an aggregate. */
 export function memberPrefix(slot: number, version: number): ByteString {
   return MEMBER_PREFIX + slotBytes(slot) + u64Bytes(version)
 }
 
-/** Whatever the key: what `memberPrefix` gives for that of a member. */
+/** The `memberPrefix` of a member key. Does not check that the key is one. */
 export function prefixOfMember(recordKey: ByteString): ByteString {
   return recordKey.slice(0, MEMBER_KEY_HEADER_BYTES - 4)
 }
 
-/** Members stand in the order of their hashes, so that HSCAN's cursor can be a number. */
+/** Members are ordered by the hash of their field, so that HSCAN's cursor can be a number. */
 export function memberKey(prefix: ByteString, field: ByteString): ByteString {
   return prefix + u32Bytes(hashKey(field)) + field
 }
@@ -239,7 +239,7 @@ export function memberRange(slot: number, version: number, limit: number): KeyRa
   return { from, to, limit, partition: slot }
 }
 
-/** The life of a hash that a member key, or the bound of a member range, belongs to; null: not a member's. */
+/** The aggregate version of a member key or member range bound; null for any other key. */
 export function versionOfMemberKey(key: ByteString): number | null {
   return key.startsWith(MEMBER_PREFIX) ? readU64(key, 3) : null
 }
@@ -260,7 +260,7 @@ export function expiryIndexRange(timeMs: number, limit: number): KeyRange {
   return { from: EXPIRY_PREFIX, to: EXPIRY_PREFIX + u64Bytes(timeMs + 1), limit }
 }
 
-/** The expiry that comes first. */
+/** The range that yields the earliest expiry. */
 export function firstExpiryRange(): KeyRange {
   return expiryIndexRange(Number.MAX_SAFE_INTEGER - 1, 1)
 }
@@ -332,7 +332,7 @@ export function parseSessionIdleKey(key: ByteString): { readonly slot: number; r
   return { slot: readU16(key, 10), id: key.slice(12) }
 }
 
-/** Of a session record with this time of its index. */
+/** The idle index key of the session record `key`, indexed at `indexedMs`. */
 export function sessionIdleKeyOf(indexedMs: number, key: ByteString): ByteString {
   assert(isSessionRecord(key))
   return sessionIdleKey(indexedMs, readU16(key, 2), key.slice(4))
@@ -350,7 +350,7 @@ export function moveProgressKey(move: number): ByteString {
   return MOVE_PREFIX + u64Bytes(move)
 }
 
-/** Of the moves with lower numbers. */
+/** The progress records of the moves with a number less than `below`. */
 export function moveProgressRange(below: number, limit: number): KeyRange {
   return { from: MOVE_PREFIX, to: moveProgressKey(below), limit }
 }
@@ -360,7 +360,7 @@ export function scriptKey(kind: string, name: ByteString): ByteString {
   return SCRIPT_PREFIX + slotBytes(SCRIPT_SLOT) + kind + name
 }
 
-/** What the keys of all records of a shard begin with. */
+/** The common prefix of all records of a shard. */
 export function shardPrefix(shard: ByteString): ByteString {
   assert(shard.length === SHARD_ID_BYTES, 'a shard id has 10 bytes')
   return SHARD_PREFIX + slotBytes(slotOf(shard)) + shard
@@ -368,12 +368,12 @@ export function shardPrefix(shard: ByteString): ByteString {
 
 const VALUE_PREFIXES = [MEMBER_PREFIX, GARBAGE_PREFIX] as const
 const SESSION_PREFIXES = [SESSION_PREFIX, REPLY_PREFIX] as const
-/** Of bookkeeping that goes with a slot. */
+/** The prefixes of metadata that migrates with its slot. */
 const COMPANION_PREFIXES = [...SESSION_PREFIXES, SHARD_PREFIX, SCRIPT_PREFIX]
-/** What begins with a slot: all that goes with it, but for what follows from these. */
+/** The prefixes that a slot number follows. They cover all records that migrate with a slot, except derived ones. */
 const SLOT_PREFIXES = [...KEY_PREFIXES.split(''), ...VALUE_PREFIXES, ...COMPANION_PREFIXES]
 
-/** What clients stored in the slots from `first` to `last`; the state hash of the slots is made of it. */
+/** The user data of the slots from `first` to `last`. The slots' state hash covers these ranges. */
 export function dataRangesOfSlots(
   first: number,
   last: number,
@@ -384,7 +384,7 @@ export function dataRangesOfSlots(
   return rangesOfSlots([...keyPrefixes, ...VALUE_PREFIXES], first, last, limit)
 }
 
-/** What keeps commands about these slots from being carried out twice, and their shards. No hash of a slot has it. */
+/** The deduplication sessions, shards and scripts of these slots. The slots' state hash does not cover them. */
 export function companionRangesOfSlots(first: number, last: number, limit: number): readonly KeyRange[] {
   return rangesOfSlots(COMPANION_PREFIXES, first, last, limit)
 }
@@ -402,7 +402,7 @@ function rangesOfSlots(
   }))
 }
 
-/** Of a record that goes with its slot; null for any other. */
+/** The slot of a record that migrates with its slot; null for any other record. */
 export function slotOfMovingRecord(key: ByteString): number | null {
   const prefix = SLOT_PREFIXES.find((candidate) => key.startsWith(candidate))
   return prefix === undefined ? null : readU16(key, prefix.length)

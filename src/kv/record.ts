@@ -1,9 +1,9 @@
 /**
- * The values of key and member records: docs/internals/formats/keyspace.md in code.
+ * The values of key and member records, as specified in docs/internals/formats/keyspace.md.
  *
- * What is stored for a key is a record and its trailer. A record is kept as the byte string it is
- * stored as and looked into in place, so that reading a string key makes nothing but slices. Unknown types, flags and versions stop
- * the process: they mean damage that checksums missed, or data of a newer version.
+ * A key's stored value is a record followed by a trailer. Records are read in place in their stored form, so
+ * reading a string key allocates only slices. An unknown type, flag or version stops the process: it means
+ * corruption that the checksums missed, or data of a newer version.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
@@ -14,11 +14,11 @@ export type ValueType = (typeof ValueType)[keyof typeof ValueType]
 export type AggregateType = Exclude<ValueType, typeof ValueType.string>
 const { string: STRING, stream: LAST_TYPE } = ValueType
 
-/** No value: the key doesn't exist, but a client watches it (docs/internals/design/0006-watch.md). */
+/** A tombstone: the key does not exist, but a client watches it (docs/internals/design/0006-watch.md). */
 const TRACE = 0
 const TYPE_MASK = 0x0f
 const HAS_EXPIRY = 0x10
-/** The encoding of today; 0 was one without trailers, which was never released. */
+/** The current encoding. Encoding 0 had no trailers and was never released. */
 const ENCODING = 0x40
 
 /** The expiry of a key that has none. */
@@ -32,7 +32,7 @@ export function recordType(record: ByteString): ValueType {
   return type as ValueType
 }
 
-// Apart: a text made for every record that is looked at would cost more than the looking.
+// A separate function: building the message for every record would cost more than reading the record.
 function unknownFormat(firstByte: number): never {
   assert.fail(`key record of another format, or of an unknown type: first byte ${firstByte}`)
 }
@@ -53,7 +53,7 @@ export function stringLength(record: ByteString): number {
   return record.length - valueOffset(record)
 }
 
-/** Keeps the revision of a key that doesn't exist, until `expireMs`. */
+/** A tombstone, which holds the revision of an absent key until `expireMs`. */
 export function makeTraceRecord(expireMs: number): ByteString {
   return String.fromCharCode(TRACE | ENCODING | HAS_EXPIRY) + u64Bytes(expireMs)
 }
@@ -69,21 +69,21 @@ export const LEAVES_TRACE = 0x01
 export const EXPIRY_COUNTED = 0x02
 
 /**
- * What stands behind every key record. The revision is drawn anew by every command that changes the
- * key: equal revisions mean that nothing happened. When a key that leaves a trace is deleted, a trace of
- * it stays, because it was watched while it didn't exist.
+ * Appends the trailer of a key record. Every command that changes the key assigns a new revision, so equal
+ * revisions mean no change. A flag says that the key was watched while absent, so that deleting it must leave
+ * a tombstone.
  */
 export function withTrailer(record: ByteString, revision: number, flags: number): ByteString {
   const bytes = u64Bytes(revision)
   return record + (flags === 0 ? bytes : String.fromCharCode(flags) + bytes.slice(1))
 }
 
-/** The record of what is stored for a key. */
+/** The stored value without its trailer. */
 export function recordOfStored(stored: ByteString): ByteString {
   return stored.slice(0, -TRAILER_BYTES)
 }
 
-/** Makes nothing: this is read for every key that a command touches. */
+/** Does not allocate, because it runs for every key that a command touches. */
 export function revisionOfStored(stored: ByteString): number {
   const at = trailerOffset(stored)
   // The trailer's first byte holds its flags.

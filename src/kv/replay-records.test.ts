@@ -27,7 +27,7 @@ function makeHost(): Host {
   }
 }
 
-test('commands made of the records make the same keys under other names', () => {
+test('replaying the records recreates the same keys under new names', () => {
   for (let seed = 0; seed < 30; seed++) {
     const random = createSimRandom(`replay ${seed}`)
     const from = makeHost()

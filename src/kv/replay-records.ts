@@ -51,24 +51,24 @@ export class RecordReplay {
   /** The database that the commands so far leave selected. */
   #selected = 0
 
-  /** `scope`: of the group whose records these are; those of slots that it does not serve are left out. */
+  /** `scope`: the scope of the records' group. Records of slots that it does not serve are skipped. */
   constructor(prefix: ByteString, scope: Scope | null) {
     this.#prefix = prefix
     this.#scope = scope
   }
 
-  /** So far. */
+  /** The number of keys replayed so far. */
   get keys(): number {
     return this.#keys
   }
 
-  /** To be executed in this order, on a connection that starts in database 0. Whatever had the name before is replaced. */
+  /** Execute the commands in order, on a connection that starts in database 0. They replace an existing key of that name. */
   commandsFor(record: KeyValue): readonly Command[] {
     if (isKeyRecord(record.key)) return this.#replayKey(record)
     const prefix = prefixOfMember(record.key)
     const finished = this.#paged === null || this.#paged === prefix ? NONE : this.#replayTree(this.#paged)
     const owner = this.#collections.get(prefix)
-    // Without an owner, the record is garbage or no member.
+    // A record without an owner is garbage or not a member.
     if (owner === undefined) return finished
     if (!isTree(owner)) return [...finished, ...this.#replayMember(owner, prefix, record)]
     this.#paged = prefix

@@ -40,12 +40,12 @@ function encoded(value: Reply): Buffer {
   return writer.takeBytes()
 }
 
-/** Objects of fast-check have no prototype; ours have one. */
+/** fast-check generates objects without a prototype, while decoded replies have one. */
 function plain(value: Reply): Reply {
   return structuredClone(value)
 }
 
-test('replies come back equal', () => {
+test('replies round-trip', () => {
   const property = fc.property(reply, (value) => {
     const reader = new ByteReader(encoded(value))
     assert.deepEqual(plain(decodeReply(reader)), plain(value))
@@ -54,7 +54,7 @@ test('replies come back equal', () => {
   fc.assert(property, { seed: 1, numRuns: 500 })
 })
 
-test('bytes cut short are malformed', () => {
+test('truncated input is malformed', () => {
   const property = fc.property(reply, fc.nat(), (value, cut) => {
     const bytes = encoded(value)
     assert.throws(() => decodeReply(new ByteReader(bytes.subarray(0, cut % bytes.length))), MalformedBytes)

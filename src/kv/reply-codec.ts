@@ -1,5 +1,5 @@
 /**
- * The stored form of replies: what a session remembers, and what peers send each other.
+ * The encoding of replies in deduplication sessions and in messages between peers.
  *
  *   reply := tag:u8 body
  *   0 nil                          5 error      text
@@ -177,7 +177,7 @@ function decodeEntries(reader: ByteReader, depth: number): readonly (readonly [R
   return entries
 }
 
-/** Every element takes a byte at least, so a count above the bytes that remain is a lie. */
+/** Every element takes at least one byte, so a count above the remaining bytes is invalid. */
 function decodeCount(reader: ByteReader): number {
   const count = reader.varint()
   if (count > reader.remaining) throw new MalformedBytes(`${count} elements in ${reader.remaining} bytes`)

@@ -1,4 +1,4 @@
-/** Roughly the bytes of a reply on its way and where it is kept. */
+/** Estimates the size of a reply, in transit and in storage. */
 import type { Reply } from './reply.ts'
 
 const ELEMENT_BYTES = 8

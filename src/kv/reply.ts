@@ -1,9 +1,9 @@
 /**
- * What a command answers, as data; `redis/` encodes it for RESP2 or RESP3.
+ * Protocol-independent command replies; `redis/` encodes them for RESP2 or RESP3.
  *
- * The commonest replies are bare values, so that the hot path allocates nothing for them:
- * a string is a bulk string, a number (safe integer) an integer, null the nil reply, a readonly
- * array an array. Everything else is an object with a `kind`.
+ * The most common replies are bare values, so that the hot path allocates nothing for them: a string is a
+ * bulk string, a number (safe integer) an integer, null the nil reply, a readonly array an array. Everything
+ * else is an object with a `kind`.
  */
 import type { ByteString } from '../base/bytes.ts'
 

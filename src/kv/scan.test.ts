@@ -24,7 +24,7 @@ function scanAll(client: KvClient, count: number, between: () => void = () => {}
   throw new Error('the scan does not end')
 }
 
-test('a scan returns every key that stays exactly once, whatever is written meanwhile', () => {
+test('a scan returns every surviving key exactly once despite concurrent writes', () => {
   const names = fc.uniqueArray(
     fc.string({ maxLength: 5 }).map((text) => Buffer.from(text).latin1Slice()),
     { maxLength: 60 },
@@ -53,7 +53,7 @@ test('a scan returns every key that stays exactly once, whatever is written mean
   fc.assert(property, { seed: 1, numRuns: 100 })
 })
 
-test('a cursor means the same to another replica', () => {
+test('a cursor is valid on another replica', () => {
   const [one, other] = [createKvClient(), createKvClient()]
   for (const client of [one, other])
     for (let index = 0; index < 100; index++) client.call('set', `k${index}`, 'v')
@@ -64,7 +64,7 @@ test('a cursor means the same to another replica', () => {
   )
 })
 
-/** Names in one slot with one hash, two by two. */
+/** Pairs of keys with the same slot and the same hash. */
 const COLLISIONS = ['{t}860596', '{t}1698900', '{t}860597', '{t}1698901', '{t}860594', '{t}1698902']
 
 test('keys with one hash are returned together', () => {
@@ -87,7 +87,7 @@ test('keys with one hash are returned together', () => {
   }
 })
 
-test('a bounded scan stops at its slot and answers where that begins', () => {
+test('a bounded scan stops at its end slot and returns the cursor of that slot', () => {
   const client = createKvClient()
   const keys = Array.from({ length: 200 }, (_, index) => `k${index}`)
   for (const key of keys) client.call('set', key, 'v')

@@ -1,7 +1,7 @@
 /**
  * SCAN and KEYS: walks over the key records in the order (slot, hash, key).
  *
- * A cursor is the position of the next call, nothing is remembered between calls
+ * A cursor is the start position of the next call; no state is kept between calls
  * (docs/internals/formats/keyspace.md, "SCAN's cursor").
  */
 import assert from 'node:assert/strict'
@@ -24,15 +24,15 @@ import { typeName } from './types/generic/generic.ts'
 import { answerRange } from './whole-range.ts'
 
 const COUNT_DEFAULT = 10
-/** COUNT is a hint; more than this is not read at once. */
+/** COUNT is a hint; one call reads at most this many records. */
 const COUNT_MAX = 5_000
-/** Keys of one slot with one hash; so many don't happen. */
+/** A bound on the keys with the same slot and hash, never reached in practice. */
 const SAME_HASH_MAX = 16_000_000
-/** How far RANDOMKEY looks for a key among expired ones, and how much it reads for that at a time. */
+/** RANDOMKEY searches among expired keys in pages; these bound the page size and the search. */
 const RANDOM_PAGE_RECORDS = 32
 const RANDOM_PAGES_MAX = 16
 const RANDOM_PAGE_BYTES = 1024 * 1024
-/** A cursor of Redis is 64 bits, so a longer text is none. */
+/** A Redis cursor has 64 bits, so a longer text is invalid. */
 const CURSOR_DIGITS_MAX = 20
 const CURSOR_MAX = 0xffff_ffff_ffff_ffffn
 
@@ -43,7 +43,7 @@ type ScanOptions = {
   readonly withValues: boolean
 }
 
-/** `args[1]` is the cursor; options begin at `optionsAt`; keys at or beyond `end` belong to somebody else. */
+/** `args[1]` is the cursor, and options start at `optionsAt`. Keys at or beyond `end` belong to another group. */
 export function scanKeys(
   transaction: KvTransaction,
   args: readonly ByteString[],
@@ -85,7 +85,7 @@ export function allKeys(transaction: KvTransaction, pattern: ByteString): Reply 
   return answerRange(transaction, range, count, take, () => keys)
 }
 
-/** Some key that is not past its expiry, from a place that the seed decides; null when there is none near. */
+/** An unexpired key near a position chosen by the seed; null if none is found nearby. */
 export function randomKey(transaction: KvTransaction): Reply | undefined {
   const start = Math.floor((transaction.seed / 0x1_0000_0000) * SCAN_POSITION_END)
   assert(start >= 0 && start < SCAN_POSITION_END)
@@ -113,7 +113,7 @@ function firstLiveKey(transaction: KvTransaction, range: KeyRange): ByteString |
   return null
 }
 
-/** About `count` records, fewer where they are large, and only whole positions; `next` is null at the end. */
+/** Reads about `count` records, fewer if they are large, and never splits a position. `next` is null at the end. */
 export function readPositions(
   transaction: KvTransaction,
   count: number,
@@ -127,10 +127,10 @@ export function readPositions(
     if (part === undefined) return undefined
     const { records, isCut } = part
     if (records.length < limit && !isCut) return { records, next: null }
-    // All that was read is gone, in a transaction that has deleted it.
+    // The enclosing transaction has deleted every record that was read.
     if (records.length === 0) continue
-    // The last position may go on behind the limit, so it is left for the next call,
-    // unless nothing else was found.
+    // The last position may continue beyond the limit, so leave it for the next call unless it is the only
+    // one found.
     let complete = records.length - 1
     const last = positionOf((records[complete] as KeyValue).key)
     while (complete > 0 && positionOf((records[complete - 1] as KeyValue).key) === last) complete--
@@ -148,7 +148,7 @@ function keyOf(record: KeyValue): ByteString {
   return keyOfKeyRecord(record.key)
 }
 
-/** What C's strtoul accepts, as Redis reads cursors with it; beyond our positions means the end. */
+/** Accepts what C's strtoul accepts, as Redis does. A cursor beyond the last position means the end. */
 export function parseCursor(text: ByteString): number | null {
   const first = text[0]
   const isSigned = first === '-' || first === '+'

@@ -1,6 +1,6 @@
 /**
- * The record of a session: docs/internals/formats/keyspace.md, "Sessions", in code. What it means and when
- * it changes is `session.ts`' business.
+ * The encoding of a session record (docs/internals/formats/keyspace.md, "Sessions"). `session.ts` defines its
+ * semantics.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -10,14 +10,14 @@ import { readU16, readU32, readU64 } from './record-keys.ts'
 export const SESSION_REPLIES_MAX = 4_096
 /** Longer replies get a record of their own. */
 const INLINE_REPLY_BYTES_MAX = 32
-/** With more runs than these the record itself would grow too long to be rewritten by each command. */
+/** With more runs, the record would be too long for every command to rewrite. */
 const INLINE_RUNS_MAX = 64
 
 const HEADER_BYTES = 26
 const RUN_HEADER_BYTES = 13
 const TWO_TO_32 = 0x1_0000_0000
 
-/** Sequences first … first + length − 1 and the stored reply to each; empty: in records of their own. */
+/** The sequences first … first + length − 1 and their common reply. An empty reply means separate reply records. */
 export type Run = { readonly first: number; readonly length: number; readonly reply: ByteString }
 
 export type SessionRecord = {
@@ -29,7 +29,7 @@ export type SessionRecord = {
   readonly runs: readonly Run[]
 }
 
-/** Whether a stored reply may stand in the session record. */
+/** Whether an encoded reply may be stored inline in the session record. */
 export function fitsInline(runs: readonly Run[], reply: ByteString): boolean {
   assert(reply.length > 0)
   return reply.length <= INLINE_REPLY_BYTES_MAX && runs.length < INLINE_RUNS_MAX
@@ -61,7 +61,7 @@ export function dropBelow(runs: readonly Run[], lowest: number): readonly Run[] 
   return kept
 }
 
-/** Adds a sequence; runs that touch and share their reply become one. */
+/** Adds a sequence, and merges adjacent runs with the same reply. */
 export function withSequence(runs: readonly Run[], sequence: number, reply: ByteString): readonly Run[] {
   assert(findRun(runs, sequence) === null)
   let index = runs.length

@@ -19,12 +19,12 @@ function tag(sequence: number, lowestUnacknowledged: number, more: Partial<Sessi
   return { id: 'session-12345678', startedMs: TEST_START_MS, sequence, lowestUnacknowledged, ...more }
 }
 
-/** Bookkeeping records of sessions: session, reply, idle index. */
+/** Counts the session, reply and idle index records. */
 function sessionRecords(client: KvClient): number {
   return client.host.records().filter(({ key }) => /^\0[srt]/.test(key)).length
 }
 
-test('a repeat answers the stored reply and does not execute', () => {
+test('a duplicate gets the stored reply and does not execute', () => {
   const client = createKvClient()
   assert.equal(client.log(['incr', 'n'], tag(1, 1)), 1)
   assert.equal(client.log(['incr', 'n'], tag(1, 1)), 1)
@@ -33,7 +33,7 @@ test('a repeat answers the stored reply and does not execute', () => {
   assert.equal(client.call('get', 'n'), '2')
 })
 
-test('long replies, errors and nil are remembered too', () => {
+test('long replies, errors and nil are stored too', () => {
   const client = createKvClient()
   const long = 'x'.repeat(5_000)
   client.call('set', 'k', long)
@@ -55,7 +55,7 @@ test('commands may arrive in any order', () => {
   assert.equal(client.call('get', 'k'), '31542')
 })
 
-test('a sequence below the acknowledged ones is refused, also by a session that is new', () => {
+test('a sequence below the acknowledged ones is refused, also in a new session', () => {
   const client = createKvClient()
   client.log(['incr', 'n'], tag(1, 1))
   client.log(['incr', 'n'], tag(2, 2))
@@ -83,7 +83,7 @@ test('each slot has its own window, and commands without keys have one', () => {
   client.call('set', 'a', '10')
   client.log(['flushall'], tag(3, 3))
   assert.equal(client.call('get', 'a'), '10')
-  // Slot of 'a' has seen lowest 1 only, so the repeat finds its reply.
+  // The slot of 'a' has only seen lowest = 1, so the duplicate finds its reply.
   assert.equal(client.log(['incr', 'a'], tag(1, 1)), 1)
 })
 
@@ -112,7 +112,7 @@ test('an idle session expires, and its commands never execute again', () => {
   assert.equal(client.call('get', 'n'), '1')
 })
 
-test('a world whose time begins at 0 has sessions too', () => {
+test('sessions work when logical time starts at 0', () => {
   const client = createKvClient()
   client.timeMs = 0
   assert.equal(client.log(['incr', 'n'], tag(1, 1, { startedMs: 0 })), 1)
@@ -135,7 +135,7 @@ test('a session in use does not expire', () => {
   }
 })
 
-test('sessions whose start is too long ago or too far ahead are not opened', () => {
+test('a session whose start time is too far in the past or the future is refused', () => {
   const client = createKvClient()
   const opens = (startedMs: number, id: string) =>
     !isError(client.log(['incr', 'n'], tag(1, 1, { startedMs, id: id.padEnd(16) })))
@@ -146,7 +146,7 @@ test('sessions whose start is too long ago or too far ahead are not opened', () 
   assert(!opens(earliest, 'too old'))
 })
 
-test('expiring is bounded by its limit, counting replies', () => {
+test('session expiry respects its limit, which counts replies', () => {
   const client = createKvClient()
   const value = 'x'.repeat(100)
   client.call('set', 'k', value)
@@ -162,7 +162,7 @@ test('expiring is bounded by its limit, counting replies', () => {
   assert.equal(sessionRecords(client), 0)
 })
 
-/** What a network and a failover may do to the commands of one session. */
+/** The effects that the network and a failover can have on the commands of one session. */
 type Delivery =
   | { readonly kind: 'deliver'; readonly pick: number }
   | { readonly kind: 'send' }
@@ -193,7 +193,7 @@ test('however commands are repeated, delayed and reordered, each takes effect at
           let lowest = 1
           while (acknowledged.has(lowest)) lowest++
           const sequence = sent.length + 1
-          // Every effect leaves its own mark; the reply tells how many there were.
+          // Each execution leaves a distinct value, and the reply counts the executions.
           sent.push({
             tag: tag(sequence, lowest),
             args: ['append', `{s}${sequence % 3}`, mark(sequence)],

@@ -1,9 +1,9 @@
 /**
- * Exactly-once for retries: rules and proof are in docs/internals/formats/keyspace.md, "Sessions".
+ * Exactly-once execution of retries. The rules and the proof are in docs/internals/formats/keyspace.md, "Sessions".
  *
- * A session record lists the sequences whose replies are stored, so a first arrival, by far the
- * commonest case, is recognised from one record that is nearly always in memory. Short replies stand
- * in that record; longer ones have records of their own, which only a repeat reads.
+ * A session record lists the sequences whose replies are stored, so the common case, a first delivery, is recognised
+ * from one record that is nearly always cached. Short replies are inline in that record. Longer ones have their own
+ * records, which only a duplicate reads.
  */
 import assert from 'node:assert/strict'
 import { ByteReader } from '../base/byte-reader.ts'
@@ -36,9 +36,9 @@ import type { KvTransaction } from './transaction.ts'
 
 const HOUR_MS = 3_600_000
 export const SESSION_IDLE_MAX_MS = 24 * HOUR_MS
-/** How far a gateway's clock may be off the group's time before its new sessions are refused. */
+/** The maximum skew between a gateway's clock and the group's time. Beyond it, new sessions are refused. */
 export const SESSION_CLOCK_TOLERANCE_MS = HOUR_MS
-/** How far the idle index may lag behind, so that few commands have to move it. */
+/** How far the idle index may lag, so that few commands have to update it. */
 const IDLE_INDEX_LAG_MS = 60_000
 
 export const SESSION_EXPIRED = error(
@@ -55,10 +55,10 @@ export const SESSION_FULL = error(
 )
 
 const REPLY_BYTES_USUAL = 64
-/** The commonest reply, as `encodeReply` writes it. */
+/** The most common reply, as `encodeReply` writes it. */
 const STORED_OK: ByteString = '\x0f'
 
-/** A session at the command that runs now: `finish` stores its reply. */
+/** The session of the running command. `finishSession` stores the reply. */
 export type OpenSession = {
   readonly tag: SessionTag
   readonly slot: number
@@ -70,7 +70,7 @@ export type SessionVerdict =
   | { readonly kind: 'execute'; readonly session: OpenSession }
   | { readonly kind: 'answer'; readonly reply: Reply }
 
-/** The reply of `execute`, or the one that was stored when the command came before. Undefined: something isn't in memory. */
+/** Returns the reply of `execute`, or the stored reply for a duplicate. Undefined after a cache miss. */
 export function executeOnce(
   transaction: KvTransaction,
   tag: SessionTag,
@@ -79,14 +79,14 @@ export function executeOnce(
 ): Reply | undefined {
   const verdict = beginSession(transaction, tag, slot)
   if (verdict?.kind === 'answer') return verdict.reply
-  // Also when the session isn't in memory: what the command needs is then fetched in the same round.
+  // Execute even if the session record missed, so that the same fetch loads what the command needs.
   const reply = execute()
   if (reply === undefined || verdict === undefined) return undefined
   finishSession(transaction, verdict.session, reply)
   return reply
 }
 
-/** Whether the tagged command is to run; undefined when that isn't known in memory. Writes nothing. */
+/** Decides whether the tagged command must run. Undefined after a cache miss. Writes nothing. */
 export function beginSession(
   transaction: KvTransaction,
   tag: SessionTag,
@@ -118,7 +118,7 @@ export function beginSession(
   return { kind: 'execute', session: { tag, slot, record, isNew: false } }
 }
 
-/** Stores the reply and forgets those that were acknowledged. */
+/** Stores the reply and deletes the acknowledged ones. */
 export function finishSession(transaction: KvTransaction, session: OpenSession, reply: Reply): void {
   const { tag, slot, record } = session
   const timeMs = transaction.timeMs
@@ -141,8 +141,8 @@ export function finishSession(transaction: KvTransaction, session: OpenSession, 
 }
 
 /**
- * Forgets sessions that were idle for too long, whole sessions only: at least one, and more while
- * their replies fit `limit`. Answers how many sessions.
+ * Deletes idle sessions, each as a whole: at least one, and more while their replies fit `limit`. Returns the
+ * number of sessions.
  */
 export function expireSessions(transaction: KvTransaction, limit: number): number | undefined {
   const idle = transaction.whole(idleSessionsRange(transaction.timeMs, limit))
@@ -166,9 +166,9 @@ export function expireSessions(transaction: KvTransaction, limit: number): numbe
   return expired
 }
 
-/** The idle index of the sessions that may be forgotten at `timeMs`. */
+/** The idle index range of the sessions that have expired at `timeMs`. */
 export function idleSessionsRange(timeMs: number, limit: number): ReturnType<typeof sessionIdleRange> {
-  // -1: before the first day is over, nothing.
+  // -1 gives an empty range during the first day of logical time.
   return sessionIdleRange(Math.max(-1, timeMs - SESSION_IDLE_MAX_MS - IDLE_INDEX_LAG_MS), limit)
 }
 

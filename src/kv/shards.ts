@@ -13,7 +13,7 @@ import { executeOnce } from './session.ts'
 import { slotOf } from './slot.ts'
 import type { KvTransaction } from './transaction.ts'
 
-/** Of a machine that was made without them. */
+/** The executor of a state machine that was created without shard support. */
 export const noShards: ShardExecutor = () => assert.fail('a command on a shard, and nobody to execute it')
 
 export function executeShard(

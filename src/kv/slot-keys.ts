@@ -1,4 +1,4 @@
-/** CLUSTER COUNTKEYSINSLOT and GETKEYSINSLOT: the keys of one slot lie side by side. */
+/** CLUSTER COUNTKEYSINSLOT and GETKEYSINSLOT. The key records of one slot are contiguous. */
 import type { ByteString } from '../base/bytes.ts'
 import { SLOT_COUNT } from '../base/ids.ts'
 import type { KeyValue } from '../base/machine.ts'
@@ -44,7 +44,7 @@ function visitSlot(
   take: (key: ByteString) => number,
   finish: () => Reply,
 ): Reply | undefined {
-  // All keys may be in it.
+  // The slot may hold every key of the database.
   const atMost = transaction.keyCount()
   if (atMost === undefined) return undefined
   const range = keyRecordRange(

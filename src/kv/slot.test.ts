@@ -5,7 +5,7 @@ import { SLOT_COUNT } from '../base/ids.ts'
 import { hashKey, slotOf } from './slot.ts'
 
 test('slots are those of Redis Cluster', () => {
-  // As `CLUSTER KEYSLOT` of redis-server answers them.
+  // Recorded from `CLUSTER KEYSLOT` of redis-server.
   const known: readonly (readonly [string, number])[] = [
     ['', 0],
     ['123456789', 12739],
@@ -38,11 +38,11 @@ test('keys with one hash tag share its slot', () => {
   fc.assert(property, { seed: 1 })
 })
 
-test('the hash of a key never changes: it is on disk', () => {
+test('the hash of a key never changes, because it is persisted', () => {
   assert.deepEqual(['', 'a', 'foo', 'foo2', '\xff\x00', 'x'.repeat(1000)].map(hashKey), GOLDEN_HASHES)
 })
 
-test('the hash spreads keys that differ little', () => {
+test('the hash spreads similar keys evenly', () => {
   const buckets = new Uint32Array(1024)
   const keys = 102_400
   for (let index = 0; index < keys; index++) {
@@ -52,7 +52,7 @@ test('the hash spreads keys that differ little', () => {
   const expected = keys / buckets.length
   let chiSquare = 0
   for (const count of buckets) chiSquare += (count - expected) ** 2 / expected
-  // 1,023 degrees of freedom: 1,023 expected, 1,250 would be once in 10^6.
+  // 1,023 degrees of freedom: the mean is 1,023, and 1,250 has a probability of 10^-6.
   assert(chiSquare < 1_250, `chi square ${chiSquare}`)
 })
 

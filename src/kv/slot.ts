@@ -1,8 +1,8 @@
 /**
- * Where a key lives: its slot, as Redis Cluster computes it, and its place within the slot.
+ * The slot of a key, as Redis Cluster computes it, and its position within the slot.
  *
- * Both functions are for ever: clients compute slots themselves, `hashKey` is part of every
- * record key on disk and of SCAN's cursors.
+ * Neither function may ever change: clients compute slots themselves, and `hashKey` is part of every record
+ * key on disk and of SCAN's cursors.
  */
 import type { ByteString } from '../base/bytes.ts'
 import { SLOT_COUNT, type Slot } from '../base/ids.ts'
@@ -35,8 +35,8 @@ function nextCrc16(crc: number, byte: number): number {
 }
 
 /**
- * Keys that share a hash tag share a slot. The tag is what stands between the first `{` and the
- * first `}` after it, unless that is nothing.
+ * Keys that share a hash tag share a slot. The tag is the text between the first `{` and the next `}`, unless
+ * that is empty.
  */
 export function slotOf(key: ByteString): Slot {
   let crc = 0
@@ -48,7 +48,7 @@ export function slotOf(key: ByteString): Slot {
   return (crc & (SLOT_COUNT - 1)) as Slot
 }
 
-/** `start`: behind the first brace. */
+/** `start`: the index after the first brace. */
 function slotOfTagged(key: ByteString, start: number): Slot {
   const end = key.indexOf('}', start)
   const crc = end > start ? crc16(key, start, end) : crc16(key, 0, key.length)

@@ -149,7 +149,7 @@ export class StagedRun {
     const step = new KvTransaction(staged, context, context.timeMs, this.#limits, 'none', database)
     this.#reads.beginAttempt()
     const reply = step.accept(part(step))
-    // Also after a miss: with the missing records it can only be more.
+    // Also checked after a miss, because the missing records can only add to the total.
     if (step.needsTooMuch || this.#reads.bytes > this.#limits.readBytesMax) return READ_LIMIT_EXCEEDED
     const writes = step.isWaiting ? undefined : step.finish()
     if (writes === undefined) return undefined

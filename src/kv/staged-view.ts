@@ -1,6 +1,6 @@
 /**
- * The state as a command inside a transaction sees it: what lies below, and over it what the
- * commands before it have written. Nothing of it is anywhere else until the whole transaction is done.
+ * The state that a command inside a transaction sees: the underlying view, overlaid with the writes of the
+ * earlier commands. The writes exist only here until the whole transaction completes.
  */
 import type { ByteString } from '../base/bytes.ts'
 import { KeyOrder } from '../base/key-order.ts'
@@ -23,19 +23,19 @@ export class StagedView implements MachineView {
   #order = new KeyOrder(this.#keys)
   #bytes = 0
   #clearsData = false
-  /** Lives of hashes from this one on began in this transaction: below there is nothing of them. */
+  /** Aggregate versions from this one on were created in this transaction, so the underlying view has no records of them. */
   #firstNewVersion = Number.POSITIVE_INFINITY
 
   constructor(below: MachineView) {
     this.#below = below
   }
 
-  /** All that was written, one write for each key. */
+  /** The staged writes, one per key. */
   get writes(): readonly Write[] {
     return [...this.#writes.values()]
   }
 
-  /** Of all keys and values that were written. */
+  /** The total size of the written keys and values. */
   get bytes(): number {
     return this.#bytes
   }
@@ -44,7 +44,7 @@ export class StagedView implements MachineView {
     return this.#clearsData
   }
 
-  /** Call it once, as soon as the last version given away before the transaction is known. */
+  /** Call once, as soon as the last version assigned before the transaction is known. */
   beginVersionsAfter(lastVersion: number): void {
     this.#firstNewVersion = lastVersion + 1
   }
@@ -55,7 +55,7 @@ export class StagedView implements MachineView {
       const earlier = this.#writes.get(write.key)
       if (earlier === undefined) this.#keys.push(write.key)
       this.#bytes += bytesOf(write) - (earlier === undefined ? 0 : bytesOf(earlier))
-      // What both replace is what the first one did.
+      // The combined write replaces the value that the first write replaced.
       this.#writes.set(write.key, earlier === undefined ? write : replacing(write, earlier))
     }
   }
@@ -68,13 +68,13 @@ export class StagedView implements MachineView {
   }
 
   /**
-   * As many more are read below as may be missing there, so that what is left still fills `limit`:
-   * a record that was written since, and stands in the place of one below, can't push one out.
+   * Reads one extra underlying record per staged deletion, so that the result still fills `limit`. A staged
+   * record that replaces an underlying one does not displace any other.
    */
   range(range: KeyRange): RangePart | undefined {
     const below = this.#hidesBelow(range.from) ? NOTHING : this.#below.range(this.belowRange(range))
     if (below === undefined) return undefined
-    // Behind its end nobody knows what lies below.
+    // The underlying records after the end of a truncated read are unknown.
     const end = below.isCut ? `${below.records.at(-1)?.key ?? ''}\x00` : range.to
     const staged = this.#stagedIn({ from: range.from, to: end })
     const merged: KeyValue[] = []
@@ -95,7 +95,7 @@ export class StagedView implements MachineView {
     return { records: merged.slice(0, range.limit), bytes: below.bytes, isCut: below.isCut && !isWhole }
   }
 
-  /** What is read below for a range. */
+  /** The range to read from the underlying view. */
   belowRange(range: KeyRange): KeyRange {
     const missing = this.#stagedIn(range).reduce((count, { value }) => count + (value === null ? 1 : 0), 0)
     return missing === 0 ? range : { ...range, limit: range.limit + missing }

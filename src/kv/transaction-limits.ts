@@ -3,7 +3,7 @@
 /** The cluster version that introduced large transactions and the execution of large commands in parts. */
 export const LARGE_COMMANDS_VERSION = 4
 
-/** As many as a single command has arguments. */
+/** Equal to the argument limit of a single command. */
 export const TRANSACTION_COMMANDS_MAX = 1_048_576
 export const WATCHED_KEYS_MAX = 1_048_576
 /** Earlier versions cannot decode a transaction with more commands or more watched keys. */

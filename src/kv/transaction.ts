@@ -1,13 +1,12 @@
 /**
- * One execution of one command: what it has read, what it lacks, what it writes.
+ * One execution of one command: its reads, cache misses and writes.
  *
- * A command reads everything first. Reads that memory can't answer return undefined and are noted;
- * the command then returns undefined and runs again once they are there. Nothing of such a run
- * survives but the list of needs.
+ * A command reads everything first. A read that misses the cache returns undefined and is recorded. The
+ * command then returns undefined and runs again after the fetch. Only the list of misses survives such a run.
  *
- * Invariants kept here, so that no command can forget them: the key count follows every key record
- * that appears or vanishes, the index follows every change of an expiry, a hash that is replaced or
- * deleted leaves a garbage record, whatever changes a key draws a new revision for it.
+ * This class maintains these invariants for all commands: the key count tracks every created or deleted key
+ * record, the expiry index tracks every change of an expiry, a replaced or deleted aggregate leaves a garbage
+ * record, and every change of a key assigns it a new revision.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
@@ -64,25 +63,25 @@ export type { KeyEntry }
 /** Redis' classes: generic, string, list, set, hash, sorted set, stream, expired and new key. */
 type EventClass = 'g' | '$' | 'l' | 's' | 'h' | 'z' | 't' | 'x' | 'n'
 
-/** See `Walk` in base/machine.ts; waiting for logical time is this class's business. */
+/** See `Walk` in base/machine.ts. `KvTransaction` handles the wait for logical time. */
 export type KvWalk = {
   readonly source: WalkSource
   readonly take: (page: readonly Found[]) => void
   readonly finish: () => Reply | undefined
 }
 
-/** What of a query is answered by a walk: nothing, what reads many records, whatever can be. */
+/** Which reads of a query run as a walk: none, those of many records, or all that support it. */
 export type Walks = 'none' | 'long' | 'all'
 
 export type KvLimits = {
   /** Longest string value. */
   readonly maxValueBytes: number
-  /** Values that one command of the log may read, and what housekeeping reads at a time. */
+  /** The bytes of values that one logged command may read, and that one maintenance batch reads. */
   readonly readBytesMax: number
   readonly pieceBytesMax: number
 }
 
-/** How long a WATCH of a key that doesn't exist can succeed; also how long its record stays. */
+/** The lifetime of a tombstone, and so the time for which a WATCH of an absent key can succeed. */
 export const TRACE_MS = 3_600_000
 
 const NO_WRITES: readonly Write[] = []
@@ -103,9 +102,9 @@ export class KvTransaction {
   /** The selected database. */
   readonly database: number
   readonly limits: KvLimits
-  /** Others than 'none' only for a query that stands alone. */
+  /** Always 'none', except in a standalone query. */
   readonly walks: Walks
-  /** Null: the group has all slots that it was founded with, and no others. */
+  /** Null: the group has exactly the slots that it was bootstrapped with. */
   readonly scope: Scope | null
   readonly #view: MachineView
   readonly #clockMs: number
@@ -113,7 +112,7 @@ export class KvTransaction {
   #neededKeys: ByteString[] | null = null
   #neededRanges: KeyRange[] | null = null
   #readBytes = 0
-  /** Of the range that was read last. */
+  /** The start of the most recently read range. */
   #lastFrom = ''
   #lastBytes = 0
   #isRangeTooLarge = false
@@ -159,7 +158,7 @@ export class KvTransaction {
     return Math.max(this.timeMs, this.#clockMs)
   }
 
-  /** Null when absent, undefined when it isn't in memory (and is now noted as needed). */
+  /** Null if absent. Undefined after a cache miss, which is recorded. */
   get(recordKey: ByteString): ByteString | null | undefined {
     const value = this.#view.get(recordKey)
     if (value === undefined) {
@@ -169,14 +168,14 @@ export class KvTransaction {
     return value
   }
 
-  /** What clients stored. Undefined also where it is too much: then `needsTooMuch`. */
+  /** Reads user data. Also undefined if the range exceeds the read limit; `needsTooMuch` is then true. */
   range(range: KeyRange): readonly KeyValue[] | undefined {
     const part = this.part({ ...range, bytesMax: this.#readBytesMax })
     this.#isRangeTooLarge ||= part?.isCut === true
     return this.needsTooMuch ? undefined : part?.records
   }
 
-  /** Bookkeeping, and whatever else is never large. */
+  /** Reads without a byte limit: for metadata and other ranges that are never large. */
   whole(range: KeyRange): readonly KeyValue[] | undefined {
     return this.part(range)?.records
   }
@@ -189,7 +188,7 @@ export class KvTransaction {
       this.#neededRanges.push(range)
       return undefined
     }
-    // Who reads more of a range has it once.
+    // A longer read of the same range replaces the earlier one in the count.
     if (range.from === this.#lastFrom) this.#readBytes -= this.#lastBytes
     this.#lastFrom = range.from
     this.#lastBytes = part.bytes
@@ -197,22 +196,22 @@ export class KvTransaction {
     return part
   }
 
-  /** Of all that it has read. */
+  /** The total bytes read. */
   get readBytes(): number {
     return this.#readBytes
   }
 
-  /** More than may be in memory at once: `accept` refuses the command. */
+  /** The command exceeds the read limit, so `accept` refuses it. */
   get needsTooMuch(): boolean {
     return this.#isRangeTooLarge || this.#readBytes > this.#readBytesMax
   }
 
-  /** A query that can't be a walk holds up nobody, and only one node. */
+  /** A query that cannot run as a walk gets twice the limit: it blocks no log entry and loads only one node. */
   get #readBytesMax(): number {
     return this.limits.readBytesMax * (this.walks === 'all' ? 2 : 1)
   }
 
-  /** Must be called at most once per key and execution: `openAll` for several keys. */
+  /** Call at most once per key and execution. Use `openAll` for several keys. */
   open(key: ByteString, database = this.database): KeyEntry | undefined {
     const slot = slotOf(key)
     const recordKey = keyRecordKey(slot, hashKey(key), key, database)
@@ -236,12 +235,12 @@ export class KvTransaction {
     return entries.length === keys.length ? entries : undefined
   }
 
-  /** The record that clients see of what is stored for a key; null when there is none, or none any more. */
+  /** The client-visible record of a stored value; null if the key is absent or expired. */
   visibleRecord(stored: ByteString | null): ByteString | null {
     return stored !== null && this.isVisible(stored) ? recordOfStored(stored) : null
   }
 
-  /** Whether what a range read for a key is a value that clients see. */
+  /** Whether a stored value from a range read is visible to clients. */
   isVisible(stored: ByteString): boolean {
     return !isTrace(stored) && !this.#isPast(stored)
   }
@@ -262,14 +261,14 @@ export class KvTransaction {
     entry.traceExpireMs = NO_EXPIRY
   }
 
-  /** Removes what is stored, expired or not. */
+  /** Removes the stored record, expired or not. */
   removeRecord(entry: KeyEntry): void {
     if (entry.stored === null) return
     this.#abandonMembers(entry.slot, entry.stored, null)
     this.removeEmptied(entry)
   }
 
-  /** Removes a key whose members are gone already, or go on under another key. */
+  /** Removes a key whose members were already deleted or now belong to another key. */
   removeEmptied(entry: KeyEntry): void {
     assert(entry.stored !== null)
     if (entry.live === null) this.notify('x', 'expired', entry)
@@ -285,8 +284,8 @@ export class KvTransaction {
   }
 
   /**
-   * Makes sure that the key has a revision although it doesn't exist, and answers it. A trace that
-   * would soon go is kept for longer. Undefined when the counter isn't in memory.
+   * Returns the revision of an absent key, and stores a tombstone if there is none. A tombstone that is about
+   * to expire is extended. Undefined if the revision counter is not in memory.
    */
   trace(entry: KeyEntry): number | undefined {
     assert(entry.live === null, 'only a key that does not exist is traced')
@@ -330,8 +329,8 @@ export class KvTransaction {
   }
 
   /**
-   * The revision of all that this command changes, greater than every one before. It also names the
-   * life of a hash that the command makes (at most one).
+   * The revision of everything that this command changes, greater than all earlier ones. It is also the
+   * version of the aggregate that the command creates (at most one).
    */
   revision(): number | undefined {
     const last = this.lastRevision()
@@ -340,12 +339,12 @@ export class KvTransaction {
     return last + 1
   }
 
-  /** The last one that was given away. */
+  /** The most recently assigned revision. */
   lastRevision(): number | undefined {
     return this.#counter(VERSION_COUNTER_KEY)
   }
 
-  /** Every data record vanishes before the writes of this command. */
+  /** Deletes every data record before the writes of this command are applied. */
   clearData(): void {
     assert(this.#writes === null && this.#countChanges === null, 'clear before anything else')
     this.#clearsData = true
@@ -356,19 +355,19 @@ export class KvTransaction {
     }
   }
 
-  /** Whether the records of a slot are this group's to look after, and to show. */
+  /** Whether this group serves the slot, and so maintains and returns its records. */
   isHere(slot: number): boolean {
     return this.scope === null || this.scope.serves[slot] === 1
   }
 
-  /** Of the slots in [from, to). */
+  /** The state hashes of the slots in [from, to). */
   hashes(from: number, to: number): ByteString {
     const hashes = this.#view.hashes?.(from, to)
     assert(hashes !== undefined, 'hashes are known only while an entry is applied')
     return hashes
   }
 
-  /** From the next command on; at most once. */
+  /** Takes effect from the next command. Call at most once. */
   changeScope(ranges: readonly SlotRange[]): void {
     assert(this.#nextScope === null)
     this.#nextScope = encodeScope(ranges)
@@ -387,7 +386,7 @@ export class KvTransaction {
     this.#events?.push({ kind: 'message', isSharded, channel, payload })
   }
 
-  /** What the host has to keep or announce besides records. */
+  /** The effects other than record writes, which the host must persist or announce. */
   get effects(): Pick<Done<Reply>, 'clearsData' | 'scope' | 'timeMs' | 'events'> {
     if (this.#events !== null && this.#events.length > 0)
       return { clearsData: this.#clearsData, events: this.#events }
@@ -405,13 +404,13 @@ export class KvTransaction {
     this.#draft({ partition, key: recordKey, value, before, trailerFlags: null })
   }
 
-  /** The answer is what comes of `walk`; the command returns undefined. */
+  /** `walk` produces the reply; the command returns undefined. */
   beginWalk(walk: KvWalk): undefined {
     assert(this.walks !== 'none' && this.#walk === null)
     this.#walk = walk
   }
 
-  /** For the host; null when the command is answered without one. */
+  /** The walk for the host to run; null if the command replied without one. */
   walk(): Walk<Reply> | null {
     const walk = this.#walk
     if (walk === null) return null
@@ -420,7 +419,7 @@ export class KvTransaction {
       source: walk.source,
       take: (page) => {
         walk.take(page)
-        // Up to the reader's clock, so that its next attempt finds nothing more to wait for.
+        // Advance to the reader's clock, so that the next attempt has nothing more to wait for.
         return this.needTimeMs > this.timeMs ? { kind: 'needTime', timeMs: this.#clockMs } : null
       },
       finish: walk.finish,
@@ -436,7 +435,7 @@ export class KvTransaction {
     return { kind: 'need', keys: this.#neededKeys ?? [], ranges: distinctRanges(this.#neededRanges ?? []) }
   }
 
-  /** The time logical time must reach before a query may be answered; 0 when it may be. */
+  /** The logical time to reach before the query may reply; 0 if it may reply now. */
   get needTimeMs(): number {
     return this.#needTimeMs
   }
@@ -446,14 +445,14 @@ export class KvTransaction {
   }
 
   /**
-   * The reply of a command that has run. One that needs, or has written, more than there is room for changes nothing, and is
-   * told so.
+   * Returns the final reply of a command that has run. A command over the read or write limit is rolled back
+   * and gets an error reply.
    */
   accept(reply: Reply | undefined): Reply | undefined {
-    // Else it is asked once more, to be a walk.
+    // With 'long', the state machine instead retries the query as a walk.
     if (this.needsTooMuch && this.walks !== 'long') {
       this.#takeBack()
-      // What is bookkeeping is needed all the same.
+      // The metadata records must still be fetched.
       this.#neededKeys = this.#neededKeys?.filter((key) => key.startsWith(META_PREFIX)) ?? null
       if (this.#neededKeys?.length === 0) this.#neededKeys = null
       this.#neededRanges = null
@@ -466,7 +465,7 @@ export class KvTransaction {
     return isLongKey ? KEY_TOO_LONG : TOO_MUCH_WRITTEN
   }
 
-  /** Writes counters and trailers too; undefined when the counters aren't in memory. */
+  /** Also writes the counters and trailers. Undefined if the counters are not in memory. */
   finish(): readonly Write[] | undefined {
     if (this.#isStampDue || this.#usesRevision) {
       const revision = this.revision()

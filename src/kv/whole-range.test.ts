@@ -9,7 +9,7 @@ const PAGE_RECORDS = 16
 const LIMITS = { maxValueBytes: 1, readBytesMax: 1_000_000, pieceBytesMax: 1_000 }
 const RANGE = { from: 'a', to: 'b', limit: 1 }
 
-/** Answers ranges over so many records once they were asked for; counts the rounds. */
+/** Serves ranges over `recordCount` records once they have been requested, and counts the fetch rounds. */
 function readWithRounds(recordCount: number, expectedCount: number) {
   const records: KeyValue[] = Array.from({ length: recordCount }, (_, index) => ({
     key: `a${String(index).padStart(6, '0')}${'\0'.repeat(index % 3)}`,

@@ -1,10 +1,10 @@
 /**
- * Reads a range that may be larger than one read should be (KEYS, HGETALL).
+ * Reads a range that may be too large for one read (KEYS, HGETALL).
  *
- * A query that stands alone is a walk as soon as there is much to read: the host shows it the range in
- * pages, with other work between them. What belongs to an entry of the log, because it writes or stands
- * in a transaction, must run at once: its records are read in as few rounds of the machine contract as
- * possible, normally one, and commands that only read are refused where that would hold up everybody.
+ * A large standalone query runs as a walk: the host feeds it the range in pages and does other work in
+ * between. A command in a log entry (a write, or part of a transaction) must run without yielding. Its
+ * records are read in as few fetch rounds as possible, normally one, and a read-only command is refused if it
+ * would stall the group.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
@@ -13,9 +13,9 @@ import { error, type Reply } from './reply.ts'
 import type { KvTransaction, KvWalk } from './transaction.ts'
 import { LARGE_COMMANDS_VERSION } from './transaction-limits.ts'
 
-/** From here on a walk; below, one page costs less. */
+/** From this many records on, a read runs as a walk. Below that, a single page is cheaper. */
 export const LONG_READ_RECORDS = 2_000
-/** Of one answer: it is built in memory as a whole, as in Redis. */
+/** The record limit of one reply, which is built in memory as a whole, as in Redis. */
 const LONG_READ_RECORDS_MAX = 16_000_000
 const LONG_READ_BYTES_MAX = 512 * 1024 * 1024
 
@@ -38,11 +38,11 @@ function tooLongInTransaction(recordsMax: number): Reply {
 
 /** Records of one range read. */
 const PAGE_RECORDS_MAX = 1_048_576
-/** Pages of one command: below the rounds the host allows. */
+/** The page limit of one command, below the host's limit on fetch rounds. */
 export const PAGES_MAX = 48
 
 /**
- * All records of a range of about `expectedCount` records (its limit is ours to choose). Null when
+ * Reads all records of a range of about `expectedCount` records, choosing the read limit itself. Null if
  * there are too many for one command.
  */
 export function readAll(
@@ -51,7 +51,7 @@ export function readAll(
   expectedCount: number,
   pageRecordsMax: number = PAGE_RECORDS_MAX,
 ): readonly KeyValue[] | null | undefined {
-  // A power of two, so that a count that grows between two rounds seldom asks for another range.
+  // A power of two, so that a count that grows between rounds rarely changes the requested range.
   let limit = 16
   while (limit <= expectedCount && limit * 2 <= pageRecordsMax) limit *= 2
   const pages: (readonly KeyValue[])[] = []
@@ -67,14 +67,14 @@ export function readAll(
   return null
 }
 
-/** Whether it is better to look at so many records of a query a few at a time. */
+/** Whether a query should read this many records as a walk. */
 export function isLongRead({ walks }: KvTransaction, records: number): boolean {
   return walks === 'all' || (walks === 'long' && records >= LONG_READ_RECORDS)
 }
 
 /**
- * Shows every record of a range of about `expectedCount` records to `take`, which says how many bytes of it it keeps; the
- * reply is what `finish` then makes of them. Of a walk `finish` may return undefined, to be called again.
+ * Passes every record of a range of about `expectedCount` records to `take`, which returns the bytes that it
+ * retains. `finish` then builds the reply. In a walk, `finish` may return undefined to be called again.
  */
 export function answerRange(
   transaction: KvTransaction,
@@ -96,8 +96,8 @@ export function answerRange(
 }
 
 /**
- * For work without reading: the reply is what `finish` makes in one or more calls. Of a query that stands alone
- * each of them has a turn of its own, where `isLong`.
+ * For computation without reads: `finish` builds the reply in one or more calls. In a standalone query with
+ * `isLong`, each call gets its own event loop turn.
  */
 export function answerInParts(
   transaction: KvTransaction,
@@ -125,7 +125,7 @@ function makeWalk(
   })
 }
 
-/** A walk that is given up once `take` has kept more than an answer may have. */
+/** A walk that aborts once `take` has retained more than the reply limit. */
 function limited(
   source: WalkSource,
   finish: () => Reply | undefined,
@@ -149,8 +149,8 @@ function limited(
 }
 
 /**
- * Shows what is stored under each of many record keys to `take`, in their order; it says how many bytes it keeps. Only for what
- * `isLongRead`; the keys are made as they are needed.
+ * Passes the stored value of each record key to `take`, in order; `take` returns the bytes that it retains.
+ * Use only if `isLongRead`. The keys are generated lazily.
  */
 export function walkKeys(
   transaction: KvTransaction,

@@ -1,8 +1,8 @@
 /**
  * HOLDFAST.REVISIONS key [key …]
  *
- * For gateways, which remember what WATCH is told: the revision of each key, null for one that has
- * none because it doesn't exist; HOLDFAST.WATCH gives it one.
+ * Gateways use it to implement WATCH. Replies with the revision of each key, or null for an absent key
+ * without one; HOLDFAST.WATCH assigns one.
  */
 import type { KvCommandSpec } from '../command-spec.ts'
 import { NO_EXPIRY } from '../record.ts'

@@ -1,8 +1,8 @@
 /**
  * HOLDFAST.WATCH key [key …]
  *
- * HOLDFAST.REVISIONS that gives a key that doesn't exist a revision: a trace of it is kept, so that
- * its being made, and deleted again, does not go unnoticed.
+ * As HOLDFAST.REVISIONS, but assigns a revision to an absent key by storing a tombstone. EXEC then detects
+ * that the key was created, even if it was deleted again.
  */
 import type { KvCommandSpec } from '../command-spec.ts'
 
@@ -23,7 +23,7 @@ export const holdfastWatchCommand: KvCommandSpec = {
   execute(transaction, args) {
     const entries = transaction.openAll(args.slice(1))
     if (entries === undefined) return undefined
-    // Before anything is written: a trace needs it.
+    // A tombstone needs the revision counter, which must be read before the first write.
     if (transaction.lastRevision() === undefined) return undefined
     const revisions = new Map<unknown, number>()
     for (const entry of new Set(entries)) {

@@ -1,10 +1,10 @@
 /**
- * The checksum at the end of a DUMP: CRC-64 with the Jones polynomial 0xad93d23594c935a9, reflected,
- * beginning with 0 and not inverted. Two halves of 32 bits, since 64-bit integers would be slow.
+ * The checksum at the end of a DUMP payload: CRC-64 with the Jones polynomial 0xad93d23594c935a9, reflected,
+ * with initial value 0 and no final inversion. Computed in two 32-bit halves, because bigints are slow.
  */
 import type { ByteString } from '../../base/bytes.ts'
 
-/** The polynomial with its bits in reverse: 0x95ac9329ac4bc9b5. */
+/** The bit-reversed polynomial: 0x95ac9329ac4bc9b5. */
 const POLYNOMIAL_HIGH = 0x95ac_9329
 const POLYNOMIAL_LOW = 0xac4b_c9b5
 
@@ -25,7 +25,7 @@ for (let byte = 0; byte < 256; byte++) {
   LOW[byte] = low
 }
 
-/** Takes the bytes in as they come. */
+/** An incremental checksum. */
 export class Crc64 {
   #high = 0
   #low = 0
@@ -42,7 +42,7 @@ export class Crc64 {
     this.#low = low
   }
 
-  /** Eight bytes, the lowest first. */
+  /** Eight bytes, little-endian. */
   get digest(): ByteString {
     return littleEndian(this.#low) + littleEndian(this.#high)
   }

@@ -30,7 +30,7 @@ const PLAIN_NODE = 1
 const PACKED_NODE = 2
 const TEXT_SCORES: Readonly<Record<number, string>> = { 253: 'nan', 254: 'inf', 255: '-inf' }
 
-/** Whether its version is known and its checksum right. Cluster versions 1 and 2 accept nothing newer than Redis 7.0. */
+/** Checks the payload's version and checksum. Cluster versions 1 and 2 accept nothing newer than Redis 7.0. */
 export function* checkIntact(payload: ByteString, acceptsNewer: boolean = true): Pausing<boolean> {
   const at = payload.length - FOOTER_BYTES
   if (at < 0) return false

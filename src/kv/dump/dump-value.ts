@@ -1,4 +1,4 @@
-/** DUMP of each type. A long payload of a standalone query is built in several turns. */
+/** DUMP for each type. A standalone query builds a long payload over several event loop turns. */
 import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../base/bytes.ts'
 import { STRING_TOO_LONG } from '../errors.ts'
@@ -17,7 +17,7 @@ import { answerInParts } from '../whole-range.ts'
 import { DumpWriter, RdbType } from './dump-writer.ts'
 import { dumpStream } from './stream-dump.ts'
 
-/** The checksum of more than this takes too long for one turn. */
+/** Checksumming more than this takes too long for one event loop turn. */
 const LONG_VALUE_BYTES = 512 * 1024
 const RDB_TYPES = {
   [ValueType.hash]: RdbType.hash,

@@ -1,6 +1,6 @@
 /**
- * A value as Redis' DUMP gives it: its RDB form, the version of that format, a checksum. Always the
- * plainest form, which every Redis reads: strings in full, hashes as pairs.
+ * Writes a Redis DUMP payload: the RDB encoding of a value, the RDB version and a checksum. Always uses the
+ * simplest encoding, which every Redis reads: uncompressed strings, and hashes as pairs.
  *
  *   payload  := type:u8 value version:u16-little-endian crc64:8
  *   string   := length bytes                      type 0
@@ -36,14 +36,14 @@ export const RdbType = {
 } as const
 /** Redis 7.2 introduced the stream form with the activity time of consumers. */
 const STREAM_RDB_VERSION = 11
-/** What redis-server 7.0 writes, and the newest it reads. */
+/** The RDB version that redis-server 7.0 writes, and the newest that it reads. */
 export const RDB_VERSION = FORMAT_VERSIONS.redisDump
 
 const PART_BYTES = 64 * 1024
-/** What one call takes into the checksum: about a megabyte. */
+/** One call checksums this many parts, about a megabyte. */
 const PARTS_PER_CALL = 16
 
-/** Large ones are put together bit by bit: a checksum over many megabytes takes longer than a turn should. */
+/** Builds a payload incrementally, because checksumming many megabytes would block the event loop. */
 export class DumpWriter {
   readonly #parts: ByteString[] = []
   readonly #sum = new Crc64()
@@ -61,7 +61,7 @@ export class DumpWriter {
     this.#add(formatLength(count))
   }
 
-  /** Bytes without a length. */
+  /** Adds bytes without a length prefix. */
   addRaw(bytes: ByteString): void {
     this.#add(bytes)
   }
@@ -73,7 +73,7 @@ export class DumpWriter {
     }
   }
 
-  /** Undefined: there is more to do, call it again. */
+  /** Returns undefined while work remains; the caller must then call it again. */
   finish(): ByteString | undefined {
     if (this.#part.length > 0) {
       this.#parts.push(this.#part + String.fromCharCode(this.#version & 0xff, this.#version >>> 8))
@@ -84,7 +84,7 @@ export class DumpWriter {
     return end < this.#parts.length ? undefined : this.#parts.join('') + this.#sum.digest
   }
 
-  /** Of what was added so far. */
+  /** The number of bytes added so far. */
   get bytes(): number {
     return this.#bytes
   }

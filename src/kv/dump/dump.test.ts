@@ -1,4 +1,4 @@
-/** What is dumped is read back, and bytes of strangers give a value or nothing, never a failure. */
+/** DUMP payloads round-trip, and untrusted input decodes to a value or null, never to an exception. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -31,7 +31,7 @@ function dumpHash(pairs: readonly (readonly [string, string])[]): string {
   return finish(writer)
 }
 
-/** As a long read does it: call by call. */
+/** Calls `finish` repeatedly, as a long read does. */
 function finish(writer: DumpWriter): string {
   for (;;) {
     const dump = writer.finish()
@@ -39,7 +39,7 @@ function finish(writer: DumpWriter): string {
   }
 }
 
-test('strings and hashes come back equal', () => {
+test('strings and hashes round-trip', () => {
   fc.assert(
     fc.property(bytes, (value) => {
       assert.deepEqual(readDump(dumpString(value), BYTES_MAX), { kind: 'string', value })
@@ -59,7 +59,7 @@ test('strings and hashes come back equal', () => {
   )
 })
 
-test('a newer version, a wrong checksum, too few bytes: not intact', () => {
+test('a newer version, a wrong checksum or a truncated payload fails the integrity check', () => {
   const payload = dumpString('value')
   assert.ok(isIntact(payload))
   assert.ok(!isIntact(seal('\0\x01a', RDB_VERSION + 1), false))
@@ -74,7 +74,7 @@ test('a newer version, a wrong checksum, too few bytes: not intact', () => {
   }
 })
 
-test('what is sealed but damaged, empty, too long or of another type is nothing', () => {
+test('a corrupt, empty, oversized or unknown value is rejected despite a valid checksum', () => {
   for (const body of [
     '',
     '\0',
@@ -94,7 +94,7 @@ test('what is sealed but damaged, empty, too long or of another type is nothing'
   }
 })
 
-test('a few bytes that stand for very many are refused before anything is made of them', () => {
+test('a decompression bomb is refused before it is expanded', () => {
   // One literal, then copies of 264 bytes each.
   const repeats = 1_000
   const lzf = `\0a${'\xe0\xff\0'.repeat(repeats)}`
@@ -106,9 +106,9 @@ test('a few bytes that stand for very many are refused before anything is made o
   assert.equal(readDump(seal(`\0${text}`), long - 1), 'tooLong')
 })
 
-test('any bytes behind any type are read or refused', () => {
+test('arbitrary bytes of any type are decoded or refused', () => {
   const type = fc.constantFrom(...Object.values(RdbType)).map((byte) => String.fromCharCode(byte))
-  // Lengths, numbers and references in the places where they mean something.
+  // Bytes that have a meaning as lengths, integers and back-references.
   const piece = fc.oneof(
     bytes,
     fc.constantFrom('\xc3', '\xc0', '\xc2', '\x80', '\x01', '\x05', '\xff', '\xf0', '\xe1', '\x20\0'),

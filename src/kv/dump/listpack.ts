@@ -1,10 +1,10 @@
 /**
- * Redis' listpack: total bytes u32, count u16, then entries, then 0xff. An entry is its encoding and
- * data, then its own length once more, backwards, in as many bytes as that takes.
+ * Redis' listpack: total bytes u32, count u16, then entries, then 0xff. An entry is its encoding and data,
+ * followed by its length as a reversed variable-length integer.
  *
  *   0xxxxxxx  a number below 128          110xxxxx x   a number of 13 bits, signed
- *   10xxxxxx  so many bytes               1110xxxx x   so many bytes, 12 bits
- *   f0 u32    so many bytes               f1 f2 f3 f4  a signed number of 16, 24, 32, 64 bits
+ *   10xxxxxx  string length               1110xxxx x   string length, 12 bits
+ *   f0 u32    string length               f1 f2 f3 f4  a signed number of 16, 24, 32, 64 bits
  */
 
 import { Buffer } from 'node:buffer'

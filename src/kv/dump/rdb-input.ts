@@ -136,12 +136,12 @@ export class RdbInput {
   }
 }
 
-/** No reference copies more than this from one byte of input: a declared length beyond it is a lie. */
+/** One input byte expands to at most this many bytes, so a larger declared length is invalid. */
 const LZF_RATIO_MAX = 264
 
 /**
- * LZF: a control byte below 32 is followed by so many literals and one; otherwise its upper three bits
- * (7: and another byte) and 2 are the length, its lower five and the next byte the distance and 1 of a copy.
+ * LZF: a control byte n below 32 is followed by n + 1 literals. Any other is a back-reference: its upper three bits (if
+ * 7, plus another byte) are the length minus 2, and its lower five bits with the next byte are the distance minus 1.
  */
 function decompress(bytes: ByteString, length: number): ByteString | null {
   if (length > bytes.length * LZF_RATIO_MAX) return null

@@ -1,4 +1,4 @@
-/** What holds for every aggregate type: cost, copying, replay, limits and the version gate. */
+/** Properties of every aggregate type: cost, copying, replay, limits and the version gate. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import {
@@ -87,7 +87,7 @@ function dataRecords(client: KvClient): number {
 
 for (const [type, kind] of Object.entries(KINDS)) {
   describe(type, () => {
-    test('a small one is one record', () => {
+    test('a small aggregate is one record', () => {
       const client = filled(kind, 20)
       assert.equal(dataRecords(client), 1)
       assert.equal(showReply(client.call('type', 'k')), type)

@@ -25,7 +25,7 @@ const INLINE_BYTES_MAX = 4_096
 const SHORT_BYTES_MAX = 64
 /** A command with more lookups and edits than this unpacks the inline fields, so that its cost stays linear. */
 const PACKED_SEARCHES_MAX = 16
-/** Up to this many member records are answered in the order of their fields. */
+/** Up to this many member records are returned sorted by field. */
 const SORTED_FIELDS_MAX = 512
 /** A sample is drawn from a window that is this much larger, which evens out the gaps between hashes. */
 const WINDOW_SURPLUS = 64

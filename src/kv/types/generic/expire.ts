@@ -1,4 +1,4 @@
-/** EXPIRE and its relatives: key time [NX | XX | GT | LT]. */
+/** The EXPIRE family: key time [NX | XX | GT | LT]. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { EXPIRE_GT_LT_CONFLICT, EXPIRE_NX_CONFLICT } from '../../errors.ts'
 import { type ExpireUnit, parseExpireMs } from '../../expire-time.ts'
@@ -6,7 +6,7 @@ import { NO_EXPIRY, recordExpireMs, withExpiry } from '../../record.ts'
 import { type ErrorReply, error, type Reply } from '../../reply.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'
 
-/** What TTL and its relatives answer. */
+/** Special replies of the TTL family. */
 export const NEVER_EXPIRES = -1
 export const NO_SUCH_KEY = -2
 

@@ -1,4 +1,4 @@
-/** What several commands on keys of any type share. */
+/** Helpers shared by the commands on keys of any type. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { recordType, ValueType } from '../../record.ts'
 import { keyRecordKey } from '../../record-keys.ts'
@@ -16,7 +16,7 @@ const TYPE_NAMES: Readonly<Record<ValueType, string>> = {
   [ValueType.stream]: 'stream',
 }
 
-/** The name TYPE answers. */
+/** The type name that TYPE returns. */
 export function typeName(record: ByteString): string {
   return TYPE_NAMES[recordType(record)]
 }
@@ -52,7 +52,7 @@ export function countExisting(transaction: KvTransaction, args: readonly ByteStr
   return count
 }
 
-/** Of a command whose arguments are all keys. */
+/** The record keys of a command whose arguments are all keys. */
 export function* recordKeysOf(args: readonly ByteString[], database: number): Generator<ByteString, void> {
   for (let at = 1; at < args.length; at++) {
     const key = args[at] as ByteString

@@ -1,4 +1,4 @@
-/** MEMORY USAGE: the bytes that a key's records have in the engine, before it compresses them. */
+/** MEMORY USAGE: the uncompressed size of a key's records in the storage engine. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../errors.ts'
 import { parseInteger } from '../../integers.ts'
@@ -21,12 +21,12 @@ import { List } from '../list/list.ts'
 import { SortedSet } from '../sorted-set/sorted-set.ts'
 import { Stream } from '../stream/stream.ts'
 
-/** As many members are weighed as in Redis; `SAMPLES 0` weighs up to this many. */
+/** The default sample size is that of Redis. `SAMPLES 0` samples up to the maximum. */
 const SAMPLES_DEFAULT = 5
 const SAMPLES_MAX = 100_000
 const TRAILER_BYTES = 8
 const INDEX_HEADER_BYTES = 11
-/** Of a sorted set's index record, without the member. */
+/** The key size of a sorted set's index record, without the member. */
 const INDEX_KEY_BYTES = 16
 
 function estimateBytes(transaction: KvTransaction, args: readonly ByteString[]): Reply | undefined {

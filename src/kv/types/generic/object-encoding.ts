@@ -1,6 +1,6 @@
 /**
- * OBJECT ENCODING in Redis' words. Redis' answer depends on how a value came about; ours only on
- * what it is: the encoding that Redis gives to a value written at once.
+ * OBJECT ENCODING with the names of Redis. In Redis the encoding depends on a value's history. Holdfast
+ * reports the encoding that Redis would choose if the value were written in one command.
  */
 import type { ByteString } from '../../../base/bytes.ts'
 import { parseInteger } from '../../integers.ts'

@@ -1,4 +1,4 @@
-/** RENAME, RENAMENX and COPY: the value of one key becomes that of another, with its expiry. */
+/** RENAME, RENAMENX and COPY: move or copy a value and its expiry to another key. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { memberVersion, NO_MEMBERS } from '../../record.ts'
 import type { ErrorReply } from '../../reply.ts'
@@ -6,7 +6,7 @@ import type { KeyEntry, KvTransaction } from '../../transaction.ts'
 import { NO_SUCH_KEY } from '../aggregate/arguments.ts'
 import { copyMembers } from '../aggregate/copy-members.ts'
 
-/** Answers whether it was renamed. */
+/** Returns whether the key was renamed. */
 export function renameKey(
   transaction: KvTransaction,
   from: ByteString,
@@ -34,7 +34,7 @@ export function renameKey(
   return true
 }
 
-/** Answers whether it was copied. */
+/** Returns whether the key was copied. */
 export function copyKey(
   transaction: KvTransaction,
   from: ByteString,

@@ -1,4 +1,4 @@
-/** What the hash commands share. A hash is a dictionary (collection/dictionary.ts). */
+/** Helpers shared by the hash commands. A hash is a dictionary (aggregate/dictionary.ts). */
 import type { ByteString } from '../../../base/bytes.ts'
 import {
   HASH_VALUE_NOT_A_FLOAT,

@@ -1,4 +1,4 @@
-/** HRANDFIELD: which fields the seed of the entry, or of the query, decides. */
+/** HRANDFIELD. The seed of the log entry or query determines the fields. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { MEMBER_POSITION_END } from '../../record-keys.ts'
 import { EMPTY_ARRAY, error, type Reply } from '../../reply.ts'
@@ -11,9 +11,9 @@ import { type Member, readWindow } from '../aggregate/member-index.ts'
 import { type Draw, makeDraw, parseRandomCount } from '../aggregate/random.ts'
 import { openHash } from './hashes.ts'
 
-/** Fields of one reply; a negative count repeats them. */
+/** The maximum number of fields in the reply for a negative count. */
 const REPEATED_MAX = 1_048_576
-/** Between two turns of a long read. */
+/** The fields picked in one event loop turn of a long read. */
 const PICKED_PER_CALL = 20_000
 const TOO_MANY = error(`ERR at most ${REPEATED_MAX} fields can be asked for at once`)
 
@@ -51,8 +51,8 @@ function wholeMember(member: Member): Member {
 }
 
 /**
- * A negative count repeats members, a positive one takes each at most once. So many for a call, undefined
- * until all are there. `members` belongs to it.
+ * A negative count allows repeats; a positive one picks distinct members. Each call of the result picks a
+ * batch, and returns undefined until all are picked. Takes ownership of `members`.
  */
 function makePick(
   members: Member[],

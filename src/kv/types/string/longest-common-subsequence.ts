@@ -1,6 +1,6 @@
 /**
- * LCS: dynamic programming over both strings, then a walk back along the choices. Where several
- * subsequences are longest the walk prefers to shorten the second string, as Redis does.
+ * LCS: dynamic programming over both strings, then backtracking. Among equally long subsequences,
+ * backtracking prefers to shorten the second string, as Redis does.
  */
 import type { ByteString } from '../../../base/bytes.ts'
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../errors.ts'
@@ -14,7 +14,7 @@ const NOT_STRINGS = error('ERR The specified keys must contain string values')
 const LENGTH_AND_INDEXES = error('ERR If you want both the length and indexes, please just use IDX.')
 const TOO_LARGE = error('ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len')
 const CELL_BYTES = 4
-/** A few milliseconds' work. */
+/** A few milliseconds of CPU time. */
 const CELLS_PER_CALL = 500_000
 const TRANSACTION_CELLS_MAX = 4_000_000
 const TOO_LARGE_IN_TRANSACTION = error(
@@ -40,7 +40,7 @@ export function answerLcs(transaction: KvTransaction, args: readonly ByteString[
   const cells = (one.length + 1) * (other.length + 1)
   if (cells * CELL_BYTES > transaction.limits.maxValueBytes) return TOO_LARGE
   if (transaction.walks === 'none' && cells > TRANSACTION_CELLS_MAX) return TOO_LARGE_IN_TRANSACTION
-  // Made with the first call: the host asks a long query twice, and only the second is carried out.
+  // Allocated on the first call, because the host starts a long query twice and runs only the second.
   let table: LengthTable | null = null
   return answerInParts(transaction, cells > CELLS_PER_CALL, () => {
     table ??= new LengthTable(one, other)
@@ -77,7 +77,7 @@ function answerFrom(one: ByteString, other: ByteString, lengths: Uint32Array, op
   }
 }
 
-/** Null when it is no string. */
+/** Null if the key holds another type. */
 function textOf(entry: KeyEntry): ByteString | null {
   if (entry.live === null) return ''
   return recordType(entry.live) === ValueType.string ? stringValue(entry.live) : null
@@ -100,11 +100,11 @@ function readOptions(args: readonly ByteString[]): LcsOptions | ErrorReply {
 }
 
 class LengthTable {
-  /** `[i * (other.length + 1) + j]`: how long a subsequence the first i and the first j bytes have in common. */
+  /** `[i * (other.length + 1) + j]`: the LCS length of the first i bytes of one string and the first j of the other. */
   readonly lengths: Uint32Array
   readonly #one: ByteString
   readonly #other: ByteString
-  /** Rows that are filled, the first of them with zeros. */
+  /** The number of filled rows. The first row is all zeros. */
   #rows = 1
 
   constructor(one: ByteString, other: ByteString) {
@@ -113,7 +113,7 @@ class LengthTable {
     this.lengths = new Uint32Array((one.length + 1) * (other.length + 1))
   }
 
-  /** Fills so many cells as take a few milliseconds. True when all are. */
+  /** Fills cells for a few milliseconds. Returns true when the table is complete. */
   fillSome(): boolean {
     const width = this.#other.length + 1
     const end = Math.min(this.#one.length + 1, this.#rows + Math.ceil(CELLS_PER_CALL / width))
@@ -134,10 +134,10 @@ function fillRow(lengths: Uint32Array, i: number, one: ByteString, other: ByteSt
   }
 }
 
-/** Both ends belong to the range. */
+/** Both ends are inclusive. */
 type MatchRange = { from: number; readonly to: number; otherFrom: number }
 
-/** The ranges that stand unbroken in both strings, the last one first. */
+/** The contiguous matching ranges, the last one first. */
 function walkBack(one: ByteString, other: ByteString, lengths: Uint32Array): readonly MatchRange[] {
   const width = other.length + 1
   const ranges: MatchRange[] = []

@@ -1,4 +1,4 @@
-/** What bitmaps and HyperLogLogs share: both are strings that their commands read and write as bytes. */
+/** Helpers for bitmaps and HyperLogLogs, which are strings that their commands read and write as bytes. */
 import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../../base/bytes.ts'
 import type { CommandDocs, CommandFlag, KeyPositions } from '../../command-info.ts'

@@ -1,4 +1,4 @@
-/** What the string commands share: reading, writing and counting in string values. */
+/** Helpers shared by the string commands: reading, writing and incrementing values. */
 import type { ByteString } from '../../../base/bytes.ts'
 import { INCREMENT_OVERFLOW, NOT_AN_INTEGER, STRING_TOO_LONG, WRONG_TYPE, wrongArity } from '../../errors.ts'
 import { type ExpireUnit, parsePositiveExpireMs } from '../../expire-time.ts'
@@ -14,7 +14,7 @@ import {
 import { type ErrorReply, OK, type Reply } from '../../reply.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'
 
-/** The value of a string key, null when there is none, or the error that it is something else. */
+/** The value of a string key, null if it is absent, or WRONGTYPE for another type. */
 export function stringOf(entry: KeyEntry): ByteString | null | ErrorReply {
   if (entry.live === null) return null
   if (recordType(entry.live) !== ValueType.string) return WRONG_TYPE
@@ -31,7 +31,7 @@ export function putStringKeepingExpiry(transaction: KvTransaction, entry: KeyEnt
   transaction.putRecord(entry, makeStringRecord(value, expireMs))
 }
 
-/** INCR and its relatives. */
+/** The INCR family. */
 export function incrementString(
   transaction: KvTransaction,
   key: ByteString,
@@ -68,7 +68,7 @@ export function setWithExpiry(
   return OK
 }
 
-/** MSET and MSETNX: answers 1, or 0 when the keys are not as they must be. */
+/** MSET and MSETNX. Returns 1, or 0 if the condition on the keys fails. */
 export function setMany(
   transaction: KvTransaction,
   args: readonly ByteString[],

@@ -1,8 +1,8 @@
 /**
  * HOLDFAST.SCAN cursor end-slot [MATCH pattern] [COUNT count] [TYPE type]
  *
- * SCAN for a gateway in front of several groups: stops before `end-slot` and then answers the
- * cursor at which that slot begins, which another group may own.
+ * SCAN for a gateway in front of several groups. Stops before `end-slot` and then returns the first cursor of
+ * that slot, which another group may own.
  */
 import type { ByteString } from '../../../../base/bytes.ts'
 import { SLOT_COUNT } from '../../../../base/ids.ts'

@@ -1,4 +1,4 @@
-/** OBJECT ENCODING key: what Redis would call the way in which such a value is kept */
+/** OBJECT ENCODING key: the encoding that Redis would report for the value */
 import type { ByteString } from '../../../../base/bytes.ts'
 import type { KvCommandSpec } from '../../../command-spec.ts'
 import { encodingOf } from '../object-encoding.ts'

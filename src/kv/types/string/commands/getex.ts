@@ -40,7 +40,7 @@ export const getexCommand: KvCommandSpec = {
       if (typeof expireMs !== 'number') return expireMs
       expireKey(transaction, entry, expireMs)
     } else if (options.persists && recordExpireMs(entry.live) !== NO_EXPIRY) {
-      // Without an expiry nothing changes, and nobody who watches the key is disturbed.
+      // A key without an expiry is not written, so that its watchers are not aborted.
       transaction.putRecord(entry, withExpiry(entry.live, NO_EXPIRY))
       transaction.notify('g', 'persist', entry)
     }

@@ -35,7 +35,7 @@ export const getrangeCommand: KvCommandSpec = {
   },
 }
 
-/** Counted from the end when negative; not before the beginning. */
+/** A negative position counts from the end and is clamped to 0. */
 function positionIn(value: ByteString, position: number): number {
   return position < 0 ? Math.max(0, value.length + position) : position
 }
