@@ -1,6 +1,6 @@
 import type { ByteString } from '../base/bytes.ts'
 
-/** What CLIENT LIST can show in one line of words: printable ASCII without spaces. */
+/** Printable ASCII without spaces, so that CLIENT LIST can print the name as one word. */
 export function isClientName(name: ByteString): boolean {
   return /^[!-~]*$/.test(name)
 }

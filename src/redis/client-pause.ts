@@ -1,4 +1,4 @@
-/** CLIENT PAUSE: connections that must not go on yet, and what lets them. */
+/** CLIENT PAUSE: holds connections until the pause ends. */
 
 export type PauseMode = 'write' | 'all'
 
@@ -7,7 +7,7 @@ export class ClientPause {
   #mode: PauseMode = 'write'
   readonly #waiting = new Set<() => void>()
 
-  /** A pause that is in force is never shortened or weakened by another. */
+  /** A new pause never shortens or weakens an active one. */
   begin(nowMs: number, untilMs: number, mode: PauseMode): void {
     const isPaused = nowMs < this.#untilMs
     if (!isPaused || mode === 'all') this.#mode = mode
@@ -23,7 +23,7 @@ export class ClientPause {
     this.#waiting.add(run)
   }
 
-  /** 0 when there is none. */
+  /** 0 if there is no pause. */
   get untilMs(): number {
     return this.#untilMs
   }

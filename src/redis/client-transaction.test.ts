@@ -1,4 +1,4 @@
-/** Transactions, WATCH, silence and pauses as one connection sees them: what is sent on, when, and what is answered. */
+/** Transactions, WATCH, CLIENT REPLY and pauses on one connection: what it forwards, when, and what it replies. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import {
@@ -48,10 +48,10 @@ function connect(): {
 }
 
 describe('EXEC', () => {
-  test('sends on what was queued as one, with what was watched before', () => {
+  test('forwards the queued commands and the watched keys as one request', () => {
     const { client, asked, names, answer } = connect()
     client.receive(words('watch a b', 'multi', 'set a 1', 'get b', 'exec', 'get c'))
-    // What follows WATCH waits until it is known what is watched.
+    // Commands after WATCH wait until the revisions are known.
     assert.deepEqual(names(), ['holdfast.revisions'])
     answer([7, null])
     assert.deepEqual(asked[0]?.request.kind === 'command' && asked[0].request.args, ['holdfast.watch', 'b'])
@@ -73,7 +73,7 @@ describe('EXEC', () => {
     assert.equal(answer([OK, 'x']), '*2\r\n+OK\r\n$1\r\nx\r\n')
   })
 
-  test('a watched key that was changed: a nil array, and nothing is watched any more', () => {
+  test('replies with a nil array if a watched key changed, and clears the watches', () => {
     const { client, asked, answer } = connect()
     client.receive(words('watch a', 'multi', 'ping', 'exec', 'multi', 'get a', 'exec'))
     answer([1])
@@ -84,7 +84,7 @@ describe('EXEC', () => {
     assert.deepEqual(request.watches, [])
   })
 
-  test('commands of the connection run in their place, before what follows is read', () => {
+  test('runs connection commands in queue order, before later requests are read', () => {
     const { client, names, answer } = connect()
     client.receive(words('multi', 'set a 1', 'client setname n', 'hello 3', 'get a', 'exec', 'get b'))
     assert.deepEqual(names(), ['transaction'])
@@ -97,7 +97,7 @@ describe('EXEC', () => {
     assert.equal(answer(null), '_\r\n')
   })
 
-  test('what the key machine refuses as a whole is the answer', () => {
+  test('replies with the error if the state machine refuses the whole transaction', () => {
     const { client, answer } = connect()
     client.receive(words('multi', 'set a 1', 'ping', 'exec'))
     client.take()
@@ -116,7 +116,7 @@ describe('EXEC', () => {
     assert.deepEqual(transaction.take(), { queue: [], watches: [], isAborted: true })
   })
 
-  test('too many bytes: refused, and nothing of it is executed', () => {
+  test('a transaction over the byte limit is refused and nothing is executed', () => {
     const { client, asked } = connect()
     const request = encodeRequest(['set', 'a', 'v'.repeat(TRANSACTION_BYTES_MAX / 4)])
     client.receive(words('multi'))
@@ -129,7 +129,7 @@ describe('EXEC', () => {
     assert.equal(asked.length, 0)
   })
 
-  test('too many watched keys: refused, those before stay watched', () => {
+  test('a WATCH over the key limit is refused, and earlier watches remain', () => {
     const { client, answer } = connect()
     client.receive(words('watch a'))
     assert.equal(answer([1]), '+OK\r\n')
@@ -158,7 +158,7 @@ describe('EXEC', () => {
 })
 
 describe('CLIENT REPLY', () => {
-  test('answers that come late are left out too', () => {
+  test('delayed replies are suppressed too', () => {
     const { client, answer } = connect()
     client.receive(words('client reply skip', 'get a', 'get b'))
     assert.equal(answer('first'), '')
@@ -167,7 +167,7 @@ describe('CLIENT REPLY', () => {
 })
 
 describe('CLIENT PAUSE', () => {
-  test('WRITE holds writes and EXEC, and what is behind them, until it is over', () => {
+  test('WRITE holds writes, EXEC and the commands after them until the pause ends', () => {
     const { client, server, names } = connect()
     client.receive(words('client pause 1000 write', 'get a', 'set a 1', 'get b'))
     assert.deepEqual(names(), ['get'])
@@ -180,7 +180,7 @@ describe('CLIENT PAUSE', () => {
     assert.deepEqual(names(), ['get', 'set', 'get', 'get'])
   })
 
-  test('ALL holds everything of others, and CLIENT UNPAUSE ends it', () => {
+  test('ALL holds every command of other clients, and CLIENT UNPAUSE ends it', () => {
     const { client, server, names } = connect()
     const other = connectLoosely(server, () => undefined)
     other.receive(words('client pause 1000'))
@@ -192,7 +192,7 @@ describe('CLIENT PAUSE', () => {
     assert.deepEqual(names(), ['get'])
   })
 
-  test('a connection that is gone meanwhile is left alone', () => {
+  test('a connection that closes during the pause is not resumed', () => {
     const { client, server, names } = connect()
     client.receive(words('client pause 1000', 'set a 1'))
     client.connection.closed()

@@ -1,6 +1,6 @@
 /**
- * MULTI and WATCH of one connection: the commands queued since MULTI, and the keys it watches with
- * the revisions they had. Lost with the connection, as in Redis: nothing of it is anywhere else.
+ * The MULTI and WATCH state of one connection: the queued commands, and the watched keys with their
+ * revisions. The state is not replicated and is lost with the connection, as in Redis.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
@@ -9,7 +9,7 @@ import { type ErrorReply, error, type Reply, status } from '../kv/reply.ts'
 import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from '../kv/transaction-limits.ts'
 import type { CatalogEntry } from './command-catalog.ts'
 
-/** Of all arguments: the transaction is one entry of the log and one message between nodes. */
+/** Limits the total argument size, because a transaction is one log entry and one message between nodes. */
 export const TRANSACTION_BYTES_MAX = 128 * 1024 * 1024
 export const WATCHED_BYTES_MAX = 16 * 1024 * 1024
 
@@ -29,7 +29,7 @@ const TOO_MANY_WATCHED = error(
   `ERR a connection watches at most ${WATCHED_KEYS_MAX} keys of ${WATCHED_BYTES_MAX} bytes together`,
 )
 
-/** Carried out at once although a transaction is open. */
+/** Commands that run immediately even inside MULTI. */
 const NEVER_QUEUED: ReadonlySet<string> = new Set([
   'discard',
   'exec',
@@ -44,7 +44,7 @@ export type QueuedCommand<Entry> = { readonly entry: Entry; readonly args: ByteS
 type TakenTransaction<Entry> = {
   readonly queue: readonly QueuedCommand<Entry>[]
   readonly watches: readonly WatchedKey[]
-  /** Something was wrong with a command that should have been queued. */
+  /** A command failed to queue. */
   readonly isAborted: boolean
 }
 
@@ -59,7 +59,7 @@ export class ClientTransaction<Entry extends CatalogEntry> {
     return this.#queue !== null
   }
 
-  /** As CLIENT LIST shows it: -1 when none is open. */
+  /** As CLIENT LIST shows it: -1 outside a transaction. */
   get queuedCommands(): number {
     return this.#queue?.length ?? -1
   }
@@ -93,7 +93,7 @@ export class ClientTransaction<Entry extends CatalogEntry> {
     return QUEUED
   }
 
-  /** EXEC will execute nothing. No effect outside of a transaction. */
+  /** Makes EXEC fail without executing anything. No effect outside a transaction. */
   abort(): void {
     if (this.#queue === null) return
     this.#isAborted = true
@@ -101,7 +101,7 @@ export class ClientTransaction<Entry extends CatalogEntry> {
     this.#queuedBytes = 0
   }
 
-  /** Ends it; what it watched is forgotten. Null when none is open. */
+  /** Ends the transaction and clears the watches. Null if no transaction is open. */
   take(): TakenTransaction<Entry> | null {
     if (this.#queue === null) return null
     const watches = [...this.#watches.values()]
@@ -118,7 +118,7 @@ export class ClientTransaction<Entry extends CatalogEntry> {
     this.#watchedBytes = 0
   }
 
-  /** Those of `keys` that are not watched yet: the first WATCH of a key counts. */
+  /** The `keys` that are not watched yet. Only the first WATCH of a key counts. */
   unwatched(keys: readonly ByteString[], database: number): readonly ByteString[] | ErrorReply {
     const added = [...new Set(keys)].filter((key) => !this.#watches.has(`${database}:${key}`))
     const bytes = added.reduce((sum, key) => sum + key.length, this.#watchedBytes)

@@ -1,10 +1,10 @@
-/** What the CLUSTER commands tell of the nodes and of the slots they serve. */
+/** The view of nodes and slots that the CLUSTER commands report. */
 import type { ByteString } from '../base/bytes.ts'
 import { SLOT_COUNT } from '../base/ids.ts'
 import type { Reply } from '../kv/reply.ts'
 
 export type ClusterNode = {
-  /** 40 hexadecimal digits, as Redis' nodes have. */
+  /** 40 hexadecimal digits, like a Redis node ID. */
   readonly id: string
   readonly host: string
   readonly port: number
@@ -13,22 +13,22 @@ export type ClusterNode = {
   readonly isConnected: boolean
 }
 
-/** Slots that one group serves. Any node takes their commands; `leader` is the one with the shortest way. */
+/** The slots of one group. Any node accepts their commands, but `leader` needs no forwarding. */
 export type ClusterShard = {
-  /** Both ends included, ascending. */
+  /** Inclusive ranges, in ascending order. */
   readonly slots: readonly (readonly [number, number])[]
   readonly leader: ClusterNode
   readonly replicas: readonly ClusterNode[]
-  /** Raft's term: it rises with each election, as the configuration epoch does in Redis. */
+  /** The Raft term. It increases with each election, like the configuration epoch in Redis. */
   readonly term: number
-  /** Of the log, as far as this node knows; 0: nothing is known. */
+  /** The commit index as far as this node knows; 0 if unknown. */
   readonly commit: number
 }
 
 export type ClusterView = {
   readonly self: string
   readonly nodes: readonly ClusterNode[]
-  /** By their first slots. */
+  /** Sorted by first slot. */
   readonly shards: readonly ClusterShard[]
 }
 
@@ -69,12 +69,12 @@ export function shardRows({ shards }: ClusterView): Reply {
   }))
 }
 
-/** CLUSTER NODES; `replicasOf`: only those that follow that node. */
+/** CLUSTER NODES. With `replicasOf`, only the replicas of that node. */
 export function nodeLines(view: ClusterView, replicasOf: string | null = null): readonly ByteString[] {
   const lines: ByteString[] = []
   for (const node of view.nodes) {
     const led = view.shards.filter(({ leader }) => leader.id === node.id)
-    // Redis' nodes follow one other at most: of several leaders the first is named.
+    // A Redis node has at most one master, so report the first of several leaders.
     const followed = view.shards.find(({ replicas }) => replicas.some(({ id }) => id === node.id))
     const master = led.length > 0 ? null : (followed?.leader.id ?? null)
     if (replicasOf !== null && master !== replicasOf) continue
@@ -92,7 +92,7 @@ export function nodeLines(view: ClusterView, replicasOf: string | null = null): 
   return lines
 }
 
-/** CLUSTER INFO. `ok` also while a group elects: its commands wait, and clients would drop all they have. */
+/** CLUSTER INFO. Reports `ok` during an election too: commands wait it out, and clients would otherwise drop their state. */
 export function clusterFacts({ nodes, shards, self }: ClusterView): ByteString {
   const assigned = shards.reduce((sum, shard) => sum + slotCount(shard), 0)
   const epochs = shards.map(({ term }) => term)

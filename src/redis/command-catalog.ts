@@ -1,4 +1,4 @@
-/** What the server can say about its commands (COMMAND, the reference page), without how they run. */
+/** Command metadata without executors, for COMMAND and the reference page. */
 import type { ByteString } from '../base/bytes.ts'
 import type { CommandInfo } from '../kv/command-info.ts'
 import type { ErrorReply } from '../kv/reply.ts'
@@ -12,8 +12,8 @@ export type CatalogEntry = {
 export interface CommandCatalog {
   /** Sorted by name. */
   readonly entries: readonly CatalogEntry[]
-  /** In any case; also `container|subcommand`. */
+  /** Case-insensitive. Also accepts `container|subcommand`. */
   describe(name: ByteString): CatalogEntry | null
-  /** The command that `args` (at least one) call, or the error that says why there is none. */
+  /** The command that the non-empty `args` call, or the error reply if they match none. */
   resolve(args: readonly ByteString[]): (CatalogEntry & { readonly kind: 'entry' }) | ErrorReply
 }

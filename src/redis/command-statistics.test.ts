@@ -1,4 +1,4 @@
-/** Counts and the slow log stay bounded, and keep no secrets. */
+/** The counters and the slow log stay bounded and store no secrets. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { redisErrorLine } from '../base/errors/error-edges.ts'
@@ -32,7 +32,7 @@ function make(settings: SlowLogSettings): {
   }
 }
 
-test('the slow log has the newest first, no more than its limit, and long commands in short', () => {
+test('the slow log lists the newest first, respects its limit and truncates long commands', () => {
   const { statistics, run } = make({ slowerThanUs: 2_000, entriesMax: 3 })
   for (const ms of [1, 2, 3, 4, 5]) run(['set', 'k', String(ms)], ms)
   assert.deepEqual(
@@ -53,7 +53,7 @@ test('the slow log has the newest first, no more than its limit, and long comman
   assert.equal(statistics.slow.length, 0)
 })
 
-test('passwords are not shown, and EXEC is not slow itself', () => {
+test('passwords are redacted, and EXEC itself is not logged as slow', () => {
   const { statistics, run } = make({ slowerThanUs: 0, entriesMax: 10 })
   run(['auth', 'secret'], 1)
   run(['hello', '3', 'auth', 'default', 'secret'], 1)
@@ -90,7 +90,7 @@ test('calls, time and failures are counted by command, errors by their first wor
   assert.deepEqual([statistics.commands, statistics.errors], [[], []])
 })
 
-test('operations per second are those of the last whole second', () => {
+test('operations per second cover the last whole second', () => {
   const { statistics, run } = make({ slowerThanUs: -1, entriesMax: 10 })
   for (let ms = 0; ms < 1_000; ms += 10) run(['get', 'k'], 0, OK, 5_000 + ms)
   assert.equal(statistics.operationsPerSecond(6_000), 100)
@@ -98,7 +98,7 @@ test('operations per second are those of the last whole second', () => {
   assert.equal(statistics.operationsPerSecond(8_500), 0)
 })
 
-test('latencies are told apart by what a command does and by how it ended', () => {
+test('latencies are labelled by command kind and outcome', () => {
   const { latencies, run } = make({ slowerThanUs: -1, entriesMax: 10 })
   run(['get', 'k'], 2)
   run(['ttl', 'k'], 3)

@@ -1,9 +1,9 @@
 /**
- * What commands cost: INFO's commandstats and errorstats, operations per second, and the slow log.
- * Bounded: a line per command of the table, a few error prefixes, the newest slow commands.
+ * Command statistics: INFO's commandstats and errorstats, operations per second, and the slow log. Memory is
+ * bounded: one row per known command, a few error prefixes, and the newest slow commands.
  *
- * The time of a command is from when it was read until it was answered, as its client sees it: for a
- * write that includes the log and the peers.
+ * A command's duration runs from reading its request to replying, as the client sees it. For a write, that
+ * includes the WAL and replication.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
@@ -14,7 +14,7 @@ import { isError, type Reply } from '../kv/reply.ts'
 
 export type CommandCount = { calls: number; durationMs: number; failures: number }
 
-/** What is kept beside the counts so that recording need not look it up. */
+/** A command's counters, with its histogram cached so that recording needs no lookup. */
 type TimedCommand = {
   readonly count: CommandCount
   readonly operation: TimedOperation
@@ -22,7 +22,7 @@ type TimedCommand = {
 }
 
 export type SlowCommand = {
-  /** Counts up for the life of the process. */
+  /** Increases monotonically for the life of the process. */
   readonly id: number
   readonly wallMs: number
   readonly durationMs: number
@@ -32,12 +32,12 @@ export type SlowCommand = {
 }
 
 export type SlowLogSettings = {
-  /** Microseconds; negative: nothing is slow. */
+  /** In microseconds. A negative value disables the slow log. */
   readonly slowerThanUs: number
   readonly entriesMax: number
 }
 
-/** Longer commands are cut, as Redis cuts them. */
+/** Longer commands are truncated, as in Redis. */
 const SLOW_ARGUMENTS_MAX = 32
 const SLOW_ARGUMENT_BYTES_MAX = 128
 const ERROR_PREFIXES_MAX = 128
@@ -64,7 +64,7 @@ export class CommandStatistics {
   readonly #latencies: OperationLatencies
   readonly #commands = new Map<string, TimedCommand>()
   readonly #errors = new Map<string, number>()
-  /** The newest last, and more than are shown: on a busy node every command may be a slow one. */
+  /** Oldest first. Holds more entries than are shown, because on a busy node every command may be slow. */
   #slow: SlowCommand[] = []
   #lastSlowId = -1
   #secondStartMs = 0
@@ -108,7 +108,7 @@ export class CommandStatistics {
     }
   }
 
-  /** By name, in order. */
+  /** Sorted by name. */
   get commands(): readonly (readonly [name: string, count: Readonly<CommandCount>])[] {
     return [...this.#commands].map(([name, { count }]) => [name, count] as const).sort(byName)
   }
@@ -122,7 +122,7 @@ export class CommandStatistics {
     return newest(this.#slow, this.#settings().entriesMax).reverse()
   }
 
-  /** Of the last whole second. */
+  /** The count for the last whole second. */
   operationsPerSecond(nowMs: number): number {
     this.#tick(nowMs)
     return this.#countInLastSecond
@@ -169,7 +169,7 @@ export class CommandStatistics {
   }
 }
 
-/** A transaction takes the way of a write, also when it only reads. */
+/** A transaction takes the write path even if it only reads. */
 function operationOf({ name, flags }: CommandInfo): TimedOperation {
   if (flags.includes('write') || name === 'exec') return 'command-write'
   return flags.includes('readonly') ? 'command-read' : 'command-other'
@@ -187,7 +187,7 @@ function shorten(args: readonly ByteString[]): readonly ByteString[] {
   const isLong = args.length > SLOW_ARGUMENTS_MAX
   const shown = (isLong ? args.slice(0, SLOW_ARGUMENTS_MAX - 1) : args).map((argument) => {
     const more = argument.length - SLOW_ARGUMENT_BYTES_MAX
-    // A copy: a slice would keep what it was cut from.
+    // Builds a new string, because a slice would keep the whole argument in memory.
     return more <= 0 ? argument : `${argument.slice(0, SLOW_ARGUMENT_BYTES_MAX)}... (${more} more bytes)`
   })
   if (isLong) shown.push(`... (${args.length - SLOW_ARGUMENTS_MAX + 1} more arguments)`)

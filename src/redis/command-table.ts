@@ -1,6 +1,6 @@
 /**
- * Every command the server knows: those of the key machine and those answered here, in one table
- * that yields lookup, arity check, COMMAND and the reference page.
+ * One table of all commands, whether the state machine or the connection executes them. It drives lookup, the
+ * arity check, COMMAND and the reference page.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
@@ -18,14 +18,14 @@ import { unknownCommand, unknownSubcommand } from './redis-errors.ts'
 
 export type TableEntry = CatalogEntry & {
   readonly kind: 'entry'
-  /** Null: the command belongs to the key machine. */
+  /** Null: the state machine executes the command. */
   readonly run: RedisCommandHandler | ConnectionStep | null
-  /** Of the key machine: it changes nothing. */
+  /** A read-only command of the state machine. */
   readonly isRead: boolean
   readonly mayBlock: boolean
   readonly allowedBeforeAuth: boolean
   readonly isAudited: boolean
-  /** Null when the command is no container. */
+  /** Null unless the command is a container. */
   readonly subcommandsByName: ReadonlyMap<string, TableEntry> | null
 }
 
@@ -48,7 +48,7 @@ export function createCommandTable(
   for (const spec of connectionCommands) add(makeEntry(spec.info, spec.run, spec.subcommands ?? []))
   const entries = [...byName.values()].sort((left, right) => (left.info.name < right.info.name ? -1 : 1))
 
-  // Clients send a name in lower or in upper case, over and over: both are found without a change of case.
+  // Clients usually send a name in all lower or all upper case, so both are found without case conversion.
   const bySentName = new Map(byName)
   for (const [name, entry] of byName) bySentName.set(name.toUpperCase(), entry)
   const find = (name: ByteString): TableEntry | undefined =>

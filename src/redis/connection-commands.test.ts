@@ -22,7 +22,7 @@ function call(client: LooseConnection, ...args: string[]): string {
 }
 
 describe('CLIENT', () => {
-  test('INFO and LIST show who is connected, and how', () => {
+  test('INFO and LIST describe the open connections', () => {
     const server = createLooseServer(REDIS_COMMANDS)
     const first = connect(server)
     call(first, 'HELLO', '3', 'SETNAME', 'worker')
@@ -40,7 +40,7 @@ describe('CLIENT', () => {
     assert.equal(call(second, 'CLIENT', 'LIST', 'TYPE', 'pubsub'), '$0\r\n\r\n')
   })
 
-  test('SETINFO takes two options and one word', () => {
+  test('SETINFO accepts two attributes, each with a one-word value', () => {
     const client = connect()
     assert.equal(call(client, 'CLIENT', 'SETINFO', 'color', 'red'), "-ERR Unrecognized option 'color'\r\n")
     assert.equal(
@@ -49,7 +49,7 @@ describe('CLIENT', () => {
     )
   })
 
-  test('KILL closes others at once and itself behind its reply', () => {
+  test('KILL closes other connections at once, and its own after the reply', () => {
     const server = createLooseServer(REDIS_COMMANDS)
     const [caller, other] = [connect(server), connect(server)]
     assert.equal(call(caller, 'CLIENT', 'KILL', 'TYPE', 'normal'), ':1\r\n')
@@ -62,7 +62,7 @@ describe('CLIENT', () => {
 })
 
 describe('INFO', () => {
-  test('tells clients what they look for', () => {
+  test('reports the fields that clients look for', () => {
     const text = call(connect(), 'INFO')
     for (const line of [
       'redis_version:7.2.11',
@@ -83,7 +83,7 @@ describe('INFO', () => {
     assert.ok(text.includes('\r\n\r\n# Holdfast\r\ngroups:2\r\n'))
   })
 
-  test('answers the sections asked for, in its own order', () => {
+  test('returns the requested sections in a fixed order', () => {
     const text = call(connect(), 'INFO', 'Keyspace', 'CLUSTER')
     assert.equal(
       text.slice(text.indexOf('\r\n') + 2),
@@ -92,7 +92,7 @@ describe('INFO', () => {
     assert.match(call(connect(), 'INFO', 'server', 'everything'), /# Holdfast/)
   })
 
-  test('counts what the connections did', () => {
+  test('counts the activity of connections', () => {
     const client = connect()
     call(client, 'PING')
     call(client, 'nosuch')
@@ -146,7 +146,7 @@ describe('COMMAND', () => {
     assert.match(call(connect(), 'COMMAND', 'LIST', 'FILTERBY', 'ACLCAT', 'dangerous'), /\nconfig\|set\r\n/)
   })
 
-  test('a name can stand in the table only once', () => {
+  test('the command table rejects a duplicate name', () => {
     const [first] = CONNECTION_COMMANDS
     assert.ok(first !== undefined)
     assert.throws(() => createCommandTable([first.info], [first]), /in the table twice/)

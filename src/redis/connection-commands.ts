@@ -40,7 +40,7 @@ import { WAIT, WAITAOF } from './commands/wait.ts'
 import { WATCH } from './commands/watch.ts'
 import type { RedisCommandSpec } from './redis-command-spec.ts'
 
-/** The commands that a connection answers by itself. */
+/** The commands that a connection executes without the state machine. */
 export const CONNECTION_COMMANDS: readonly RedisCommandSpec[] = [
   ACL,
   ASKING,

@@ -14,7 +14,7 @@ export type RedisConnectionOptions = {
   readonly session: RedisSession<TableEntry>
   readonly server: ServerFacts
   readonly table: CommandTable
-  /** Carries out what is asked of the key machine; calls `respond` exactly once, now or later. */
+  /** Executes a request on the state machine. Calls `respond` exactly once, synchronously or later. */
   readonly execute: (request: DataRequest, respond: (reply: Reply) => void) => void
   /** Repeats a blocking command until it finds data. Calls `respond` exactly once, after returning. */
   readonly block: (
@@ -23,25 +23,25 @@ export type RedisConnectionOptions = {
     isClientGone: () => boolean,
   ) => BlockedCommand
   /**
-   * Answers reads inside the call, where that is possible at the moment; good until the connection executes
-   * something else, or returns.
+   * Serves reads synchronously, if that is currently possible. Valid until the connection executes another
+   * request or returns.
    */
   readonly immediateReads?: () => ImmediateReads | null
-  /** Once per `receive` or turn, unless the replies are very large. */
+  /** Called once per `receive` or event loop turn, unless the replies are very large. */
   readonly write: (bytes: ByteString) => void
-  /** What was written and is not yet with the operating system. */
+  /** The bytes written but not yet passed to the operating system. */
   readonly bufferedBytes: () => number
-  /** Runs once, when the events of this turn have been handled. */
+  /** Runs `run` once, at the end of this event loop turn. */
   readonly endOfTurn: (run: () => void) => void
-  /** Runs once, when others had their turn. */
+  /** Runs `run` once, in a later event loop turn. */
   readonly laterTurn: (run: () => void) => void
-  /** Stop reading from the client, or go on. */
+  /** Pauses or resumes reading from the client. */
   readonly pauseChanged: (isPaused: boolean) => void
   /** Replies have been written, or the socket has sent some. */
   readonly onOutput?: () => void
-  /** Send what was written, then close. Called once. */
+  /** Flushes the output, then closes. Called once. */
   readonly end: () => void
-  /** Close now. Called once. */
+  /** Closes immediately. Called once. */
   readonly destroy: () => void
   readonly limits?: MemoryLimits | undefined
   readonly maxPipelined?: number
@@ -53,22 +53,22 @@ export interface RedisConnection {
   readonly session: RedisSession<TableEntry>
   readonly memory: ConnectionMemory
   receive(chunk: Buffer): void
-  /** The socket has sent what it held back. */
+  /** The socket has drained its buffer. */
   drained(): void
-  /** The client sends nothing more, but may still read. */
+  /** The client has half-closed: it sends nothing more, but may still read. */
   inputEnded(): void
   /** From now on a blocking command that finds no data closes the connection, so that the client retries elsewhere. */
   stopBlocking(): void
-  /** Call when the users have changed. Closes the connection, after the replies it is owed, if it lost its access. */
+  /** Call when the users have changed. Closes the connection, after its pending replies, if it lost its access. */
   reauthorize(): void
-  /** The socket is gone: answers that still come are dropped. */
+  /** The socket has closed. Later replies are dropped. */
   closed(): void
   /** True while the owner must not read from the client. */
   readonly wantsPause: boolean
   /** Requests without a reply yet. */
   readonly owedReplies: number
-  /** Requests that have their reply, since the connection opened. */
+  /** The number of requests answered since the connection opened. */
   readonly answeredRequests: number
-  /** All that it could carry out is answered. */
+  /** Every request that the connection could execute has been answered. */
   readonly isAtRest: boolean
 }

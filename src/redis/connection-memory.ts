@@ -1,8 +1,9 @@
 /**
- * A Redis connection's part of the memory budget of all clients: unparsed input, queued and executing commands, and unsent replies.
+ * A Redis connection's part of the memory budget of all clients: unparsed input, queued and executing
+ * commands, and unsent replies.
  *
- * Failure model: if the budget reclaims input, the client gets the replies that it is owed and then an error, and nothing after
- * them is executed. If it reclaims replies, the connection closes at once.
+ * Failure model: if the budget reclaims input, the client gets its pending replies and then an error, and
+ * nothing after them is executed. If it reclaims replies, the connection closes at once.
  */
 import type { ReplyQueue } from './reply-queue.ts'
 import type { RespParser } from './resp-parser.ts'

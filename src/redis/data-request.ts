@@ -1,4 +1,4 @@
-/** What a connection asks of the key machine. */
+/** The requests that a connection sends to the state machine. */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
 import type { ClientCommand, ScriptCaller, SessionTag, WatchedKey } from '../kv/command.ts'
@@ -8,18 +8,18 @@ import { kvCommands } from '../kv/command-table.ts'
 export type ParsedCommand = {
   readonly kind: 'command'
   readonly info: CommandInfo
-  /** `args[0]` is the name in lower case; the rest as sent. Their number fits the arity. */
+  /** `args[0]` is the lower-case name; the other arguments are as sent. The arity was checked. */
   readonly args: readonly ByteString[]
   /** Absent: 0. */
   readonly database?: number
-  /** A read that may be answered from an old state. */
+  /** Allows a stale read. */
   readonly mayBeStale: boolean
   /** The client's request id (HOLDFAST.ONCE). */
   readonly tag?: SessionTag
   readonly caller?: ScriptCaller
 }
 
-/** What EXEC asks for: the reply is an array of as many replies, a nil array, or an error for all of it. */
+/** The request of EXEC. The reply is an array with one reply per command, a nil array, or one error for the transaction. */
 export type ParsedTransaction = {
   readonly kind: 'transaction'
   readonly watches: readonly WatchedKey[]

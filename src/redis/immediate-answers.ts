@@ -1,9 +1,9 @@
 /**
- * Reads of one connection that are answered while its requests are being parsed: the common case of a cache,
- * and the reason why it costs no more than parsing, looking up and encoding.
+ * The fast path for reads: a connection answers them while it parses its requests. This is the common case
+ * for a cache, and costs only parsing, lookup and encoding.
  *
- * One permission serves all reads of a chunk. The first request that has to go the long way takes all behind it
- * along: it may be a write that they must see.
+ * One read permit serves all reads of an input chunk. Once a request takes the slow path, all later ones in
+ * the chunk do too, because it may be a write that they must see.
  */
 import type { KvCommand } from '../kv/command.ts'
 import type { Reply } from '../kv/reply.ts'
@@ -13,7 +13,7 @@ import type { RedisSession } from './redis-session.ts'
 import type { ServerFacts } from './server-facts.ts'
 
 export interface ImmediateReads {
-  /** undefined: it has to go the long way. */
+  /** Undefined: the read must take the slow path. */
   read(command: KvCommand): Reply | undefined
 }
 
@@ -21,17 +21,17 @@ type Answered = { readonly command: ParsedCommand; readonly reply: Reply }
 
 export class ImmediateAnswers {
   readonly #begin: () => ImmediateReads | null
-  /** undefined: nobody has asked yet since the last chunk. */
+  /** Undefined until the first read of the current chunk. */
   #reads: ImmediateReads | null | undefined = undefined
   #answered: Answered[] = []
   #startedMs = 0
 
-  /** `begin`: null when no read can be answered at once. */
+  /** `begin` returns null if the fast path is unavailable. */
   constructor(begin: () => ImmediateReads | null) {
     this.#begin = begin
   }
 
-  /** A read that came at `startedMs`. undefined: it has to go the long way. */
+  /** Answers a read that arrived at `startedMs`. Undefined: it must take the slow path. */
   answer(command: ParsedCommand, startedMs: number): Reply | undefined {
     if (this.#reads === undefined) this.#reads = this.#begin()
     if (this.#reads === null) return undefined
@@ -42,12 +42,12 @@ export class ImmediateAnswers {
     return reply
   }
 
-  /** A request goes the long way. */
+  /** Call when a request takes the slow path. */
   stop(): void {
     this.#reads = null
   }
 
-  /** The chunk is done, and its replies leave: the time of each read is that of all. */
+  /** Call at the end of a chunk. Its replies are sent together, so each read is recorded with the duration of all. */
   finish(server: ServerFacts, session: RedisSession): void {
     this.#reads = undefined
     if (this.#answered.length === 0) return

@@ -47,7 +47,7 @@ function readWord(line: ByteString, start: number): Word | null {
   return { text, end: at }
 }
 
-/** `start` is behind the opening quote; `end` of the result is behind the closing one. */
+/** `start` is the index after the opening quote; the result's `end` is the index after the closing one. */
 function readDoubleQuoted(line: ByteString, start: number): Word | null {
   let text = ''
   for (let at = start; at < line.length; ) {
@@ -85,12 +85,12 @@ function readSingleQuoted(line: ByteString, start: number): Word | null {
   return null
 }
 
-// White space between words and behind closing quotes (C's isspace).
+// White space between words and after closing quotes (C's isspace).
 function isSpace(char: string | undefined): boolean {
   return char !== undefined && (char === ' ' || (char >= '\t' && char <= '\r'))
 }
 
-// Inside a word only these end it: vertical tab and form feed are part of the word, as in Redis.
+// Only these characters end a word. Vertical tab and form feed are part of it, as in Redis.
 function endsWord(char: string): boolean {
   return char === ' ' || char === '\t' || char === '\n' || char === '\r'
 }

@@ -1,7 +1,7 @@
 /**
- * Short command names without decoding. A name of up to four ASCII bytes fits one small integer, by which
- * the parser finds the one string that all requests then share: no new string, and its hash is
- * computed once for all look-ups to come. Saves a fifth of what a small request costs.
+ * Interns short command names. A name of up to four ASCII bytes fits one small integer, by which the parser
+ * finds a shared string. That avoids an allocation, and V8 hashes the string only once. Saves a fifth of the
+ * cost of a small request.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
@@ -10,7 +10,7 @@ export const KNOWN_NAME_BYTES_MAX = 4
 
 export type KnownNames = ReadonlyMap<number, ByteString>
 
-/** Each name in lower and in upper case, as clients send them; longer ones are left out. */
+/** Adds each name in lower and upper case, as clients send them. Longer names are omitted. */
 export function makeKnownNames(names: Iterable<string>): KnownNames {
   const known = new Map<number, ByteString>()
   for (const name of names) {
@@ -27,7 +27,7 @@ export function makeKnownNames(names: Iterable<string>): KnownNames {
   return known
 }
 
-/** Seven bits a byte: 28 bits, which V8 keeps without allocating. Bytes that are not ASCII give -1, for good. */
+/** Seven bits per byte make 28 bits, which V8 stores without allocating. After a non-ASCII byte the result stays -1. */
 export function appendNameByte(packed: number, byte: number): number {
   return packed < 0 || byte === 0 || byte > 0x7f ? -1 : (packed << 7) | byte
 }

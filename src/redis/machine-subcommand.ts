@@ -1,4 +1,4 @@
-/** A subcommand that the key machine carries out, as OBJECT ENCODING: its row there has the full name. */
+/** A subcommand that the state machine executes, such as OBJECT ENCODING. Its row there has the full name. */
 import assert from 'node:assert/strict'
 import { kvCommands } from '../kv/command-table.ts'
 import type { RedisCommandSpec } from './redis-command-spec.ts'

@@ -1,4 +1,4 @@
-/** A command that is answered by the connection itself, without the key machine. */
+/** A command that the connection executes itself, without the state machine. */
 import type { ByteString } from '../base/bytes.ts'
 import { redisErrorLine } from '../base/errors/error-edges.ts'
 import { toStorageError } from '../base/errors/errors.ts'
@@ -7,14 +7,14 @@ import { error, type Reply } from '../kv/reply.ts'
 import type { RedisSession } from './redis-session.ts'
 import type { ServerFacts } from './server-facts.ts'
 
-/** `args[0]` is the name in lower case (a container's `args[1]` as sent); their number fits the arity. */
+/** `args[0]` is the lower-case name, and a container's `args[1]` is as sent. The arity was checked. */
 export type RedisCommandHandler = (
   session: RedisSession,
   args: readonly ByteString[],
   server: ServerFacts,
 ) => Reply | LateReply | Pushes
 
-/** Keeps its place among the replies. */
+/** An asynchronous reply. It keeps its position in the reply order. */
 export type LateReply = {
   readonly kind: 'late'
   readonly reply: Promise<Reply>
@@ -43,12 +43,12 @@ export function isDeferred(reply: Reply | LateReply | Pushes): reply is LateRepl
   )
 }
 
-/** What the connection does itself, because the answer may take a while. */
+/** Commands that the connection implements directly, because their replies are asynchronous. */
 export type ConnectionStep = 'exec' | 'once' | 'watch'
 
 export type RedisCommandSpec = {
   readonly info: CommandInfo
-  /** Null: the key machine carries it out. */
+  /** Null: the state machine executes the command. */
   readonly run: RedisCommandHandler | ConnectionStep | null
   readonly subcommands?: readonly RedisCommandSpec[]
 }
@@ -64,7 +64,7 @@ type Description = {
   readonly complexity?: string
 }
 
-/** The metadata of a command without keys, with what is the same for nearly all of them. */
+/** The metadata of a command without keys, with the common defaults. */
 export function describeCommand(description: Description): CommandInfo {
   return {
     name: description.name,
@@ -93,7 +93,7 @@ type MakeSubcommand = (
   complexity?: string,
 ) => RedisCommandSpec
 
-/** Makes the subcommands of a container that is about the server; but for HELP they share their flags. */
+/** Creates the subcommands of a server container. All except HELP share the container's flags. */
 export function serverSubcommands(container: Pick<Description, 'name' | 'flags' | 'group'>): MakeSubcommand {
   return (name, arity, since, summary, run, complexity = 'O(1)') => ({
     info: describeCommand({

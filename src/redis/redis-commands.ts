@@ -3,7 +3,7 @@ import { ScriptStep } from '../kv/script/script-commands.ts'
 import { createCommandTable } from './command-table.ts'
 import { CONNECTION_COMMANDS } from './connection-commands.ts'
 
-/** For gateways among themselves: a client that called them would see one group's part of the whole. */
+/** Internal to gateways: a client that called them would see the data of only one group. */
 const NOT_FOR_CLIENTS: ReadonlySet<string> = new Set([
   'holdfast.keyspace',
   'holdfast.revisions',
@@ -12,7 +12,7 @@ const NOT_FOR_CLIENTS: ReadonlySet<string> = new Set([
   ...Object.values(ScriptStep),
 ])
 
-/** `container|subcommand` stands in its container. */
+/** `container|subcommand` is listed under its container. */
 function isForClients(name: string): boolean {
   return !NOT_FOR_CLIENTS.has(name) && !name.includes('|')
 }

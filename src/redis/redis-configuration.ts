@@ -1,9 +1,9 @@
 /**
- * The parameters that CONFIG GET and SET know.
+ * The parameters of CONFIG GET and CONFIG SET.
  *
- * Some can be changed at run time; the rest state, in Redis' words, what this server is, because
- * clients and tools ask for them (redis-benchmark: `save`, `appendonly`). A parameter that would
- * have no effect is not listed. Changes last until the process ends.
+ * Some can be changed at run time. The others are constants that describe this server in Redis terms, because
+ * clients and tools read them (redis-benchmark: `save`, `appendonly`). A parameter that would have no effect
+ * is not listed. Changes last until the process ends.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
@@ -18,22 +18,22 @@ import {
 import { lowerCase } from './lower-case.ts'
 import { MAX_BULK_BYTES, type ParserLimits } from './resp-parser.ts'
 
-/** What the parts of the server read; each is changed only through `set`. */
+/** The current values, which change only through `set`. */
 export interface RedisConfiguration extends ParserLimits {
-  /** Empty: none needed. */
+  /** Empty: no password is required. */
   readonly password: ByteString
   readonly maxClients: number
-  /** Close clients that were silent for so long; 0: never. */
+  /** Closes clients that have been idle for this long; 0: never. */
   readonly idleTimeoutSeconds: number
   readonly slowLog: SlowLogSettings
   readonly isClustered: boolean
   /** `notify-keyspace-events`, with `A` expanded. */
   readonly notificationFlags: string
-  /** Names in lower case, in order. */
+  /** The sorted lower-case names. */
   readonly names: readonly string[]
   /** The value as CONFIG GET shows it; null when there is no such parameter. */
   get(name: string): ByteString | null
-  /** Names in any case. Sets all of them, or none. The fault says which one is wrong, and why. */
+  /** Sets all parameters or none. Names are case-insensitive. The fault names the invalid parameter and the reason. */
   set(changes: readonly (readonly [name: string, value: ByteString])[]): ConfigurationFault | null
 }
 
@@ -43,7 +43,7 @@ export type ConfigurationFault =
 
 export type RedisConfigurationSetup = {
   readonly host: string
-  /** Read when asked for: it may be chosen by the system only when the listener opens. */
+  /** A function, because the operating system may choose the port only when the listener opens. */
   readonly port: () => number
   readonly dataDirectory: string
   readonly password: ByteString
@@ -71,7 +71,7 @@ type Values = {
   notificationFlags: string
 }
 
-/** Returns the change, or why there is none. */
+/** Returns the change, or why the value is invalid. */
 type Parse = (value: ByteString, values: Values) => Partial<Values> | string
 /** A parameter without `parse` accepts only its current value. */
 type Parameter = { readonly show: (values: Values) => ByteString; readonly parse?: Parse }

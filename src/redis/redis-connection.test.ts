@@ -30,7 +30,7 @@ function connectDeferred(limits: Parameters<typeof connectLoosely>[2] = {}): {
 }
 
 describe('Redis connection: order of replies', () => {
-  test('a pipeline answered at once leaves in one write', () => {
+  test('synchronous replies to a pipeline are sent in one write', () => {
     const client = connectLoosely(createLooseServer(REDIS_COMMANDS), echoKey)
     client.receive(request('GET', 'a') + request('PING') + request('nosuch') + request('get', 'b'))
     assert.deepEqual(client.writes, [
@@ -38,13 +38,13 @@ describe('Redis connection: order of replies', () => {
     ])
   })
 
-  test('the machine gets the name in lower case and the rest as sent', () => {
+  test('the state machine gets the name in lower case and the arguments as sent', () => {
     const { client, calls } = connectDeferred()
     client.receive(request('GeT', 'KEY'))
     assert.deepEqual(calls[0]?.args, ['get', 'KEY'])
   })
 
-  test('late answers leave in the order of the requests, in one write a turn', () => {
+  test('late replies are sent in request order, in one write per event loop turn', () => {
     const { client, calls } = connectDeferred()
     client.receive(request('GET', 'a') + request('GET', 'b') + request('PING') + request('GET', 'c'))
     assert.equal(client.connection.owedReplies, 4)
@@ -59,7 +59,7 @@ describe('Redis connection: order of replies', () => {
     assert.equal(client.connection.owedReplies, 0)
   })
 
-  test('a reply has the RESP version in force at its request', () => {
+  test('a reply uses the RESP version that was active at its request', () => {
     const { client, calls } = connectDeferred()
     client.receive(request('GET', 'a') + request('HELLO', '3') + request('GET', 'b'))
     calls[0]?.respond(null)
@@ -68,7 +68,7 @@ describe('Redis connection: order of replies', () => {
     assert.match(client.take(), /^\$-1\r\n%7\r\n[^_]*_\r\n$/)
   })
 
-  test('two answers to one request are a bug that stops the process', () => {
+  test('two replies to one request are a bug that stops the process', () => {
     const { client, calls } = connectDeferred()
     client.receive(request('GET', 'a') + request('GET', 'b'))
     calls[1]?.respond('B')
@@ -77,7 +77,7 @@ describe('Redis connection: order of replies', () => {
     assert.throws(() => calls[0]?.respond('A'), /answered twice/)
   })
 
-  test('answers in any order, sooner or later, never change the order of replies', () => {
+  test('the order and timing of completions never change the order of replies', () => {
     const scenario = fc.array(fc.record({ delay: fc.nat(5), cut: fc.nat(50) }), {
       minLength: 1,
       maxLength: 40,
@@ -117,7 +117,7 @@ describe('Redis connection: order of replies', () => {
   })
 })
 
-describe('Redis connection: reads that are answered at once', () => {
+describe('Redis connection: fast-path reads', () => {
   function connectKnowing(known: Record<string, Reply>) {
     const calls: Call[] = []
     const server = createLooseServer(REDIS_COMMANDS)
@@ -133,7 +133,7 @@ describe('Redis connection: reads that are answered at once', () => {
     return Object.assign(world, { client })
   }
 
-  test('one permission serves a chunk, each is counted, all leave in one write', () => {
+  test('one permit serves a chunk; each read is counted, and all are sent in one write', () => {
     const world = connectKnowing({ a: 'A', b: null })
     world.client.receive(request('get', 'a') + request('PING') + request('GET', 'b'))
     assert.deepEqual(world.client.writes, ['$1\r\nA\r\n+PONG\r\n$-1\r\n'])
@@ -144,7 +144,7 @@ describe('Redis connection: reads that are answered at once', () => {
     assert.deepEqual(world.calls, [])
   })
 
-  test('what has to go the long way takes all behind it along', () => {
+  test('requests after a slow-path request take the slow path too', () => {
     for (const first of [request('SET', 'b', '1'), request('GET', 'unknown')]) {
       const world = connectKnowing({ a: 'A' })
       world.client.receive(request('GET', 'a') + first + request('GET', 'a'))
@@ -157,7 +157,7 @@ describe('Redis connection: reads that are answered at once', () => {
     }
   })
 
-  test('none inside a transaction', () => {
+  test('the fast path is not used inside a transaction', () => {
     const world = connectKnowing({ a: 'A' })
     world.client.receive(request('MULTI') + request('GET', 'a'))
     assert.deepEqual(world.client.writes, ['+OK\r\n+QUEUED\r\n'])
@@ -165,7 +165,7 @@ describe('Redis connection: reads that are answered at once', () => {
 })
 
 describe('Redis connection: back-pressure', () => {
-  test('stops reading at the limit of owed replies, goes on at half of it', () => {
+  test('stops reading at the limit of pending replies, and resumes at half of it', () => {
     const { client, calls } = connectDeferred({ maxPipelined: 4 })
     client.receive(request('GET', 'k').repeat(10))
     assert.equal(calls.length, 4)
@@ -224,7 +224,7 @@ describe('Redis connection: back-pressure', () => {
     assert.equal(client.events.at(-1), 'resume')
   })
 
-  test('after many requests in a row it reads no further until others had their turn', () => {
+  test('yields to other connections after many consecutive requests', () => {
     const client = connectLoosely(createLooseServer(REDIS_COMMANDS), echoKey)
     client.receive(request('PING').repeat(2 * REQUESTS_PER_TURN + 1))
     for (const answers of [REQUESTS_PER_TURN, REQUESTS_PER_TURN, 1]) {
@@ -248,7 +248,7 @@ describe('Redis connection: back-pressure', () => {
     assert.equal(client.take(), `${encodeReply(new Array(10).fill(value), 2)}+PONG\r\n`)
   })
 
-  test('a stranger who sends and does not read is cut off', () => {
+  test('an unauthenticated client that sends without reading is disconnected', () => {
     const client = connectLoosely(createLooseServer(REDIS_COMMANDS, 'secret'), echoKey)
     client.receive(request('GET', 'k'))
     client.bufferedBytes = 1025
@@ -257,8 +257,8 @@ describe('Redis connection: back-pressure', () => {
   })
 })
 
-describe('Redis connection: the end', () => {
-  test('QUIT answers behind earlier replies, ignores what follows, then closes', () => {
+describe('Redis connection: closing', () => {
+  test('QUIT replies after earlier replies, ignores later requests, then closes', () => {
     const { client, calls } = connectDeferred()
     client.receive(request('GET', 'a') + request('QUIT') + request('GET', 'b'))
     client.endTurn()
@@ -272,7 +272,7 @@ describe('Redis connection: the end', () => {
     assert.equal(calls.length, 1)
   })
 
-  test('bytes that are no request are answered behind earlier replies, then it closes', () => {
+  test('a protocol error is reported after earlier replies, then the connection closes', () => {
     const { client, calls } = connectDeferred()
     client.receive(`${request('GET', 'a')}*x\r\n${request('GET', 'b')}`)
     calls[0]?.respond(1)
@@ -281,7 +281,7 @@ describe('Redis connection: the end', () => {
     assert.deepEqual(client.events, ['end'])
   })
 
-  test('a web page that speaks HTTP is cut off without an answer', () => {
+  test('an HTTP request from a web page is disconnected without a reply', () => {
     for (const line of ['POST / HTTP/1.1\r\n', 'Host: example\r\n']) {
       const client = connectLoosely(createLooseServer(REDIS_COMMANDS), echoKey)
       client.receive(`${request('GET', 'a')}${line}${request('GET', 'b')}`)
@@ -290,7 +290,7 @@ describe('Redis connection: the end', () => {
     }
   })
 
-  test('a client that sends nothing more gets every reply, then it closes', () => {
+  test('a half-closed client gets every reply before the connection closes', () => {
     const { client, calls } = connectDeferred()
     client.receive(`${request('GET', 'a')}${request('GET', 'b')}*2\r\n$3\r\nGE`)
     client.connection.inputEnded()
@@ -304,13 +304,13 @@ describe('Redis connection: the end', () => {
     assert.equal(calls.length, 2)
   })
 
-  test('a client that is owed nothing and sends nothing more is closed at once', () => {
+  test('a half-closed client without pending replies is closed at once', () => {
     const { client } = connectDeferred()
     client.connection.inputEnded()
     assert.deepEqual(client.events, ['end'])
   })
 
-  test('requests that wait for the limit of owed replies are carried out although no more come', () => {
+  test('requests held at the limit of pending replies run without further input', () => {
     const { client, calls } = connectDeferred({ maxPipelined: 2 })
     client.receive(request('GET', 'a').repeat(5))
     client.connection.inputEnded()
@@ -323,7 +323,7 @@ describe('Redis connection: the end', () => {
     assert.equal(client.events.at(-1), 'end')
   })
 
-  test('answers that come after the socket is gone are dropped', () => {
+  test('replies that arrive after the socket has closed are dropped', () => {
     const { client, calls } = connectDeferred()
     client.receive(request('GET', 'a') + request('GET', 'b'))
     client.connection.closed()
@@ -338,7 +338,7 @@ describe('Redis connection: the end', () => {
 describe('Redis connection: authentication', () => {
   const NOAUTH = '-NOAUTH Authentication required.\r\n'
 
-  test('only the four doors are open without a password', async () => {
+  test('only AUTH, HELLO, RESET and QUIT are allowed before authentication', async () => {
     const server = createLooseServer(REDIS_COMMANDS, 'secret')
     const client = connectLoosely(server, echoKey)
     client.receive(request('GET', 'a') + request('PING') + request('CLIENT', 'ID') + request('INFO'))
@@ -358,13 +358,13 @@ describe('Redis connection: authentication', () => {
     assert.deepEqual(client.events, ['pause', 'resume', 'end'])
   })
 
-  test('AUTH lifts the limits of the parser for what follows in the same chunk', () => {
+  test('AUTH lifts the parser limits for later requests in the same chunk', () => {
     const client = connectLoosely(createLooseServer(REDIS_COMMANDS, 'secret'), echoKey)
     client.receive(request('AUTH', 'secret') + request('MGET', ...new Array(20).fill('k')))
     assert.equal(client.take(), '+OK\r\n$1\r\nk\r\n')
   })
 
-  test('a password set later does not shut out who is already in', () => {
+  test('setting a password does not lock out existing connections', () => {
     const server = createLooseServer(REDIS_COMMANDS)
     const early = connectLoosely(server, echoKey)
     early.receive(request('CONFIG', 'SET', 'requirepass', 'x') + request('PING'))

@@ -47,9 +47,9 @@ import { watchKeys } from './watch-keys.ts'
 
 export const MAX_PIPELINED = 10_000
 export const MAX_OUTPUT_BYTES = 16 * 1024 * 1024
-/** Whoever has not authenticated, sends more and doesn't read what we answered, is cut off. */
+/** An unauthenticated client with more unread output than this is disconnected. */
 export const MAX_OUTPUT_BYTES_RESTRICTED = 1024
-/** Carried out in a row for one client: with the cheapest ones about a millisecond. */
+/** Consecutive requests of one client: about a millisecond for the cheapest commands. */
 export const REQUESTS_PER_TURN = 512
 /** Lower, so that hundreds of unauthenticated clients do not delay the others. */
 const REQUESTS_PER_TURN_RESTRICTED = 16
@@ -63,7 +63,7 @@ const BLOCKED_INPUT_BYTES_MAX = 1024 * 1024
 /** Names that browsers send when a web page makes them speak HTTP to a Redis port. */
 const CROSS_PROTOCOL_NAMES: ReadonlySet<string> = new Set(['post', 'host:'])
 
-/** Whether their own reply is sent depends on what they did. */
+/** The effect of these commands decides whether their own reply is sent. */
 const CHANGES_REPLIES: ReadonlySet<string> = new Set(['client|reply', 'reset'])
 
 class Connection implements RedisConnection {
@@ -80,21 +80,21 @@ class Connection implements RedisConnection {
   #isInputEnded = false
   #mayBlock = true
   #isPaused = false
-  /** Too much is owed, or waits to be sent. */
+  /** Too many replies are pending, or too much output is buffered. */
   #isFull = false
   #isParsing = false
   /** Set while the command inside a HOLDFAST.ONCE is dispatched. */
   #tag: SessionTag | null = null
   #isProceedScheduled = false
-  /** What the next request means depends on an answer that has not come: it is not read yet. */
+  /** Parsing is suspended, because the meaning of the next request depends on a pending reply. */
   #isBarred = false
-  /** The rest of what was read is carried out in a later turn. */
+  /** The connection has yielded; the remaining input runs in a later event loop turn. */
   #hadItsTurn = false
-  /** Read, and not carried out yet because of CLIENT PAUSE. */
+  /** A parsed request that CLIENT PAUSE delays. */
   #postponed: ByteString[] | null = null
-  /** The reply of the request being carried out is not sent. */
+  /** The reply of the current request is suppressed. */
   #isSilent = false
-  /** When the requests that are being parsed were read: one look at the clock for all of them. */
+  /** When the requests being parsed were read. They share one clock reading. */
   #readMs: number | null = null
 
   constructor(options: RedisConnectionOptions) {
@@ -187,7 +187,7 @@ class Connection implements RedisConnection {
     this.#options.server.subscriptions.removeAll(this.session)
   }
 
-  /** Moves everything on that can move: held replies, waiting requests, output, the end. */
+  /** Makes all possible progress: held replies, waiting requests, output and closing. */
   #proceed(): void {
     if (this.#state === 'closed' || this.#isParsing) return
     this.#replies.refresh()
@@ -235,7 +235,7 @@ class Connection implements RedisConnection {
     })
   }
 
-  /** Whether CLIENT PAUSE lets it wait; it is then carried out when the pause is over. */
+  /** Whether CLIENT PAUSE delays the request. If so, it runs when the pause ends. */
   #isPostponed(args: ByteString[]): boolean {
     const { server, table } = this.#options
     if (!isDelayedByPause(server, table, args)) return false
@@ -336,7 +336,7 @@ class Connection implements RedisConnection {
     this.#destroy()
   }
 
-  /** The reply takes its place in the order only when it is there, so that messages to a RESP3 subscriber can pass. */
+  /** The reply enters the reply order only once it is available, so that messages to a RESP3 subscriber can pass it. */
   #block(request: number, blocking: BlockingRequest): void {
     const form = this.#form
     this.#immediate.stop()
@@ -362,7 +362,7 @@ class Connection implements RedisConnection {
   #askMachine(request: number, entry: TableEntry, args: ByteString[]): void {
     const form = this.#form
     const { takesOldReads, transaction } = this.session
-    // Who watches keys counts on what he reads after that.
+    // A client that watches keys relies on its later reads being current.
     const mayBeStale = takesOldReads && entry.isRead && transaction.watchedKeys === 0
     const command = commandOf(entry, args, this.session.database, mayBeStale)
     const blocking = entry.mayBlock ? blockingRequestOf(command) : null
@@ -417,7 +417,7 @@ class Connection implements RedisConnection {
     }
   }
 
-  /** The connection's own commands run when the others are done, in their place among the replies. */
+  /** The connection's own commands run after the data commands, but their replies keep their queue positions. */
   #exec(request: number, info: CommandInfo): void {
     const taken = this.session.transaction.take()
     const form = this.#form
@@ -438,7 +438,7 @@ class Connection implements RedisConnection {
       finish([])
       return
     }
-    // They may change what the requests behind EXEC mean: a name, the protocol.
+    // They may change the meaning of the requests after EXEC, such as the client name or the protocol.
     this.#isBarred = commands.length < queue.length
     this.#execute({ kind: 'transaction', watches, commands }, (reply) => {
       if (this.#state === 'closed') return
@@ -492,10 +492,10 @@ class Connection implements RedisConnection {
 
   #flush(): void {
     const canReply = this.#replies.flush()
-    // What stopped for the output may go on at once when the socket has taken it; else `drained` comes.
+    // A connection paused for output resumes at once if the socket accepted it; otherwise `drained` resumes it.
     const canResume = this.#isPaused && !this.#mustPause()
     if (canResume || canReply) this.#scheduleProceed()
-    // While it is paused, the parser may hold requests that came before the end.
+    // While the connection is paused, the parser may still hold requests from before the half-close.
     const isLast = this.#state === 'ending' || (this.#isInputEnded && !this.#isPaused)
     if (this.#state !== 'closed' && isLast && this.#replies.owed === 0 && this.session.blocked === null) {
       this.#state = 'closed'
@@ -514,7 +514,7 @@ class Connection implements RedisConnection {
     this.#options.endOfTurn(this.#proceedAtEndOfTurn)
   }
 
-  // Full at the limit, and until half of it, so that the socket isn't switched for every reply.
+  // Hysteresis: full from the limit down to half of it, so that the socket is not paused and resumed for every reply.
   #isStillFull(): boolean {
     const { owed, waitingBytes } = this.#replies
     if (this.memory.mustPause) return true

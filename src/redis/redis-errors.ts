@@ -1,4 +1,4 @@
-/** Error replies of the connection layer, word for word as Redis 7 gives them: clients match on them. */
+/** Error replies of the connection layer, with the exact texts of Redis 7, because clients match on them. */
 import type { ByteString } from '../base/bytes.ts'
 import { type ErrorReply, error } from '../kv/reply.ts'
 

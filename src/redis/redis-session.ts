@@ -1,4 +1,4 @@
-/** What a Redis connection remembers between commands. Owned by one connection; lost with it. */
+/** The state of a Redis connection between commands. It is local to the connection and lost with it. */
 
 import assert from 'node:assert/strict'
 import type { Principal } from '../auth/access.ts'
@@ -12,9 +12,9 @@ import type { RespVersion } from './resp-encoder.ts'
 import type { Subscriber } from './subscriptions.ts'
 
 export type RedisSession<Entry extends CatalogEntry = CatalogEntry> = Subscriber & {
-  /** Counts up from 1 for the life of the process; never used twice. */
+  /** Increases from 1 for the life of the process, and is never reused. */
   readonly id: number
-  /** `host:port` of the client, and of our end, as CLIENT LIST shows them. */
+  /** The remote and local `host:port`, as CLIENT LIST shows them. */
   readonly remoteAddress: string
   readonly localAddress: string
   readonly connectedAtMs: number
@@ -35,9 +35,9 @@ export type RedisSession<Entry extends CatalogEntry = CatalogEntry> = Subscriber
   /** For CLIENT LIST: `get`, `client|info`; empty before the first command. */
   lastCommand: string
   readonly transaction: ClientTransaction<Entry>
-  /** READONLY: reads may be answered from an old state. */
+  /** READONLY: stale reads are allowed. */
   takesOldReads: boolean
-  /** CLIENT REPLY: `skip` leaves out the next reply. */
+  /** CLIENT REPLY: `skip` suppresses the next reply. */
   replies: 'on' | 'off' | 'skip'
   /** Set by a command whose reply is the last one; the connection then closes. */
   closesAfterReply: boolean

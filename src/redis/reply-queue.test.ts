@@ -20,7 +20,7 @@ function makeQueue() {
   }
 }
 
-test('what came out of order counts as waiting until it can leave', () => {
+test('an out-of-order reply counts as waiting until it can be sent', () => {
   const { queue } = makeQueue()
   const [first, second] = [queue.take(), queue.take()]
   queue.put(second, 2, 'x'.repeat(10_000))
@@ -30,7 +30,7 @@ test('what came out of order counts as waiting until it can leave', () => {
   assert.equal(queue.waitingBytes, 0)
 })
 
-test('several large replies leave in one turn, as far as it goes', () => {
+test('several large replies share an event loop turn, up to its byte budget', () => {
   const world = makeQueue()
   const large = Array.from({ length: 2_000 }, (_, at) => `item ${at}`)
   for (let reply = 0; reply < 30; reply++) world.queue.put(world.queue.take(), 2, large)

@@ -1,10 +1,10 @@
 /**
- * The replies of one connection, in the order of the requests: some come late and in any order, each is
- * encoded in the RESP version in force when its request was read. The common case, the answer to the oldest
- * request, appends to one output string and allocates no slot.
+ * Orders the replies of one connection by request. Replies may complete late and in any order; each is
+ * encoded in the RESP version that was active when its request was read. The common case, a reply to the
+ * oldest request, appends to one output string and allocates no slot.
  *
- * Not more than `maxOutputBytes` is encoded ahead of the client: what comes beyond it waits as replies. A large
- * reply is encoded in pieces, some in each turn, as far as the client takes them.
+ * At most `maxOutputBytes` is encoded ahead of the client; further replies wait unencoded. A large reply is
+ * encoded in chunks over several event loop turns, as fast as the client reads.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
@@ -12,21 +12,21 @@ import type { Reply } from '../kv/reply.ts'
 import { estimateReplyBytes, replyBytes } from '../kv/reply-size.ts'
 import { appendReply, encodeScalar, isLarge, piecesOf, type RespVersion } from './resp-encoder.ts'
 
-/** Output is handed over early at this size, so that large replies never form one huge string. */
+/** Output is flushed early at this size, so that large replies never form one huge string. */
 const SPILL_BYTES = 256 * 1024
-/** Of a large reply: encoding so much takes a millisecond or two. */
+/** The bytes of a large reply to encode per event loop turn: one or two milliseconds of CPU time. */
 const LARGE_BYTES_PER_TURN = 256 * 1024
 
 /** 0: the client asked for no reply. `encoded`: the reply is a string of RESP bytes. */
 export type ReplyForm = RespVersion | 0 | 'encoded'
 
 export type ReplyQueueOptions = {
-  /** What was written and is not yet with the operating system. */
+  /** The bytes written but not yet passed to the operating system. */
   readonly bufferedBytes: () => number
   readonly write: (bytes: ByteString) => void
-  /** Runs once, when others had their turn. */
+  /** Runs `run` once, in a later event loop turn. */
   readonly laterTurn: (run: () => void) => void
-  /** A piece of a large reply was encoded, in a turn of its own. */
+  /** Called after a chunk of a large reply was encoded in a separate turn. */
   readonly onPiece: () => void
   readonly maxOutputBytes: number
 }
@@ -38,11 +38,11 @@ export class ReplyQueue {
   /** Number of the next request, and of the oldest one whose reply has not been appended. */
   #next = 0
   #head = 0
-  /** Replies that can't leave yet, by request number. */
+  /** Replies that cannot be sent yet, by request number. */
   readonly #held = new Map<number, HeldReply>()
   #heldBytes = 0
   #output: ByteString = ''
-  /** What is left of the oldest request's reply, when that is a large one. */
+  /** The remainder of the oldest request's reply, if that is large. */
   #large: Iterator<ByteString, void> | null = null
   #largeBytes = 0
   #isLargeScheduled = false
@@ -59,7 +59,7 @@ export class ReplyQueue {
     return this.#next - this.#head
   }
 
-  /** Of all replies that are there and not yet with the operating system, as of the last look. */
+  /** The size of the completed replies not yet passed to the operating system, as of the last `refresh`. */
   get waitingBytes(): number {
     return this.#output.length + this.#bufferedBytes + this.#heldBytes
   }
@@ -85,7 +85,7 @@ export class ReplyQueue {
     return this.#output.length + this.#options.bufferedBytes() > bytesMax
   }
 
-  /** A place in the order, for a request that was read. */
+  /** Reserves the next position in the reply order for a request. */
   take(): number {
     return this.#next++
   }
@@ -103,20 +103,20 @@ export class ReplyQueue {
     }
   }
 
-  /** Looks at the socket, and appends what it has room for. */
+  /** Reads the socket's buffer level, and appends the held replies that fit. */
   refresh(): void {
     this.#bufferedBytes = this.#options.bufferedBytes()
     this.#appendHeld()
   }
 
-  /** Writes what was encoded. True when there is more that could be encoded now. */
+  /** Writes the encoded output. Returns true if more could be encoded now. */
   flush(): boolean {
     this.#writeOutput()
     if (this.#large !== null && !this.#isOverfull()) this.#scheduleLarge()
     return this.#held.has(this.#head) && !this.#isOverfull()
   }
 
-  /** The socket is gone. */
+  /** Call when the socket has closed. */
   close(): void {
     this.#isClosed = true
     this.#held.clear()
@@ -172,7 +172,7 @@ export class ReplyQueue {
       if (piece.done === true) {
         this.#large = null
         this.#head++
-        // A turn can be long, and the next reply large as well.
+        // Continue in this turn: a turn can take long, and the next reply may be large too.
         this.#appendHeld()
         continue
       }

@@ -72,7 +72,7 @@ describe('RESP encoder', () => {
     })
   }
 
-  test('refuses what would break the stream', () => {
+  test('refuses replies that would corrupt the stream', () => {
     assert.throws(() => encodeReply(status('a\r\nb'), 2), /one line/)
     assert.throws(() => encodeReply(1.5, 2), /not a safe integer/)
     assert.throws(() => encodeReply(2 ** 53, 3), /not a safe integer/)
@@ -81,7 +81,7 @@ describe('RESP encoder', () => {
     assert.throws(() => encodeReply(nested, 2), /nested/)
   })
 
-  test('appends large replies in pieces, none larger than its largest part', () => {
+  test('appends a large reply in chunks no larger than its largest element', () => {
     const value = 'v'.repeat(10_000)
     let largest = 0
     let total = 0

@@ -34,17 +34,17 @@ import {
 
 export type RespVersion = 2 | 3
 
-/** Nesting of arrays in one reply; no command of ours comes near. */
+/** The maximum nesting depth of a reply, far above that of any command. */
 export const MAX_REPLY_DEPTH = 32
 
-/** Elements, or kilobytes, from which on a reply is sent in pieces. */
+/** A reply with this many elements or kilobytes is sent in chunks. */
 const LARGE_WEIGHT = 512
 const PIECE_BYTES = 32 * 1024
 
-/** Takes pieces of output in order. */
+/** Receives chunks of output in order. */
 export type Append = (bytes: ByteString) => void
 
-/** The first lines of short strings: of most values there are. */
+/** Precomputed headers for short strings, which most values are. */
 const SHORT_HEADERS: readonly ByteString[] = Array.from({ length: 1024 }, (_, length) => `$${length}\r\n`)
 
 export function encodeReply(reply: Reply, protocol: RespVersion): ByteString {
@@ -64,17 +64,17 @@ export function encodePush(elements: readonly Reply[], protocol: RespVersion): B
   return bytes
 }
 
-/** As `encodeReply`, but handed over part by part. */
+/** As `encodeReply`, but passes the output to `append` in chunks. */
 export function appendReply(reply: Reply, protocol: RespVersion, append: Append): void {
   appendNested(reply, protocol, append, 0)
 }
 
-/** As `encodeReply`, but in pieces of some kilobytes, made as they are asked for: for large replies. */
+/** As `encodeReply`, but lazily yields chunks of a few kilobytes. For large replies. */
 export function* piecesOf(reply: Reply, protocol: RespVersion): Generator<ByteString, void> {
   yield* nestedPieces(reply, protocol, 0)
 }
 
-/** Whether a reply is so large that it is better sent in pieces. Looks at no more of it than that takes. */
+/** Whether a reply should be sent in chunks. Inspects only as much of it as needed to decide. */
 export function isLarge(reply: Reply): boolean {
   if (typeof reply === 'string') return reply.length >= LARGE_WEIGHT * 1_024
   return reply !== null && typeof reply === 'object' && weigh(reply, LARGE_WEIGHT) >= LARGE_WEIGHT
@@ -201,7 +201,7 @@ function* alternating(entries: readonly (readonly [Reply, Reply])[]): Generator<
   }
 }
 
-/** One for each element and each kilobyte; not more than about `enough`. */
+/** Counts one per element and one per kilobyte, and stops at about `enough`. */
 function weigh(reply: Reply, enough: number): number {
   if (typeof reply === 'string') return 1 + reply.length / 1_024
   if (reply === null || typeof reply !== 'object') return 1
@@ -216,7 +216,7 @@ function weigh(reply: Reply, enough: number): number {
   return weight
 }
 
-// Errors quote what the client sent; a line end in there would end the reply early.
+// Errors quote client input, in which a line break would end the reply early.
 function errorLine(text: ByteString): ByteString {
   return /[\r\n]/.test(text) ? text.replace(/[\r\n]/g, ' ') : text
 }

@@ -28,7 +28,7 @@ function parse(chunks: readonly string[], setup: Setup = {}): Parsed {
   return { requests, failure: parser.failure }
 }
 
-/** Whole, byte by byte, and cut in two at every place: all must agree. */
+/** Parses the input whole, byte by byte, and split at every position. All results must agree. */
 function parseEveryWay(bytes: string, setup: Setup = {}): Parsed {
   const whole = parse([bytes], setup)
   assert.deepEqual(parse(bytes.split(''), setup), whole, 'byte by byte')
@@ -108,7 +108,7 @@ describe('RESP parser', () => {
     })
   }
 
-  test('accepts what just fits the limits', () => {
+  test('accepts requests exactly at the limits', () => {
     const ten = encodeRequest(new Array(10).fill('a'))
     assert.equal(parseEveryWay(ten, { restricted: true }).requests.length, 1)
     const bulk = encodeRequest(['b'.repeat(16_384)])
@@ -117,7 +117,7 @@ describe('RESP parser', () => {
     assert.equal(parse([`*${MAX_ARGUMENTS}\r\n`]).failure, null)
   })
 
-  test('a client that must authenticate never makes us hold more than 64 KiB', () => {
+  test('buffers at most 64 KiB for an unauthenticated client', () => {
     const parser = createRespParser({ maxBulkBytes: MAX_BULK_BYTES })
     parser.isRestricted = true
     parser.append(Buffer.from('*10\r\n'))
@@ -138,7 +138,7 @@ describe('RESP parser', () => {
     ['*1\r\n$', 'too big bulk count string'],
     ['*1\r\n', 'too big bulk count string'],
   ] as const) {
-    test(`limits the line behind ${JSON.stringify(prefix)}, however it is cut`, () => {
+    test(`limits the line after ${JSON.stringify(prefix)}, however it is split`, () => {
       const typeBytes = prefix.endsWith('*') || prefix.endsWith('$') ? 1 : 0
       const longest = '1'.repeat(MAX_LINE_BYTES - typeBytes)
       const failure = `ERR Protocol error: ${what}`
@@ -152,7 +152,7 @@ describe('RESP parser', () => {
     })
   }
 
-  test('a declared length costs nothing until the bytes come', () => {
+  test('a declared length allocates nothing until the bytes arrive', () => {
     const parser = createRespParser({ maxBulkBytes: 2 ** 30 })
     const before = process.memoryUsage().arrayBuffers
     parser.append(Buffer.from('*2\r\n$3\r\nSET\r\n$134217728\r\nabc'))
@@ -190,7 +190,7 @@ describe('RESP parser', () => {
     assert.deepEqual(parser.next(), words)
   })
 
-  test('a broken stream stays broken', () => {
+  test('a protocol error is permanent', () => {
     const parser = createRespParser()
     parser.append(Buffer.from('*x\r\n'))
     assert.equal(parser.next(), null)
@@ -203,7 +203,7 @@ describe('RESP parser', () => {
 describe('RESP parser, properties', () => {
   const bytes = fc.string({ unit: fc.nat(255).map((code) => String.fromCharCode(code)), maxLength: 40 })
 
-  test('random pipelines, cut anywhere, parse to what was sent', () => {
+  test('random pipelines, split anywhere, parse to the requests that were sent', () => {
     const pipelines = fc.array(fc.array(bytes, { minLength: 1, maxLength: 6 }), { maxLength: 8 })
     const cuts = fc.array(fc.nat(600), { maxLength: 12 })
     fc.assert(
@@ -217,7 +217,7 @@ describe('RESP parser, properties', () => {
     )
   })
 
-  test('random bytes never crash it, and how they are cut never matters', () => {
+  test('random bytes never crash the parser, and chunk boundaries never matter', () => {
     const token = fc.oneof(
       { weight: 3, arbitrary: bytes },
       fc.constantFrom(
@@ -244,7 +244,7 @@ describe('RESP parser, properties', () => {
     )
   })
 
-  test('knowing names changes nothing but the cost', () => {
+  test('interning command names does not change the result', () => {
     const names = ['get', 'set', 'a', 'ping', 'longer']
     const knownNames = makeKnownNames(names)
     assert.equal(knownNames.size, 8)
@@ -263,7 +263,7 @@ describe('RESP parser, properties', () => {
   })
 })
 
-test('what dribbles in byte by byte takes little more memory than it has bytes', () => {
+test('input that arrives byte by byte takes little more memory than its size', () => {
   setFlagsFromString('--expose-gc')
   const collect = runInNewContext('gc') as () => void
   const sent = Buffer.from(`*2\r\n$16384\r\n${'x'.repeat(16_383)}`)

@@ -1,20 +1,20 @@
 /**
- * Cuts the byte stream of a client into requests (RESP arrays of bulk strings, or inline lines).
+ * Splits the byte stream of a client into requests (RESP arrays of bulk strings, or inline lines).
  *
  *   request = '*' count CR any (bulk){count}  |  line LF
  *   bulk    = '$' length CR any  bytes{length}  any any
  *
- * `any` is one byte that Redis expects to be LF (or CR LF behind a bulk) and does not check; nor
- * do we. Counts ≤ 0 and empty lines are no requests and are skipped.
+ * `any` is one byte that Redis expects to be LF (or CR LF after a bulk) and does not check; nor do we. Counts
+ * ≤ 0 and empty lines are skipped.
  *
- * The caller appends chunks as they arrive and takes one request at a time, because a request may
- * change how the next one is read (AUTH lifts the limits). Bytes are parsed in place; what is cut
- * at the end of a chunk is kept as strings (the line so far, the parts of the bulk so far), so a
- * chunk is never kept or copied into a larger buffer, and a bulk of n bytes costs O(n) however
- * it is cut. Memory grows with the bytes received, never with a length that was only declared.
+ * The caller appends chunks as they arrive and takes one request at a time, because a request may change how
+ * the next one is read (AUTH lifts the limits). Bytes are parsed in place; a partial line or bulk at the end
+ * of a chunk is kept as strings, so a chunk is never kept or copied into a larger buffer, and a bulk of n
+ * bytes costs O(n) however it is split. Memory grows with the bytes received, never with a length that was
+ * only declared.
  *
- * Failure: bytes that are not a request set `failure` for good; the connection answers it and
- * closes, because nothing behind such bytes can be trusted to be a request.
+ * Failure model: malformed input sets `failure` permanently. The connection reports it and closes, because
+ * the request boundaries after it are unknown.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -26,15 +26,15 @@ import { appendNameByte, KNOWN_NAME_BYTES_MAX, type KnownNames } from './known-n
 export const MAX_LINE_BYTES = 64 * 1024
 export const MAX_ARGUMENTS = 1024 * 1024
 export const MAX_BULK_BYTES = 64 * 1024 * 1024
-/** All arguments of one request together. Redis has 1 GB (client-query-buffer-limit); a string here can't be so long. */
+/** The total size of a request's arguments. Redis allows 1 GB (client-query-buffer-limit), which exceeds V8's string limit. */
 export const MAX_REQUEST_BYTES = 256 * 1024 * 1024
 
-/** Until AUTH, so that strangers can't make the server hold much for them. */
+/** Limits before AUTH, so that unauthenticated clients cannot make the server buffer much. */
 export const MAX_ARGUMENTS_RESTRICTED = 10
 export const MAX_BULK_BYTES_RESTRICTED = 16 * 1024
 export const MAX_REQUEST_BYTES_RESTRICTED = 64 * 1024
 
-/** Read anew for every request: the owner may change it at any time. */
+/** Reread for every request, because the owner may change it at any time. */
 export type ParserLimits = { readonly maxBulkBytes: number }
 
 export interface RespParser {
@@ -42,13 +42,13 @@ export interface RespParser {
   append(chunk: Buffer): void
   /** The next complete request; null when more bytes are needed or `failure` is set. */
   next(): ByteString[] | null
-  /** Redis' error line (`ERR Protocol error: …`), once the stream is broken. */
+  /** The Redis error line (`ERR Protocol error: …`), set after malformed input. */
   readonly failure: ByteString | null
   /** True while the client must authenticate first. */
   isRestricted: boolean
   /** Bytes received and not yet handed out by `next`. */
   readonly heldBytes: number
-  /** Drops what is held, and sets `failure` unless it is set. */
+  /** Drops the buffered input, and sets `failure` unless it is already set. */
   abort(failure: ByteString): void
 }
 
@@ -59,15 +59,15 @@ const ASTERISK = 0x2a
 const ZERO = 0x30
 const NINE = 0x39
 
-/** Longer numbers take the careful path, which knows about overflow. */
+/** Longer numbers take the slow path, which checks for overflow. */
 const MAX_FAST_DIGITS = 10
 /** Requests up to this size get an array of their exact length. One that grows from empty reserves 17 elements. */
 const PREALLOCATED_ARGUMENTS_MAX = 16
 const INCOMPLETE = -1
 const NO_CHUNK = Buffer.alloc(0)
 /**
- * Pieces joined into one string at a time. A string that was put together byte by byte takes some
- * 30 bytes for each until it is made flat: whoever dribbles would make the server hold that much.
+ * Fragments are flattened after this many. A string concatenated byte by byte takes about 30 bytes per byte
+ * until it is flattened, which a slow sender could exploit.
  */
 const PIECES_MAX = 64
 
@@ -77,7 +77,7 @@ class Parser implements RespParser {
   readonly #knownNames: KnownNames
   #failure: ByteString | null = null
 
-  /** Chunks behind `#chunk`, oldest first. */
+  /** The chunks after `#chunk`, oldest first. */
   #waiting: Buffer[] = []
   #waitingBytes = 0
   #chunk: Buffer = NO_CHUNK
@@ -175,7 +175,7 @@ class Parser implements RespParser {
     }
   }
 
-  /** True when all arguments are there. */
+  /** Returns true once all arguments have been read. */
   #fill(args: ByteString[]): boolean {
     const chunk = this.#chunk
     while (this.#argsRead < this.#argsWanted) {
@@ -203,7 +203,7 @@ class Parser implements RespParser {
     return this.#chunk.latin1Slice(start, end)
   }
 
-  /** Takes what this chunk has of a bulk that is cut (or empty). True when the bulk is complete. */
+  /** Consumes this chunk's part of a split or empty bulk. Returns true when the bulk is complete. */
   #takeBulkPart(args: ByteString[]): boolean {
     assert(this.#bulkRemaining > 0)
     const available = this.#chunk.length - this.#at
@@ -216,7 +216,7 @@ class Parser implements RespParser {
     this.#at += takenBytes
     this.#bulkRemaining -= takenBytes
     if (this.#bulkRemaining > 0) {
-      // Beyond what strangers may send the pieces are left alone: joining them over and over would cost more.
+      // Bulks above the unauthenticated limit are not flattened, because joining them repeatedly would cost more.
       if (this.#bulkParts.length >= PIECES_MAX && this.#bulkPartBytes <= MAX_BULK_BYTES_RESTRICTED)
         this.#bulkParts = [flat(this.#bulkParts.join(''))]
       return false
@@ -229,7 +229,7 @@ class Parser implements RespParser {
     return true
   }
 
-  /** Sets `#bulkRemaining`; false when the header is not complete or wrong. */
+  /** Sets `#bulkRemaining`. Returns false if the header is incomplete or invalid. */
   #readBulkLength(): boolean {
     let length = INCOMPLETE
     if (this.#line.length === 0 && this.#chunk[this.#at] === DOLLAR) length = this.#readShortNumber()
@@ -254,8 +254,8 @@ class Parser implements RespParser {
   }
 
   /**
-   * The digits behind a type byte, when they are short, regular and complete in this chunk; then
-   * the header is consumed. Otherwise INCOMPLETE, nothing is consumed, and `#readHeader` decides.
+   * Fast path: parses the digits after a type byte and consumes the header, if they are short, canonical and complete
+   * in this chunk. Otherwise returns INCOMPLETE, consumes nothing, and leaves the header to `#readHeader`.
    */
   #readShortNumber(): number {
     const chunk = this.#chunk
@@ -274,7 +274,7 @@ class Parser implements RespParser {
     return INCOMPLETE
   }
 
-  /** The header line up to its CR, once the byte behind the CR has come too. */
+  /** The header line up to its CR, once the byte after the CR has arrived too. */
   #readHeader(tooLong: string): ByteString | null {
     assert(this.#at < this.#chunk.length)
     if (this.#line.endsWith('\r')) {
@@ -357,7 +357,7 @@ export function isSizeFailure(failure: ByteString): boolean {
   )
 }
 
-/** The same bytes as one piece of memory. */
+/** Copies the bytes into one contiguous string. */
 function flat(bytes: ByteString): ByteString {
   return Buffer.from(bytes, 'latin1').latin1Slice()
 }

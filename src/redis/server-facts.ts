@@ -1,6 +1,6 @@
 /**
- * What the connection-level commands may know about the server around them, and the few things
- * they may ask of it. `server` implements it; tests fake it. All calls are synchronous and cheap.
+ * The interface from connection-level commands to the surrounding server. `server` implements it, and tests
+ * fake it. All calls are synchronous and cheap.
  */
 
 import type { Access } from '../auth/access.ts'
@@ -40,27 +40,27 @@ export interface ServerFacts {
   /** By database, for the groups on this node. Null while a counter is not in memory. */
   keyspace(): readonly DatabaseCounts[] | null
   usedMemoryBytes(): number
-  /** Of the whole process, as the operating system counts it; null where nobody knows. */
+  /** The resident set size of the process; null if it is unavailable. */
   residentMemoryBytes(): number | null
-  /** The most it was whenever somebody asked. */
+  /** The highest value sampled so far. */
   peakMemoryBytes(): number
   connectedReplicas(): number
-  /** Besides one: those that have every write that was answered, whatever happens. */
+  /** The number of replicas, besides one, that are guaranteed to have every acknowledged write. */
   certainReplicas(): number
-  /** Commands of all connections wait for so long. */
+  /** Pauses the commands of all connections for this duration. */
   pauseClients(durationMs: number, mode: PauseMode): void
   unpauseClients(): void
   /** Every open connection, in order of id. */
   sessions(): Iterable<RedisSession>
   /** Closes that connection without waiting for its replies. It may be the caller's own. */
   closeSession(id: number): void
-  /** Tries at once to end what keeps storage from writing; the worst that is left, or null. */
+  /** Retries failed storage immediately. Resolves with the worst remaining error, or null. */
   resumeStorage(): Promise<StorageError | null>
-  /** Reads everything stored here again; the worst that was found, or null. */
+  /** Scrubs all data of this node. Resolves with the worst error found, or null. */
   scrubStorage(): Promise<StorageError | null>
   /** The lines of INFO's `# Holdfast` section: groups, leaders, storage health, in this order. */
   holdfastFacts(): readonly (readonly [name: string, value: string | number])[]
-  /** Null until this node knows it. */
+  /** Null until this node knows the cluster's layout. */
   cluster(): ClusterView | null
   readonly backups: BackupControl
   readonly placement: PlacementControl
@@ -109,20 +109,20 @@ export type PlacementChange =
   | { readonly kind: 'cancel'; readonly move: number }
   | { readonly kind: 'addGroup' }
   | { readonly kind: 'removeGroup'; readonly group: number }
-  /** `isForced`: also where the groups then have fewer replicas than they should. */
+  /** `isForced`: removes the node even if that leaves groups under-replicated. */
   | { readonly kind: 'removeNode'; readonly nodeId: string; readonly isForced: boolean }
-  /** Asked of the node that leads the group. */
+  /** Must be sent to the node that leads the group. */
   | { readonly kind: 'transferLeader'; readonly group: number; readonly nodeId: string }
 
-/** Both answer JSON, or an error that says what is wrong. */
+/** Both methods reply with JSON or an error. */
 export interface PlacementControl {
   change(change: PlacementChange): Promise<Reply>
-  /** Null: the present one. */
+  /** Null: the current configuration. */
   show(configuration: number | null): Promise<Reply>
 }
 
 export interface BackupControl {
-  /** The number of the attempt, or why none was begun. `url: null`: where the node puts them by itself. */
+  /** Returns the attempt number, or why no backup was started. `url: null`: the node's configured destination. */
   begin(url: string | null, isFull: boolean): number | ErrorReply
   /** JSON. */
   status(): string

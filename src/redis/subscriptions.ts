@@ -17,7 +17,7 @@ export type Subscriber = {
   protocol: RespVersion
   /** Null while the client has no subscription. */
   subscribed: Subscribed | null
-  /** Sends encoded bytes after the replies that are already owed. May close the connection. */
+  /** Sends encoded bytes after the pending replies. May close the connection. */
   push: (bytes: ByteString) => void
 }
 

@@ -1,4 +1,4 @@
-/** WATCH in terms of the key machine's own commands: one that reads, and one that writes for keys that don't exist. */
+/** Implements WATCH with two state machine commands: a read, and a write for the keys that do not exist. */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
 import type { Reply } from '../kv/reply.ts'
@@ -6,7 +6,7 @@ import { internalCommand, type ParsedCommand } from './data-request.ts'
 
 type Execute = (command: ParsedCommand, respond: (reply: Reply) => void) => void
 
-/** Responds with one revision per key, or with what went wrong. */
+/** Responds with one revision per key, or with an error. */
 export function watchKeys(
   keys: readonly ByteString[],
   database: number,

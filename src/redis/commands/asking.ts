@@ -1,4 +1,4 @@
-/** ASKING: what clients send before a command that another node told them to bring here. Ours tell nobody so. */
+/** ASKING: clients send it after an ASK redirect. Holdfast never redirects. */
 import { OK } from '../../kv/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 

@@ -1,4 +1,4 @@
-/** CLIENT KILL address | option value …: closes connections. An option that is wrong closes none. */
+/** CLIENT KILL address | option value …: closes connections. An invalid option closes none. */
 import type { ByteString } from '../../base/bytes.ts'
 import { SYNTAX_ERROR } from '../../kv/errors.ts'
 import { parseInteger } from '../../kv/integers.ts'
@@ -35,7 +35,7 @@ export const CLIENT_KILL: RedisCommandSpec = {
   },
 }
 
-/** How many were closed. The caller's own connection gets its reply first. */
+/** Returns the number of closed connections. The caller's own connection gets its reply first. */
 function kill(
   caller: RedisSession,
   server: ServerFacts,

@@ -2,8 +2,8 @@ import type { ByteString } from '../../base/bytes.ts'
 import { type RedisSession, userOf } from '../redis-session.ts'
 
 /**
- * One connection as CLIENT LIST shows it, with its line end. Redis' fields and order; sizes of
- * buffers, which nothing here measures, are left out.
+ * One line of CLIENT LIST, with its line ending. The fields and their order are those of Redis, without the
+ * buffer sizes, which Holdfast does not measure.
  */
 export function clientLine(session: RedisSession, nowMs: number): ByteString {
   const fields: readonly (readonly [string, string | number])[] = [

@@ -1,4 +1,4 @@
-/** CLIENT REPLY, PAUSE, UNPAUSE, UNBLOCK and what concerns tracking: how connections are served. */
+/** CLIENT REPLY, PAUSE, UNPAUSE, UNBLOCK and the tracking subcommands. */
 import type { ByteString } from '../../base/bytes.ts'
 import type { CommandFlag } from '../../kv/command-info.ts'
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../kv/errors.ts'
@@ -16,7 +16,7 @@ const NO_TRACKING = error('ERR client side caching is not supported: CLIENT TRAC
 const CACHING_WITHOUT_TRACKING = error(
   'ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled',
 )
-/** Longer pauses are cut: timers take no more. */
+/** Longer pauses are clamped, because timer delays are limited. */
 const PAUSE_MS_MAX = 24 * 3_600_000
 
 const PLAIN: readonly CommandFlag[] = ['noscript', 'loading', 'stale']
@@ -78,7 +78,7 @@ export const CLIENT_REPLY = subcommand(
   (session, args) => {
     const mode = lowerCase(args[2] as ByteString)
     if (mode !== 'on' && mode !== 'off' && mode !== 'skip') return SYNTAX_ERROR
-    // While everything is silent, one command more makes no difference.
+    // SKIP has no effect while replies are off.
     if (mode !== 'skip' || session.replies !== 'off') session.replies = mode
     return OK
   },

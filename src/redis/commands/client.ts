@@ -1,4 +1,4 @@
-/** CLIENT: what a connection says about itself, and what an operator may ask about connections. */
+/** CLIENT: the subcommands that name, inspect and manage connections. */
 import type { ByteString } from '../../base/bytes.ts'
 import { SYNTAX_ERROR, wrongArity } from '../../kv/errors.ts'
 import { error, OK, type Reply } from '../../kv/reply.ts'

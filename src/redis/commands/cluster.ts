@@ -1,8 +1,9 @@
 /**
- * CLUSTER: what cluster-aware clients ask for. Every node takes every command and carries it to where it belongs, so
- * none of them is ever redirected; they only find the shortest way.
+ * CLUSTER: the queries of cluster-aware clients. Every node accepts every command and forwards it, so clients
+ * are never redirected; the slot map only saves them a hop.
  *
- * What changes a Redis cluster (MEET, ADDSLOTS, SETSLOT, FAILOVER …) is not here: the control group decides.
+ * The subcommands that reconfigure a Redis cluster (MEET, ADDSLOTS, SETSLOT, FAILOVER …) are not supported,
+ * because the control group decides placement.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import { wrongArity } from '../../kv/errors.ts'
@@ -34,7 +35,7 @@ type About = {
   readonly arity?: number
 }
 
-/** `answer` is asked only once the cluster is known. */
+/** The subcommands whose flags differ from the default, `stale`. */
 const FLAGS: Readonly<Record<string, RedisCommandSpec['info']['flags']>> = {
   replicas: ['admin', 'stale'],
   shards: ['loading', 'stale'],

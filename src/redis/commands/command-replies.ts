@@ -1,4 +1,4 @@
-/** Commands described as Redis' COMMAND INFO and COMMAND DOCS describe them. */
+/** The reply formats of COMMAND INFO and COMMAND DOCS. */
 import type { CommandInfo } from '../../kv/command-info.ts'
 import type { Reply } from '../../kv/reply.ts'
 import { categoriesOf } from '../acl/categories.ts'
@@ -46,12 +46,12 @@ function docsOf(info: CommandInfo, subcommands: readonly CommandInfo[]): Reply {
   return { kind: 'map', entries }
 }
 
-/** What a command does to its keys, only roughly. */
+/** An approximation of the command's key access flags. */
 export function keyAccess(info: CommandInfo): readonly string[] {
   return info.flags.includes('write') ? ['RW', 'access', 'update'] : ['RO', 'access']
 }
 
-/** Where the keys are: from `first` on, `lastkey` counted from there. */
+/** The key positions: they start at `first`, and `lastkey` is relative to that. */
 function keySpecification(info: CommandInfo): Reply {
   const { first, last, step } = info.keys ?? { first: 1, last: 1, step: 1 }
   return map([

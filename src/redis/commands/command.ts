@@ -1,4 +1,4 @@
-/** COMMAND: the server's commands, for clients that ask (redis-cli, cluster clients). */
+/** COMMAND: command introspection for redis-cli and cluster clients. */
 import type { ByteString } from '../../base/bytes.ts'
 import { arityFits, commandKeys } from '../../kv/command-keys.ts'
 import { SYNTAX_ERROR } from '../../kv/errors.ts'

@@ -38,7 +38,7 @@ const CONFIG_GET: RedisCommandSpec = {
   },
 }
 
-// A plain name is answered as it was asked for, whatever its case; a pattern with the real names.
+// A literal name is echoed in the client's spelling; a pattern yields the canonical names.
 function matching(pattern: ByteString, server: ServerFacts): (readonly [ByteString, ByteString])[] {
   const { configuration } = server
   const lowerPattern = lowerCase(pattern)

@@ -1,4 +1,4 @@
-/** DISCARD: forgets the queued commands and the watched keys. */
+/** DISCARD: drops the queued commands and the watched keys. */
 import { error, OK } from '../../kv/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 

@@ -1,4 +1,4 @@
-/** EXEC: executes all that was queued as one entry of the log, or nothing of it. */
+/** EXEC: executes the queued commands atomically, as one log entry. */
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 
 export const EXEC: RedisCommandSpec = {

@@ -1,4 +1,4 @@
-/** HOLDFAST.BACKUP: begins a backup on this node, and tells how it goes on. `holdfast backup` speaks through it. */
+/** HOLDFAST.BACKUP: starts a backup on this node and reports its progress. `holdfast backup` uses it. */
 
 import { bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
 import { SYNTAX_ERROR, wrongArity } from '../../kv/errors.ts'

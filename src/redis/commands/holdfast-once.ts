@@ -60,7 +60,7 @@ export function parseOnce(
   return { kind: 'tagged', tag: { id, startedMs, sequence, lowestUnacknowledged }, entry, args }
 }
 
-/** A blocking command or one about all keys may take several log entries, and a sequence number covers only one. */
+/** A blocking command or a keyspace-wide one may take several log entries, and a sequence number covers only one. */
 function isSingleWrite({ run, isRead, info }: TableEntry): boolean {
   return run === null && !isRead && !info.flags.includes('blocking') && !isAboutAllKeys(info)
 }

@@ -1,4 +1,4 @@
-/** HOLDFAST.PLACEMENT: which nodes and groups there are and which group has which slots, and how to change it. `holdfast cluster` speaks through it. */
+/** HOLDFAST.PLACEMENT: shows and changes the nodes, groups and slot assignments. `holdfast cluster` uses it. */
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
 import { NOT_AN_INTEGER, SYNTAX_ERROR, wrongArity } from '../../kv/errors.ts'
 import { parseInteger } from '../../kv/integers.ts'
@@ -17,7 +17,7 @@ const subcommand = serverSubcommands({
   flags: ['admin', 'noscript', 'stale', 'no_multi'],
 })
 
-/** Numbers, or the error that says that they are none. */
+/** Parses the words as numbers, or replies with an error. */
 function withNumbers(
   words: readonly ByteString[],
   ask: (numbers: readonly number[]) => Promise<Reply>,

@@ -1,4 +1,4 @@
-/** INFO [section …]: the server in Redis' fields, as far as they are true here, and our own section. */
+/** INFO [section …]: the Redis fields that apply to Holdfast, and a Holdfast section. */
 import type { ByteString } from '../../base/bytes.ts'
 import { REDIS_VERSION } from '../../base/version.ts'
 import type { Reply } from '../../kv/reply.ts'
@@ -7,7 +7,7 @@ import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts
 import type { ServerFacts } from '../server-facts.ts'
 
 type Field = readonly [name: string, value: string | number]
-/** `onlyOnDemand`: not among those that INFO without arguments answers. */
+/** `onlyOnDemand`: omitted by INFO without arguments. */
 type Section = {
   readonly title: string
   readonly onlyOnDemand?: true
@@ -90,7 +90,7 @@ function clientFields(server: ServerFacts): Field[] {
   ]
 }
 
-/** `used_memory` is what max-memory bounds: cached values and writes on their way to the engine. */
+/** `used_memory` is the memory that max-memory limits: cached values, and writes not yet flushed to the engine. */
 function memoryFields(server: ServerFacts): Field[] {
   const usedBytes = server.usedMemoryBytes()
   const residentBytes = server.residentMemoryBytes()
@@ -113,7 +113,7 @@ function residentFields(bytes: number): Field[] {
   ]
 }
 
-// Every acknowledged write is on stable storage: Redis' words for that are "AOF, fsync always".
+// Every acknowledged write is durable, which Redis reports as "AOF, fsync always".
 function persistenceFields(server: ServerFacts): Field[] {
   return [
     ['loading', flag(server.isLoading())],

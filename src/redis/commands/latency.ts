@@ -1,4 +1,4 @@
-/** LATENCY: Redis' monitor of events, none of which happen here; SLOWLOG and the metrics say what is slow. */
+/** LATENCY: none of the events that Redis monitors occur in Holdfast. SLOWLOG and the metrics report latency instead. */
 import { wrongArity } from '../../kv/errors.ts'
 import { EMPTY_ARRAY, error, type Reply } from '../../kv/reply.ts'
 import {

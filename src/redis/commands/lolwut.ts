@@ -1,4 +1,4 @@
-/** LOLWUT: which Redis this compares itself with, and what it is. */
+/** LOLWUT: reports the compatible Redis version and identifies Holdfast. */
 
 import { REDIS_VERSION } from '../../base/version.ts'
 import type { Reply } from '../../kv/reply.ts'

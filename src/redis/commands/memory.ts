@@ -1,4 +1,4 @@
-/** MEMORY: how much a key takes on disk, and how much memory the process has. */
+/** MEMORY: the disk usage of a key, and the memory usage of the process. */
 import { wrongArity } from '../../kv/errors.ts'
 import type { Reply } from '../../kv/reply.ts'
 import { machineSubcommand } from '../machine-subcommand.ts'
@@ -18,7 +18,7 @@ const MEMORY_STATS: RedisCommandSpec = {
   run: (_session, _args, server) => ({ kind: 'map', entries: memoryStats(server) }),
 }
 
-/** Those of Redis' figures that mean something here: values lie on disk, not in memory. */
+/** The Redis figures that apply to Holdfast, which stores values on disk. */
 function memoryStats(server: ServerFacts): readonly (readonly [string, Reply])[] {
   const usedBytes = server.usedMemoryBytes()
   const keyspace = server.keyspace()

@@ -1,4 +1,4 @@
-/** MULTI: what follows is queued until EXEC. */
+/** MULTI: queues the following commands until EXEC. */
 import { error, OK } from '../../kv/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 

@@ -1,4 +1,4 @@
-/** OBJECT: what is known about a value besides its content. */
+/** OBJECT: metadata about a value. */
 import { wrongArity } from '../../kv/errors.ts'
 import { machineSubcommand } from '../machine-subcommand.ts'
 import { describeCommand, helpReply, type RedisCommandSpec } from '../redis-command-spec.ts'

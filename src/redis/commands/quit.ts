@@ -1,4 +1,4 @@
-/** QUIT: answers OK behind all earlier replies, then closes. */
+/** QUIT: replies OK after all earlier replies, then closes the connection. */
 import { OK } from '../../kv/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 

@@ -1,4 +1,4 @@
-/** READONLY and READWRITE: whether reads of this connection may be answered from an old state. */
+/** READONLY and READWRITE: allow or forbid stale reads on this connection. */
 import { OK } from '../../kv/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 

@@ -1,4 +1,4 @@
-/** RESET: the connection as it was when it was opened. */
+/** RESET: returns the connection to its initial state. */
 import { status } from '../../kv/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 

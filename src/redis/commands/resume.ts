@@ -1,4 +1,4 @@
-/** RESUME: storage that failed is tried again at once, instead of after the next pause. */
+/** RESUME: retries failed storage immediately, without waiting for the backoff. */
 import { redisErrorLine } from '../../base/errors/error-edges.ts'
 import { error, OK } from '../../kv/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'

@@ -6,7 +6,7 @@ import { describeCommand, helpReply, type RedisCommandSpec } from '../redis-comm
 
 const NOT_BUSY = error('NOTBUSY No scripts in execution right now.')
 
-/** `usages`: of the state machine's subcommands, each starting with its name. */
+/** `usages`: the usage lines of the state machine's subcommands, each starting with its name. */
 function container(name: string, since: string, usages: readonly string[]): RedisCommandSpec {
   const common = { since, group: 'scripting', categories: ['@scripting'] } as const
   const subcommands = usages.map((usage) =>

@@ -1,4 +1,4 @@
-/** SCRUB: everything that this node stores is read again at once, instead of when it is due. */
+/** SCRUB: verifies all data of this node now, without waiting for the scheduled scrub. */
 import { redisErrorLine } from '../../base/errors/error-edges.ts'
 import { error, OK } from '../../kv/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'

@@ -1,4 +1,4 @@
-/** SLOWLOG: the commands that took longest lately, as their clients saw it. */
+/** SLOWLOG: recent slow commands, with the latency that their clients saw. */
 import type { ByteString } from '../../base/bytes.ts'
 import { wrongArity } from '../../kv/errors.ts'
 import { parseInteger } from '../../kv/integers.ts'

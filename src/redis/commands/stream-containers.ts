@@ -1,4 +1,4 @@
-/** XGROUP and XINFO: containers whose subcommands the key machine executes. */
+/** XGROUP and XINFO: containers whose subcommands the state machine executes. */
 import { wrongArity } from '../../kv/errors.ts'
 import { machineSubcommand } from '../machine-subcommand.ts'
 import { describeCommand, helpReply, type RedisCommandSpec } from '../redis-command-spec.ts'

@@ -1,4 +1,4 @@
-/** UNWATCH: forgets all watched keys. Inside a transaction it comes too late to matter. */
+/** UNWATCH: clears all watched keys. Inside a transaction it runs too late to have an effect. */
 import { OK } from '../../kv/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 

@@ -1,9 +1,9 @@
 /**
- * WAIT and WAITAOF: how many replicas have what this connection wrote.
+ * WAIT and WAITAOF: the number of replicas that have this connection's writes.
  *
- * Replies leave in the order of the requests, and a write is answered only when a majority of its
- * group has it on stable storage. So when this is answered, at least so many have it, and the number
- * is answered without waiting for more.
+ * Replies are sent in request order, and a write is acknowledged only once it is durable on a majority of its
+ * group. That many replicas therefore have the writes when this reply is sent, and the command does not wait
+ * for more.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import { NOT_AN_INTEGER } from '../../kv/errors.ts'

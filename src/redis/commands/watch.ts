@@ -1,4 +1,4 @@
-/** WATCH key [key …]: the next EXEC executes nothing if one of them was changed since. */
+/** WATCH key [key …]: the next EXEC aborts if one of the keys has changed. */
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 
 export const WATCH: RedisCommandSpec = {
