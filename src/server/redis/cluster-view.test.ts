@@ -52,7 +52,7 @@ test('the leader comes first, then the other voters', () => {
   )
 })
 
-test('a node that is gone is never named as the leader: this one takes its commands', () => {
+test('an unreachable leader is replaced by this node, which accepts its commands', () => {
   for (const changes of [{ isConnected: (replica: number) => replica !== two }, { leaderOf: () => null }]) {
     const view = viewWith(changes)
     assert.equal(view.shards[0]?.leader.id, idOf(1))
@@ -60,7 +60,7 @@ test('a node that is gone is never named as the leader: this one takes its comma
   }
 })
 
-test('each node has a line: who leads, who follows whom, who has nothing', () => {
+test('each node has a line, as a master, as a replica or without slots', () => {
   const view = viewWith({ isConnected: (replica) => replica !== three })
   assert.deepEqual(nodeLines(view), [
     `${idOf(1)} h:6001@7001 myself,slave ${idOf(2)} 0 0 7 connected`,

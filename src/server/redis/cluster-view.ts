@@ -1,4 +1,4 @@
-/** The cluster in the terms of Redis' own cluster protocol (redis/cluster-view.ts), as this node knows it. */
+/** This node's view of the cluster, in the terms of the Redis Cluster protocol (redis/cluster-view.ts). */
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { Catalog, NodeRecord } from '../../cluster/catalog.ts'
 import type { ClusterNode, ClusterShard, ClusterView } from '../../redis/cluster-view.ts'
@@ -7,7 +7,7 @@ import type { AnyGroup } from '../../replica/group-factory.ts'
 export type ClusterSources = {
   readonly self: ReplicaId
   readonly isConnected: (replica: ReplicaId) => boolean
-  /** Null: it is not known who leads. */
+  /** Null: the leader is unknown. */
   readonly leaderOf: (group: GroupId) => { readonly leader: ReplicaId; readonly term: number } | null
   readonly groups: ReadonlyMap<GroupId, AnyGroup>
 }
@@ -28,7 +28,7 @@ export function buildClusterView(catalog: Catalog, sources: ClusterSources): Clu
   for (const { group, slots, replicas } of catalog.groups) {
     const known = leaderOf(group)
     const found = known === null ? undefined : nodes.get(known.leader)
-    // While nobody is known to lead, this node takes its commands like any other.
+    // Without a reachable leader, report this node, which accepts commands for any group.
     const leader = found?.isConnected === true ? found : nodes.get(self)
     if (leader === undefined) continue
     const others = replicas
@@ -40,7 +40,7 @@ export function buildClusterView(catalog: Catalog, sources: ClusterSources): Clu
   return { self: clusterNodeId(catalog.clusterId, self), nodes: [...nodes.values()], shards }
 }
 
-/** The number first: people compare the first digits. */
+/** The replica ID comes first, because people compare the leading digits. */
 function clusterNodeId(clusterId: string, replica: ReplicaId): string {
   return replica.toString(16).padStart(REPLICA_DIGITS, '0') + clusterId
 }

@@ -42,7 +42,7 @@ export type FlowCommand = {
   readonly request: DataRequest
   readonly isWrite: boolean
   readonly forecast: ReplyForecast
-  /** What it occupies in its window while it is in flight. */
+  /** The window units that the command occupies while it is in flight. */
   units: number
   script: ScriptRun | null
 }

@@ -44,7 +44,7 @@ class Harness {
     this.#open.set(name, command)
   }
 
-  /** Timers that are due. */
+  /** Advances the clock and fires the timers that are due. */
   async pass(ms: number): Promise<void> {
     await this.#scheduler.run({ until: () => false, untilMs: this.#scheduler.nowMs + ms })
   }
@@ -73,13 +73,13 @@ class Harness {
 
 const MOVED = error('TRYAGAIN slots of this command are moving to another group: group 2')
 
-test('commands of one kind run side by side', () => {
+test('commands of the same kind run concurrently', () => {
   const harness = new Harness()
   for (const name of ['w1', 'w2', 'w3']) harness.send(name)
   assert.deepEqual(harness.started, ['w1', 'w2', 'w3'])
 })
 
-test('a read waits for the writes before it, a write for the reads, and nothing overtakes', () => {
+test('a read waits for earlier writes, a write for earlier reads, and nothing is reordered', () => {
   const harness = new Harness()
   for (const name of ['w1', 'w2', 'r1', 'r2', 'w3', 'r3']) harness.send(name)
   assert.deepEqual(harness.started, ['w1', 'w2'])
@@ -95,7 +95,7 @@ test('a read waits for the writes before it, a write for the reads, and nothing 
   assert.deepEqual(harness.answered, ['w2', 'w1', 'r1', 'r2', 'w3', 'r3'])
 })
 
-test('after everything was answered the next command starts at once', () => {
+test('a command starts at once when no other is in flight', () => {
   const harness = new Harness()
   harness.send('w1')
   harness.answer('w1')
@@ -131,7 +131,7 @@ test('thousands of held commands that are refused at once do not exhaust the sta
   assert.equal(answers.at(-1), 'overloaded')
 })
 
-test('what a group refuses goes to another one by one, and what comes after waits for it', async () => {
+test('refused commands are resubmitted one by one to another group, ahead of later ones', async () => {
   const harness = new Harness()
   for (const name of ['w1', 'w2', 'w3']) harness.send(name)
   harness.answer('w1', 'v')
@@ -146,7 +146,7 @@ test('what a group refuses goes to another one by one, and what comes after wait
   assert.deepEqual(harness.answered, ['w1', 'w2', 'w3'])
 })
 
-test('a refused write does not come behind one that was carried out after it', async () => {
+test('a refused write is not resubmitted after a later write has executed', async () => {
   const harness = new Harness()
   for (const name of ['w1', 'w2', 'w3']) harness.send(name)
   harness.send('w4', 'elsewhere')
@@ -164,7 +164,7 @@ test('a refused write does not come behind one that was carried out after it', a
   assert.deepEqual(harness.answered, ['w2', 'w1', 'w3', 'w4'])
 })
 
-test('whoever asks in vain for ten seconds is told', async () => {
+test('a command that is refused for ten seconds fails', async () => {
   const harness = new Harness()
   harness.send('r1')
   for (let waitedMs = 0; harness.answered.length === 0 && waitedMs < 20_000; waitedMs += 60) {
@@ -174,7 +174,7 @@ test('whoever asks in vain for ten seconds is told', async () => {
   assert.deepEqual(harness.answered, ['r1'])
 })
 
-test('when slots have another owner, nothing overtakes what was sent to the old one', () => {
+test('after a slot changes owner, no command overtakes those sent to the old owner', () => {
   const harness = new Harness()
   harness.send('w1')
   harness.configuration = 2

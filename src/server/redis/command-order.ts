@@ -26,13 +26,13 @@ export interface RedirectQueue {
   answered(command: OrderedCommand): void
 }
 
-/** One command of a connection, from when it was read until it is answered: one object for all of its way. */
+/** One command of a connection, from parsing to reply. A single object serves its whole lifetime. */
 export class OrderedCommand implements OperationResponder<Reply>, FlowCommand {
   readonly request: DataRequest
   readonly isWrite: boolean
-  /** Counts up in the order of the connection. */
+  /** The command's position in the connection's order. */
   readonly serial: number
-  /** Of a write that several groups carry out: those that have, each with its slots. Null: none can have. */
+  /** For a write that spans groups: the groups that executed it, each with its slots. Null: none can have executed it. */
   doneBy: Set<string> | null = null
   readonly forecast: ReplyForecast
   units = 0
@@ -65,14 +65,14 @@ export class OrderedCommand implements OperationResponder<Reply>, FlowCommand {
     this.end(this.#order.refusal(this.doneBy === null ? failure : { kind: 'unknown' }))
   }
 
-  /** `refusal` says that nothing was changed: the answer, unless some group may have done its part. */
+  /** `refusal` states that nothing changed. It is the reply, unless a group may have executed its part. */
   refuse(refusal: ErrorReply): void {
     this.#order.flow.failed()
     if (this.doneBy === null) this.end(refusal)
     else this.fail({ kind: 'unknown' })
   }
 
-  /** What the client is told. */
+  /** Sends the final reply to the client. */
   end(reply: Reply): void {
     this.#order.close(this)
     this.#respond(reply)
@@ -84,7 +84,7 @@ export type CommandOrderOptions = FlowSources & {
   readonly submit: (command: OrderedCommand) => void
   readonly refusal: (failure: OperationFailure) => Reply
   readonly moved: RedirectQueue
-  /** Rises whenever slots belong to another group. */
+  /** Increases whenever slots change their owner. */
   readonly configuration: () => number
 }
 
@@ -103,12 +103,12 @@ export class CommandOrder {
   #openWrites = 0
   #openReads = 0
   #isReleasing = false
-  /** About all keys. Where FLUSHALL must be repeated, what came after it would be gone; and each costs as much as there are groups. */
+  /** A keyspace-wide command runs alone: a repeated FLUSHALL would erase later writes, and each one runs on every group. */
   #alone: OrderedCommand | null = null
-  /** Of the catalog by which those that are open were sent. */
+  /** The catalog configuration with which the in-flight commands were routed. */
   #sentBy = 0
 
-  /** `submit` may answer before it returns; `refusal` is what the client of a failed command is told. */
+  /** `submit` may reply synchronously. `refusal` builds the client's reply for a failed command. */
   constructor(options: CommandOrderOptions) {
     this.refusal = options.refusal
     this.flow = new CommandFlow(options)
@@ -124,7 +124,7 @@ export class CommandOrder {
     else this.#start(command)
   }
 
-  /** Every command is answered: nothing must be waited for. */
+  /** No command is in flight or held. */
   get isIdle(): boolean {
     return this.#openWrites === 0 && this.#openReads === 0 && this.#heldHead === this.#held.length
   }
@@ -141,7 +141,7 @@ export class CommandOrder {
     return false
   }
 
-  /** A command is answered. `release` follows, once its reply has its place. */
+  /** Marks a command as answered. Call `release` once its reply is queued. */
   close(command: OrderedCommand): void {
     if (this.#moved.isBusy) this.#moved.answered(command)
     if (this.#alone === command) this.#alone = null
@@ -153,7 +153,7 @@ export class CommandOrder {
     if (this.#moved.isBusy) this.#moved.begin(this.#openWrites + this.#openReads)
   }
 
-  /** The group it was sent to does not serve its slots: another will carry it out. */
+  /** The target group does not serve the command's slots, so it is resubmitted to another group. */
   refused(command: OrderedCommand, refusal: ErrorReply, marked: unknown): void {
     this.#moved.take(command, refusal, marked as KvCommand | undefined)
     this.#moved.begin(this.#openWrites + this.#openReads)
@@ -173,7 +173,7 @@ export class CommandOrder {
   }
 
   #mustWait(command: OrderedCommand): boolean {
-    // What was sent to one group must not be overtaken by what goes to another for the same slots.
+    // A command sent to a slot's new owner must not overtake one that is in flight to the old owner.
     const configuration = this.#configuration()
     if (this.#moved.isBusy || this.#alone !== null || this.#discarded.length > 0) return true
     if (configuration !== this.#sentBy) {
@@ -193,7 +193,7 @@ export class CommandOrder {
     this.#submit(command)
   }
 
-  /** A loop, not a recursion: thousands of held commands may be answered at once when they are refused. */
+  /** Iterates instead of recursing, because thousands of held commands may be refused synchronously. */
   #releaseHeld(): void {
     this.#isReleasing = true
     try {

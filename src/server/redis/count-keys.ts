@@ -7,7 +7,7 @@ import type { Group } from '../../replica/group.ts'
 
 type Groups = Iterable<Pick<Group<KvCommand, Reply>, 'store'>>
 
-/** By database. Null when a group has to ask its engine first. */
+/** By database. Null if a group must first read its counters from the engine. */
 export function countByDatabase(groups: Groups): readonly DatabaseCounts[] | null {
   const sums = databasesAt(DATABASES_VERSION).map(() => ({ keys: 0, expiring: 0, expirySumMs: 0 }))
   for (const { store } of groups) {

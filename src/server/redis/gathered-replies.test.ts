@@ -34,7 +34,7 @@ function gather(isWrite: boolean): {
   return { gathered, command, ends, released, doneBy: () => [...(command.doneBy ?? [])] }
 }
 
-test('the answer is made of all replies, when the last is there', () => {
+test('the reply is merged from all group replies once the last has arrived', () => {
   const { gathered, ends } = gather(false)
   gathered.from('1').reply(5)
   assert.deepEqual(ends, [])
@@ -42,7 +42,7 @@ test('the answer is made of all replies, when the last is there', () => {
   assert.deepEqual(ends, [2])
 })
 
-test('a write that one group has carried out, and another may not have, has an unknown outcome', () => {
+test('a write that one group executed and another may not have has an unknown outcome', () => {
   const some = gather(true)
   some.gathered.from('1').reply('OK')
   some.gathered.from('2').fail({ kind: 'noLeader' })
@@ -53,7 +53,7 @@ test('a write that one group has carried out, and another may not have, has an u
   assert.deepEqual(none.ends, ['!noLeader'])
 })
 
-test('the refusal of one group does not hide that another may have carried it out', () => {
+test('a refusal by one group does not hide that another may have executed the write', () => {
   const lost = gather(true)
   lost.gathered.from('1').fail({ kind: 'noLeader' })
   lost.gathered.from('2').fail({ kind: 'unknown' })
@@ -63,14 +63,14 @@ test('the refusal of one group does not hide that another may have carried it ou
   assert.deepEqual([lost.ends, moved.ends], [['!unknown'], ['!unknown']])
 })
 
-test('nor does the refusal of a later attempt', () => {
+test('a refusal of a later attempt does not hide an earlier execution', () => {
   const { gathered, command, ends } = gather(true)
   gathered.from('1').reply('OK')
   command.refuse(MOVING)
   assert.deepEqual(ends, ['!unknown'])
 })
 
-test('who has carried it out is noted; the mark of what was refused is given back', () => {
+test('groups that executed the write are recorded, and a refused session tag is released', () => {
   const { gathered, released, doneBy } = gather(true)
   const marked: KvCommand = { kind: 'client', args: ['flushall'], session: null }
   gathered.from('1:0-99').reply('OK')

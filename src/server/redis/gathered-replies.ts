@@ -1,4 +1,4 @@
-/** One command that several groups carry out: answered when the last of them has, by what `merge` makes of it. */
+/** Gathers the replies of a command that spans several groups, and combines them with `merge` after the last one. */
 import type { KvCommand } from '../../kv/command.ts'
 import { isError, type Reply } from '../../kv/reply.ts'
 import { isOutOfScope } from '../../kv/slots/out-of-scope.ts'
@@ -9,7 +9,7 @@ export type GatheredRepliesOptions = {
   readonly command: OrderedCommand
   readonly count: number
   readonly merge: (replies: readonly Reply[]) => Reply
-  /** What was sent under a mark, and refused, is sent again under another. */
+  /** Releases the session tag of a refused command, which is resent under a new tag. */
   readonly giveUp: (marked: KvCommand) => void
 }
 
@@ -24,7 +24,7 @@ export class GatheredReplies {
     this.#missing = options.count
   }
 
-  /** `part`: names the group and its slots. A write that it has carried out is not carried out by it again. */
+  /** `part` identifies the group and its slots. A retry skips the parts that have executed the write. */
   from(part: string): OperationResponder<Reply> {
     const { command, giveUp } = this.#options
     return {
@@ -40,7 +40,7 @@ export class GatheredReplies {
         this.#replies.push(reply)
         this.#settle()
       },
-      // The others go on: what they do is done, and must not come after the answer.
+      // Wait for the other groups, so that none of their writes takes effect after the reply.
       fail: (failure) => {
         if (this.#failure === null || failure.kind === 'unknown') this.#failure = failure
         this.#settle()

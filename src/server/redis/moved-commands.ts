@@ -1,9 +1,9 @@
 /**
- * Commands of one connection that a group has refused, because their slots are moving to another one. They are brought
- * to whoever has the slots, one after the other in their order; what the connection sends meanwhile waits behind them.
+ * Redirects the commands of one connection that a group refused because their slots are migrating. They are
+ * resubmitted to the slots' owner one at a time, in order, and the connection's later commands wait for them.
  *
- * They are not sent again before all else that was under way is answered. Where the slots stay after all, a write that
- * came after a refused one may have been carried out: the refused one must not come behind it, and its client is told.
+ * Resubmission starts only once all other in-flight commands are answered. If the slots did not move after
+ * all, a later write may already have executed. The refused write must not be applied after it, so it fails.
  */
 import { backoff } from '../../base/backoff.ts'
 import type { GroupId } from '../../base/ids.ts'
@@ -14,16 +14,16 @@ import { peerOfRefusal } from '../../kv/slots/out-of-scope.ts'
 import type { OrderedCommand, RedirectQueue } from './command-order.ts'
 import { slotsOf } from './request-route.ts'
 
-/** Between two attempts: for a few milliseconds nobody serves slots that move. */
+/** The backoff between attempts. No group serves a migrating slot for a few milliseconds. */
 const PAUSE_MS_MIN = 1
 const PAUSE_MS_MAX = 50
-/** After that the client is told. */
+/** After this timeout the command fails. */
 const PATIENCE_MS = 10_000
 
 export type Destination = {
-  /** Who is said to have the slots; null: ask the catalog. */
+  /** The owner that the refusal named; null: look it up in the catalog. */
   readonly peer: GroupId | null
-  /** As it was sent before, under a mark by which it is carried out once; undefined: nobody has carried it out. */
+  /** The command as previously sent, with its deduplication session tag. Undefined: no group has executed it. */
   readonly marked: KvCommand | undefined
 }
 
@@ -40,17 +40,17 @@ type Moved = {
 export type MovedCommandsOptions = {
   readonly clock: Clock
   readonly submit: (command: OrderedCommand, to: Destination) => void
-  /** It is not sent again. */
+  /** Releases the session tag of a command that will not be resent. */
   readonly giveUp: (marked: KvCommand) => void
 }
 
 export class MovedCommands implements RedirectQueue {
   readonly #options: MovedCommandsOptions
-  /** In the order of the connection. */
+  /** In connection order. */
   #commands: Moved[] = []
-  /** The first is under way, or about to be, and nothing else is. */
+  /** The first command is in flight or scheduled, and no other is. */
   #isSending = false
-  /** By slot: the last write that was carried out since the first refusal. */
+  /** By slot: the serial of the last write executed since the first refusal. */
   #carriedOut = new Map<number | 'all', number>()
 
   constructor(options: MovedCommandsOptions) {
@@ -70,7 +70,7 @@ export class MovedCommands implements RedirectQueue {
       this.#commands.push({ command, untilMs, refusal, to: { peer, marked }, pauseMs: 0 })
       return
     }
-    // Each names the other while the slots are between them.
+    // During the handover, the source and the target each redirect to the other.
     first.to = { peer: first.to.peer === null ? peer : null, marked }
     first.refusal = refusal
     first.pauseMs = Math.max(PAUSE_MS_MIN, backoff(first.pauseMs, PAUSE_MS_MAX, 1))
@@ -78,7 +78,7 @@ export class MovedCommands implements RedirectQueue {
     else this.#sendFirst()
   }
 
-  /** An answer is there. */
+  /** Call when any command of the connection is answered. */
   answered(command: OrderedCommand): void {
     if (!this.#isSending) {
       if (command.isWrite) for (const slot of slotsOf(command.request)) this.#note(slot, command.serial)
@@ -89,7 +89,7 @@ export class MovedCommands implements RedirectQueue {
     }
   }
 
-  /** `open`: commands of the connection that are not answered, these among them. */
+  /** `open`: the number of the connection's unanswered commands, including the refused ones. */
   begin(open: number): void {
     if (this.#isSending || open !== this.#commands.length) return
     const commands = this.#commands.toSorted((left, right) => left.command.serial - right.command.serial)
@@ -113,7 +113,7 @@ export class MovedCommands implements RedirectQueue {
     this.#options.clock.setTimer(pauseMs, () => this.#options.submit(command, to))
   }
 
-  /** Sent under a mark, it may have been carried out before its slots went away. */
+  /** A tagged command may have executed before its slots moved, so its outcome is unknown. */
   #giveUp({ command, refusal, to }: Moved): void {
     if (to.marked === undefined) command.refuse(refusal)
     else {

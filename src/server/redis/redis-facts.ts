@@ -1,4 +1,4 @@
-/** What the connection-level Redis commands may know of this node (redis/server-facts.ts). */
+/** Implements the server interface of the connection-level Redis commands (redis/server-facts.ts). */
 import type { OperationLatencies } from '../../base/operation-latencies.ts'
 import type { Clock } from '../../env/clock.ts'
 import { AclLog } from '../../redis/acl/acl-log.ts'
@@ -67,7 +67,7 @@ export function makeRedisFacts(options: RedisFactsOptions): ServerFacts {
     clientPause,
     wallMs: () => options.clock.wallMs(),
     monotonicMs: () => options.clock.monotonicMs(),
-    // Every node takes writes (it forwards them), so that clients never have to look for another.
+    // Every node accepts writes and forwards them, so clients never need to look for a master.
     role: () => 'master',
     isLoading: options.isLoading,
     keyspace: options.keyspace,

@@ -45,15 +45,15 @@ export type RedisServiceOptions = {
   readonly facts: ServerFacts
   /** null: the node does not belong to a cluster yet. */
   readonly router: () => GroupRouter<KvCommand, Reply> | null
-  /** null: it is not known yet. */
+  /** null: the catalog is not known yet. */
   readonly catalog: () => Catalog | null
-  /** Why the node will not finish loading without an operator; null while it may. */
+  /** Why the node cannot finish loading without an operator; null while it still can. */
   readonly loadingFailure: () => StorageError | null
   readonly random: Random
   readonly bus: MessageBus
   readonly blocked: BlockedClients
   readonly onClosed: () => void
-  /** Hears of every error that a client is told. */
+  /** Called for every error that is sent to a client. */
   readonly onError: (error: StorageError) => void
 }
 
@@ -80,7 +80,7 @@ type Parked = {
 }
 
 const TOO_MANY_CLIENTS = '-ERR max number of clients reached\r\n'
-/** What a command takes in the log beside its arguments. */
+/** The size of a command in the WAL, excluding its arguments. */
 const COMMAND_OVERHEAD_BYTES = 16
 const WATCH_OVERHEAD_BYTES = 10
 
@@ -130,8 +130,8 @@ export class RedisService {
   }
 
   /**
-   * No new connections and no new requests; each client is closed when all it asked is answered.
-   * Resolves when the last one is gone or the time is up.
+   * Stops accepting connections and requests, and closes each client once its requests are answered. Resolves
+   * when the last client is closed or the timeout expires.
    */
   async drain(timeoutMs: number): Promise<void> {
     this.#isDraining = true
@@ -151,7 +151,7 @@ export class RedisService {
     }
   }
 
-  /** Closes at once, whatever is owed. */
+  /** Closes all connections at once, dropping pending replies. */
   async close(): Promise<void> {
     this.#isDraining = true
     this.#idleTimer?.cancel()
@@ -160,7 +160,7 @@ export class RedisService {
     this.#options.onClosed()
   }
 
-  /** `CONFIG SET timeout`: whoever asked nothing for so long, and is owed nothing, is disconnected. */
+  /** `CONFIG SET timeout`: disconnects clients that are idle for this long and have no pending replies. */
   #watchIdle(): void {
     const { clock, facts } = this.#options
     this.#idleTimer = clock.setTimer(IDLE_POLL_MS, () => {
@@ -339,7 +339,7 @@ export class RedisService {
   #submit(command: OrderedCommand, lanes: WriteLanes, to: Destination = ANYWHERE): void {
     const router = this.#options.router()
     const catalog = this.#options.catalog()
-    // Behind those that wait, too: nothing may overtake.
+    // Also park while earlier commands are parked, to preserve the order.
     if (router === null || catalog === null || this.#options.facts.isLoading() || this.#parked.length > 0) {
       this.#park({ command, lanes, to, untilMs: this.#options.clock.monotonicMs() + LOADING_PATIENCE_MS })
       return
@@ -347,7 +347,7 @@ export class RedisService {
     const request = to === ANYWHERE ? command.request : ofNow(command.request)
     const sole = to.peer ?? soleGroup(catalog)
     if (sole === null) this.#route(command, routeOf(catalog, request), router, lanes, to.marked)
-    // The common case: no slot need be known, and one request may name many keys.
+    // The common case: no slot is computed, and a request may name any keys.
     else router.submit(operationOf(request, command.isWrite, sole, lanes, to.marked), command)
   }
 
@@ -360,7 +360,7 @@ export class RedisService {
   ): void {
     const { isWrite } = command
     if (marked !== undefined && route?.kind !== 'group') {
-      // Before its slots went different ways it may have been carried out.
+      // The command may have executed before its slots were split between groups.
       router.giveUp(marked)
       command.fail({ kind: 'unknown' })
     } else if (route === null) command.refuse(this.#tell(storageError('slotNotServed')))
@@ -384,7 +384,7 @@ export class RedisService {
     return error(redisErrorLine(failure))
   }
 
-  /** Until the node serves, commands wait: a client that reconnects to a node that just started sees a pause. */
+  /** Holds commands until the node serves, so that a client of a starting node sees only a delay. */
   #park(parked: Parked): void {
     if (this.#parked.length >= PARKED_MAX) {
       this.#refuseParked(parked)
@@ -425,7 +425,7 @@ function executorOf(order: CommandOrder): (command: ParsedCommand) => Promise<Re
   return (command) => new Promise((resolve) => order.add(command, isWriteRequest(command), resolve))
 }
 
-/** Where slots have just come to, an old state is one without them. */
+/** Forbids a stale read, because a stale replica of the new owner may not have the slots yet. */
 function ofNow(request: DataRequest): DataRequest {
   return request.kind === 'command' ? { ...request, mayBeStale: false } : request
 }
@@ -474,9 +474,9 @@ function bytesOf(args: readonly ByteString[]): number {
 
 const DRAIN_POLL_MS = 2
 const IDLE_POLL_MS = 1_000
-/** How long a client that sends nothing more is kept while none of its requests is answered. */
+/** How long a half-closed connection is kept while none of its requests is answered. */
 const LAST_REPLIES_MS_MAX = 30_000
-/** Commands that wait until the node serves, and for how long. */
+/** Limits on the commands that wait until the node serves. */
 const PARKED_MAX = 10_000
 const PARKED_POLL_MS = 5
 const LOADING_PATIENCE_MS = 10_000
@@ -485,7 +485,7 @@ const LOADING = error('LOADING Holdfast is waiting for its cluster')
 const writeCommands = new WeakMap<CommandInfo, boolean>()
 
 function isWriteRequest(request: DataRequest): boolean {
-  // Also when it only reads: its commands see one moment of the log.
+  // Even a read-only transaction, so that its commands see the same log position.
   if (request.kind === 'transaction') return true
   const { info } = request
   const known = writeCommands.get(info)

@@ -37,7 +37,7 @@ function groupOf(request: DataRequest): number {
 }
 
 /** `foo` is in slot 12182, `bar` in 5061. */
-test('a command goes to the group of its keys, which must be one', () => {
+test('a command is routed to the group of its keys, which must all be in one group', () => {
   assert.equal(groupOf(parsed('get', 'foo')), 3)
   assert.equal(groupOf(parsed('mget', '{bar}1', '{bar}2')), 1)
   const refused = route(parsed('mget', 'foo', 'bar'))
@@ -45,7 +45,7 @@ test('a command goes to the group of its keys, which must be one', () => {
   assert.match(refused.reply.text, /^CROSSSLOT/)
 })
 
-test('so does a transaction, with all that it watches', () => {
+test('a transaction is routed by its keys and its watched keys', () => {
   const transaction = (watched: string, ...keys: readonly string[]): DataRequest => ({
     kind: 'transaction',
     watches: [{ key: watched, revision: 1 }],
@@ -58,7 +58,7 @@ test('so does a transaction, with all that it watches', () => {
   assert.match(aboutAll.reply.text, /send it outside of MULTI/)
 })
 
-test('what is about all keys goes to every group', () => {
+test('a keyspace-wide command is routed to every group', () => {
   const merged = (name: string, replies: readonly Reply[], random = 0): Reply => {
     const found = route(parsed(...name.split(' ')))
     assert.ok(found.kind === 'groups')
@@ -79,7 +79,7 @@ test('what is about all keys goes to every group', () => {
   assert.deepEqual(merged('dbsize', [1, error('ERR no'), 4]), error('ERR no'))
 })
 
-test('SCAN visits one group after the other and ends behind the last', () => {
+test('SCAN visits the groups in turn and ends after the last', () => {
   const visited: number[] = []
   let cursor = '0'
   do {
@@ -88,7 +88,7 @@ test('SCAN visits one group after the other and ends behind the last', () => {
     const [name, from, end, ...options] = found.request.args as [string, string, string, ...string[]]
     assert.deepEqual([name, from, ...options], ['holdfast.scan', cursor, 'count', '7'])
     visited.push(found.group)
-    // As the group answers when it has shown all that it has.
+    // The cursor that a group returns at the end of its slots.
     cursor = end === String(SLOT_COUNT) ? '0' : String(Number(end) * 2 ** 32)
   } while (cursor !== '0')
   assert.deepEqual(visited, [1, 2, 3])
@@ -96,13 +96,13 @@ test('SCAN visits one group after the other and ends behind the last', () => {
   assert.equal(groupOf(parsed('scan', 'x')), 1)
 })
 
-test('what is asked about a slot goes to its group', () => {
+test('a command about a slot is routed to the group of that slot', () => {
   assert.equal(groupOf(parsed('cluster', 'countkeysinslot', '6000')), 2)
   assert.equal(groupOf(parsed('cluster', 'getkeysinslot', '16383', '1')), 3)
   assert.equal(groupOf(parsed('cluster', 'countkeysinslot', '99999')), 1)
 })
 
-test('nobody serves a slot that no group has', () => {
+test('an unassigned slot has no route', () => {
   const [first] = catalog.groups
   assert.equal(
     routeOf({ ...catalog, groups: first === undefined ? [] : [first] }, parsed('get', 'foo')),

@@ -1,9 +1,9 @@
 /**
- * Where several groups share the keys of a cluster: which of them a request goes to.
+ * Routes a request in a cluster with several data groups.
  *
- * One group carries out a request, so all keys it names must be in that one. Commands that name none but are about all
- * keys go to each, and the replies are put together: what is told of one moment elsewhere (KEYS, DBSIZE, FLUSHALL) is
- * told of one moment of each group here. SCAN goes from group to group, since its cursor is a place among the slots.
+ * One group executes a request, so all its keys must belong to that group. Keyspace-wide commands (KEYS,
+ * DBSIZE, FLUSHALL) go to every group, and the replies are merged; they are atomic per group, not across
+ * groups. SCAN visits the groups in turn, because its cursor is a position in the slot space.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import type { GroupId } from '../../base/ids.ts'
@@ -20,10 +20,10 @@ export type RequestRoute =
   | { readonly kind: 'groups'; readonly requests: readonly GroupRequest[]; readonly merge: Merge }
   | { readonly kind: 'refused'; readonly reply: ErrorReply }
 
-/** `part`: names the group, and the slots for which it is asked. */
+/** `part` identifies the group and the slots that the request covers. */
 export type GroupRequest = { readonly group: GroupId; readonly part: string; readonly request: DataRequest }
 
-/** `random`: at least 0, below 1. Not called with errors among the replies: the first is the answer. */
+/** `random` is in [0, 1). Never called with an error among the replies: the first error is the reply instead. */
 type Merge = (replies: readonly Reply[], random: number) => Reply
 
 const MERGES: ReadonlyMap<string, Merge> = new Map<string, Merge>([
@@ -36,7 +36,7 @@ const MERGES: ReadonlyMap<string, Merge> = new Map<string, Merge>([
 
 const CROSS_SLOT = error("CROSSSLOT Keys in request don't hash to the same slot")
 
-/** `catalog`: of a cluster with more than one group for keys. Null: nobody serves a slot of the request. */
+/** `catalog` must have more than one data group. Null: no group serves a slot of the request. */
 export function routeOf(catalog: Catalog, request: DataRequest): RequestRoute | null {
   if (request.kind === 'command') {
     if (isAboutAllKeys(request.info)) return toAll(catalog, request)
@@ -50,11 +50,11 @@ export function routeOf(catalog: Catalog, request: DataRequest): RequestRoute | 
     if (owner !== null && owner !== group) return { kind: 'refused', reply: CROSS_SLOT }
     owner = group
   }
-  // Whoever has the first slot can say what is wrong with a number that is none.
+  // The owner of slot 0 produces the error for an invalid slot number.
   return owner === null ? toSlot(catalog, 0, request) : { kind: 'group', group: owner, request }
 }
 
-/** Each for the slots that it is known to have: where one has moved meanwhile, all are asked again. */
+/** Each request names the slots that its group is expected to own. If a slot has moved, the command is routed again. */
 function toAll(catalog: Catalog, request: ParsedCommand): RequestRoute {
   const owners = catalog.groups.filter(({ slots }) => slots.length > 0)
   const requests = owners.map(({ group, slots }) => {
@@ -87,7 +87,7 @@ function toSlot(catalog: Catalog, slot: number, request: DataRequest): RequestRo
   return group === null ? null : { kind: 'group', group, request }
 }
 
-/** To the group that has the place where the cursor stands, which stops where its slots end. */
+/** Routes to the group that owns the cursor's slot. The scan stops at the end of that slot range. */
 function routeOfScan(catalog: Catalog, request: ParsedCommand): RequestRoute | null {
   const { args } = request
   const slot = slotOfCursor(args)
@@ -100,7 +100,7 @@ function routeOfScan(catalog: Catalog, request: ParsedCommand): RequestRoute | n
   return { kind: 'group', group, request: { ...request, args: bounded } }
 }
 
-/** All that a request is about. */
+/** The slots that a request touches. */
 export function* slotsOf(request: DataRequest): Iterable<number | 'all'> {
   if (request.kind === 'transaction') {
     for (const { key } of request.watches) yield slotOf(key)

@@ -50,7 +50,7 @@ test('a wait and its place survive a leader crash', async () => {
   assert.deepEqual([first.replies, second.replies], [[['z', 'a', '1']], []])
 })
 
-test('a sub-second timeout is kept, and the commands behind it wait for it', async () => {
+test('a sub-second timeout is honoured, and later commands wait for it', async () => {
   const { story, leader, call, block } = await begin(1)
   const { replies } = await block(leader, 'BRPOPLPUSH q r 0.25', 'SET after 1')
   await story.cluster.run(190)

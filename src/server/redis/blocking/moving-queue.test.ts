@@ -53,7 +53,7 @@ test('a pop whose reply is delayed past the request timeout is delivered, althou
   const gateway = cluster.nodes.find((node) => node !== leader) as SimNode
   await call(`RPUSH ${QUEUE} first second`)
   const others = cluster.nodes.filter((node) => node !== gateway)
-  // The gateway can still send, but hears nothing.
+  // The gateway can still send, but receives nothing.
   for (const { host } of others) cluster.network.block(host, gateway.host)
   await startWorker(gateway)
   await cluster.run(1_000)

@@ -63,7 +63,7 @@ export class PopGate {
           await this.#blocked.serve(contest)
       for (const { request, respond } of this.#held.slice(next, end)) this.#submit(request, respond)
       next = end
-      // A connection that never drains the gate must not keep what has passed.
+      // Drop the released entries, or the array would grow on a connection that never drains the gate.
       if (next * 2 > this.#held.length && next < this.#held.length)
         [this.#held, next] = [this.#held.slice(next), 0]
     }

@@ -12,7 +12,7 @@ import type { MachineEvent } from '../../../base/machine.ts'
 import type { Clock, Timer } from '../../../env/clock.ts'
 import { asList, asNumber, asText, type GatewayPeers } from '../gateway-peers.ts'
 
-/** Beyond the time after which the gateway says that it renews. */
+/** Added to the renewal interval that the gateway announces. */
 const GRACE_MS = 1_000
 /** A gateway asks for about a millisecond per blocked client. */
 const RENEW_MS_MAX = 24 * 3_600_000
@@ -111,7 +111,7 @@ export class WaitQueues {
     return ticket
   }
 
-  /** `mayPassOn`: a wake that this ticket received may still be worth something to the next one. */
+  /** `mayPassOn`: a wake that this ticket received may still be useful to the next one. */
   #remove(ticket: Ticket, mayPassOn: boolean): void {
     ticket.expiry?.cancel()
     this.#tickets.delete(nameOf(ticket.gateway, ticket.id))
