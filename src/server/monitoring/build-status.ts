@@ -1,4 +1,4 @@
-/** Puts together what a node says about itself and its cluster (node-status.ts). */
+/** Builds a node's status report on itself and its cluster (node-status.ts). */
 import { CONTROL_GROUP, type NodeId, type ReplicaId } from '../../base/ids.ts'
 import type { Catalog, NodeFacts, NodeRecord } from '../../cluster/catalog.ts'
 import { pendingChanges } from '../../cluster/pending-changes.ts'

@@ -1,9 +1,9 @@
 /**
- * Every error that was handled, counted once, where it is handled: where a client is told, or where it is logged.
+ * Counts each handled error once, when it is sent to a client or logged.
  *
- * A command that fails is one error, whatever made it fail: a full disk that refuses a thousand writes is a thousand
- * of them. A failure that is logged is one error too, however many hear of it and log it (the log, each of its
- * groups): it counts the first time that it, or anything beneath it, is seen.
+ * Every failed command is one error, whatever the cause: a full disk that rejects a thousand writes counts a
+ * thousand times. A logged failure is one error, however many components log it (the WAL and each of its
+ * groups): it counts only the first time that it or one of its causes is seen.
  */
 import type { ErrorName } from '../../base/errors/error-catalogue.ts'
 import { ERROR_TYPES, type ErrorType } from '../../base/errors/error-row.ts'
@@ -24,7 +24,7 @@ export type ErrorCount = {
 export class ErrorCounts {
   readonly #nowMs: () => number
   readonly #seen = new WeakSet<Error>()
-  /** By name and type: no more than the catalogue has, times the types. */
+  /** By name and type, so bounded by the size of the error catalogue times the number of types. */
   readonly #counts = new Map<string, ErrorCount>()
   readonly #recent = new Map(
     ERROR_TYPES.map((type) => [
@@ -37,12 +37,12 @@ export class ErrorCounts {
     this.#nowMs = nowMs
   }
 
-  /** A client was told. */
+  /** Counts an error that was sent to a client. */
   answered(error: StorageError): void {
     this.#count(error)
   }
 
-  /** In a warning or an error of the log. */
+  /** Counts an error that was logged at warning or error level. */
   logged(thrown: unknown): void {
     if (this.#isNew(thrown)) this.#count(toStorageError(thrown))
   }
@@ -56,12 +56,12 @@ export class ErrorCounts {
     recent?.hour.add(nowMs)
   }
 
-  /** Since the start, only what happened. */
+  /** The totals since startup, without zero counts. */
   all(): readonly ErrorCount[] {
     return [...this.#counts.values()]
   }
 
-  /** For every type, also those of which there was none. */
+  /** The recent counts for every type, including zero counts. */
   recent(): readonly { readonly type: ErrorType; readonly perMinute: number; readonly perHour: number }[] {
     const nowMs = this.#nowMs()
     return [...this.#recent].map(([type, { minute, hour }]) => ({

@@ -1,6 +1,6 @@
 /**
- * The health of a node's parts, each with what is wrong, since when and what to do: `/healthz` says in one word for
- * machines whether there is any trouble, and this to whoever asks for JSON.
+ * The health of each part of a node, with its fault, start time and remedy. `/healthz` returns these details
+ * as JSON on request, and otherwise a one-word summary.
  */
 
 import { isoTime } from '../../base/iso-time.ts'
@@ -19,7 +19,7 @@ export function healthOf({ storage, groups }: NodeStatus): readonly PartHealth[]
   })
 }
 
-/** Remembers since when each part is as it is. */
+/** Tracks when each part entered its current state. */
 export class HealthHistory {
   readonly #clock: Pick<Clock, 'wallMs'>
   #since = new Map<string, string>()
@@ -28,7 +28,7 @@ export class HealthHistory {
     this.#clock = clock
   }
 
-  /** Called often enough, it is as exact as that. */
+  /** Adds the start times, which are as precise as the interval between calls. */
   date(parts: readonly PartHealth[]): readonly DatedHealth[] {
     const now = isoTime(this.#clock.wallMs())
     const dated = parts.map((part) => ({ ...part, since: this.#since.get(keyOf(part)) ?? now }))

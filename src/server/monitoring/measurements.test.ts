@@ -1,4 +1,4 @@
-/** Errors are counted once wherever they show up, and calls are timed without being changed. */
+/** Errors are counted once wherever they appear, and timing a call does not change it. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { storageError } from '../../base/errors/errors.ts'
@@ -14,7 +14,7 @@ function setUp() {
   return { time, ...createMeasurements({ monotonicMs: () => time.ms }) }
 }
 
-test('a failure is one error, however many log it; each command that fails for it is one too', () => {
+test('a failure counts once however often it is logged, and each failed command counts once', () => {
   const { errors } = setUp()
   const logger = countingLogger(silent, errors).with({ group: 1 })
   const fault = new DiskFault('datasync', 'log/1', 'ENOSPC')
@@ -34,7 +34,7 @@ test('a failure is one error, however many log it; each command that fails for i
   )
 })
 
-test('rates are per minute and per hour, and what is older is forgotten', () => {
+test('rates are per minute and per hour, and older errors drop out', () => {
   const { errors, time } = setUp()
   const read = (): readonly number[] => {
     const found = errors.recent().find(({ type }) => type === 'corruption')
@@ -54,7 +54,7 @@ test('rates are per minute and per hour, and what is older is forgotten', () => 
   assert.deepEqual(read(), [1, 1])
 })
 
-test('a recent count holds no less than its period and no more than a slice beyond', () => {
+test('a recent count covers its period and at most one more bucket', () => {
   const recent = new RecentCount(60, 12)
   const times: number[] = []
   for (let nowMs = 0; nowMs < 1_000; nowMs += 1 + ((nowMs * 7) % 13)) {
@@ -66,7 +66,7 @@ test('a recent count holds no less than its period and no more than a slice beyo
   }
 })
 
-test('calls are timed by how they end, and the oldest open one is known', async () => {
+test('calls are timed by outcome, and the age of the oldest open call is reported', async () => {
   const { openCalls, latencies, time } = setUp()
   const first = Promise.withResolvers<string>()
   const second = Promise.withResolvers<string>()

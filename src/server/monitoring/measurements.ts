@@ -1,7 +1,7 @@
 /**
- * What a process counts and times about itself. One per process; whoever makes the world of a node makes it
- * first, since the disk and the engines are timed from outside (timed-world.ts). A node whose world has none,
- * as in the simulator, makes its own.
+ * The counters and timers of a process. Create the single instance before the node's environment, because the
+ * disk and the engines are timed by wrappers (timed-world.ts). A node whose environment has none, as in the
+ * simulator, creates its own.
  */
 import { OperationLatencies } from '../../base/operation-latencies.ts'
 import type { Clock } from '../../env/clock.ts'
@@ -21,7 +21,7 @@ export function createMeasurements(clock: Pick<Clock, 'monotonicMs'>): Measureme
   return { errors: new ErrorCounts(nowMs), latencies, openCalls: new OpenCalls(latencies, nowMs) }
 }
 
-/** Counts the errors of all warnings and errors that go through it: an error is logged where it is handled. */
+/** Wraps a logger to count the errors in its warning and error lines. An error is logged where it is handled. */
 export function countingLogger(logger: Logger, errors: ErrorCounts): Logger {
   const count = (fields?: Readonly<Record<string, unknown>>): void => {
     if (fields?.['error'] instanceof Error) errors.logged(fields['error'])

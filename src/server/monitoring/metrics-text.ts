@@ -1,6 +1,6 @@
 /**
- * The Prometheus text format, rendered from plain numbers. Our metrics are all readings of a
- * status, so a registry would hold every number twice.
+ * The Prometheus text format, rendered from plain numbers. All metrics derive from the node status, so a
+ * registry would hold every number twice.
  *
  *   # HELP name help
  *   # TYPE name counter|gauge|summary|histogram
@@ -23,7 +23,7 @@ export type HistogramMetric = {
   readonly name: string
   readonly kind: 'histogram'
   readonly help: string
-  /** Upper ends of the buckets, ascending; one more has no end. */
+  /** The upper bounds of the buckets, ascending. A final bucket is unbounded. */
   readonly bounds: readonly number[]
   readonly samples: readonly HistogramSample[]
 }
@@ -32,7 +32,7 @@ export type Labels = Readonly<Record<string, string>>
 export type Sample = { readonly labels: Labels; readonly value: number }
 export type HistogramSample = {
   readonly labels: Labels
-  /** How many values were no larger than each bound, and how many there were. */
+  /** The number of values up to each bound, followed by the total count. */
   readonly cumulative: readonly number[]
   readonly sum: number
 }

@@ -1,4 +1,4 @@
-/** What `/metrics` says: the readings of a status under names that stay. */
+/** The metrics of `/metrics`, derived from the node status. Their names are stable. */
 import { LATENCY_BOUNDS_SECONDS } from '../../base/operation-latencies.ts'
 import { STALE_CAUSES } from '../../replica/recovery/log-conflicts.ts'
 import type { Measurements } from './measurements.ts'
@@ -29,7 +29,7 @@ function rebuildMetric({ rebuild }: NodeStatus): Metric {
   )
 }
 
-/** Nothing where no backups are made: alerts look for what is there. */
+/** No series if backups are disabled, so that the backup alerts cannot fire. */
 function backupMetrics({ backup }: NodeStatus): readonly Metric[] {
   if (backup === null) return []
   const { last, failure } = backup
@@ -60,7 +60,7 @@ function backupMetrics({ backup }: NodeStatus): readonly Metric[] {
   ]
 }
 
-/** What a node counts and times beside its status. */
+/** The metrics from the node's counters and timers, which are not part of its status. */
 export function measuredMetrics({ errors, openCalls }: Measurements): readonly Metric[] {
   const recent = errors.recent()
   return [

@@ -1,6 +1,6 @@
 /**
- * What a node says about itself beyond its status: metrics, the health of its parts, alerts. It looks every few
- * seconds, from the first moment in which the node knows who it is: a node that waits for its peers has alerts too.
+ * A node's metrics, health and alerts. They are evaluated every few seconds from the moment that the node
+ * knows its identity, so a node that waits for its peers has alerts too.
  */
 
 import assert from 'node:assert/strict'

@@ -1,7 +1,7 @@
 /**
- * What a node knows about itself and its cluster, as plain data: the body of `/status`, the input
- * of `/metrics` and of `holdfast status`. A snapshot: taken at one moment, by one node, which may
- * be cut off from the others; what it knows of them is as old as their last message.
+ * A node's view of itself and its cluster, as plain data: the body of `/status`, and the input of `/metrics`
+ * and `holdfast status`. It is a point-in-time view from one node, which may be partitioned; its data on
+ * other nodes is as old as their last message.
  */
 import type { ErrorName } from '../../base/errors/error-catalogue.ts'
 import type { GroupId, NodeId, ReplicaId } from '../../base/ids.ts'
@@ -39,7 +39,7 @@ export type DatedHealth = PartHealth & {
 export interface NodeStatusSource {
   /** Cheap enough for once a second: no I/O, no promise. */
   status(): NodeStatus
-  /** All that `/metrics` shows, those of the process too. */
+  /** All metrics of `/metrics`, including those of the process. */
   metrics(): readonly Metric[]
   health(): readonly DatedHealth[]
 }
@@ -50,7 +50,7 @@ export type NodeState = 'starting' | 'serving' | 'draining' | 'degraded' | 'need
 export type NodeStatus = {
   readonly version: string
   readonly clusterId: string | null
-  /** The node that answers; it is in `nodes` too. */
+  /** The reporting node, which is also listed in `nodes`. */
   readonly nodeId: NodeId
   readonly uptimeMs: number
   /** `log-level` is `debug`. Absent before release 0.3.0. */
@@ -58,25 +58,25 @@ export type NodeStatus = {
   readonly nodes: readonly NodeSummary[]
   /** Members of other clusters that this node met recently. Absent in the status of an older release. */
   readonly foreignPeers?: readonly ForeignPeer[]
-  /** Those that this node has a replica of. */
+  /** The groups with a replica on this node. */
   readonly groups: readonly GroupStatus[]
-  /** The others: their nodes tell of them. */
+  /** The other groups, which their own nodes report. */
   readonly groupsElsewhere: readonly GroupId[]
   /** Replicas assigned to this node that are not caught-up voters. Absent in the status of an older release. */
   readonly unreadyReplicas?: readonly UnreadyReplica[]
-  /** Ranges of slots that are on their way from one group to another. */
+  /** The number of slot ranges that are migrating between groups. */
   readonly moves: number
   /** The same moves in detail. Absent before release 0.3.0. */
   readonly migrations?: readonly MigrationStatus[]
   /** Incoming replicas of the groups that this node leads. Absent before release 0.3.0. */
   readonly replicaMoves?: readonly ReplicaMoveStatus[]
-  /** Nodes and groups that come or go, for people. */
+  /** Human-readable descriptions of the nodes and groups that are joining or leaving. */
   readonly changes: readonly string[]
   /** Counts only, because the HTTP port is unauthenticated. Absent from nodes of the first release. */
   readonly collections?: { readonly total: number; readonly loaded: number }
   readonly storage: StorageStatus
   readonly clients: ClientStatus
-  /** Those that fire on this node; each node has its own. */
+  /** The alerts that fire on this node. Each node evaluates its own. */
   readonly alerts: readonly AlertStatus[]
   /** null: this node makes no backups. */
   readonly backup: BackupStatus | null
@@ -107,9 +107,9 @@ export type MigrationStatus = SlotMove & { readonly progress: MoveProgress | nul
 
 export type NodeSummary = {
   readonly id: NodeId
-  /** null until the node has told it. */
+  /** null until the node has reported it. */
   readonly pid: number | null
-  /** Where its peers reach it. */
+  /** The node's peer address. */
   readonly address: Address
   readonly redis: Address | null
   /** Each node knows only its own. */
@@ -129,7 +129,7 @@ export type NodeSummary = {
 export type GroupStatus = {
   readonly gid: GroupId
   readonly term: Term
-  /** null: this node knows of none at the moment. */
+  /** null: this node currently knows no leader. */
   readonly leader: NodeId | null
   readonly replicas: readonly ReplicaStatus[]
   /** A membership change is uncommitted or in its joint phase. Never reported by an older release. */
@@ -139,7 +139,7 @@ export type GroupStatus = {
   readonly keys?: number | null
   /** Ranges with both ends included, ascending: `[0, 16383]` is every slot. */
   readonly slots: readonly (readonly [number, number])[]
-  /** null: another node has told this. */
+  /** null: the report comes from another node. */
   readonly local: LocalReplicaStatus | null
 }
 
@@ -147,7 +147,7 @@ export type ReplicaStatus = {
   readonly nodeId: NodeId
   readonly replicaId: ReplicaId
   readonly role: 'voter' | 'learner'
-  /** How many committed entries it has not confirmed; null: only the leader knows. */
+  /** The committed entries that the replica has not acknowledged. Null unless the leader reports it. */
   readonly lag: number | null
 }
 
@@ -158,63 +158,63 @@ export type LocalReplicaStatus = {
   readonly applied: LogIndex
   /** Committed and not yet applied here. */
   readonly applyLag: number
-  /** Entries the log holds for this group, first to last. */
+  /** The number of this group's entries in the WAL. */
   readonly logEntries: number
   /** The size of its engine, which approximates that of a Raft snapshot. Absent before release 0.3.0. */
   readonly stateBytes?: number
   /** How long entries have waited while the commit index did not advance. Absent before release 0.3.0. */
   readonly commitStalledMs?: number
   readonly healthy: boolean
-  /** Why not; null when healthy. */
+  /** Why the replica is unhealthy; null if it is healthy. */
   readonly reason: string | null
 }
 
 export type StorageState = 'healthy' | 'degraded' | 'needs-operator'
 
-/** Something that keeps a part of the node from writing, or from being believed. */
+/** A fault that keeps a part of the node from writing, or makes its data untrustworthy. */
 export type StorageTrouble = {
   /** `log`, `group 1`, `disk`. */
   readonly part: string
   readonly code: number
   readonly name: ErrorName
   readonly message: string
-  /** What to do about it. */
+  /** The remedy. */
   readonly hint: string
-  /** The node tries again by itself, or waits for what its peers send. */
+  /** The node retries automatically, or waits for data from its peers. */
   readonly healsByItself: boolean
-  /** To heal it, without success. */
+  /** The number of failed recovery attempts. */
   readonly attempts: number
 }
 
-/** Damage that was found by reading everything again. */
+/** Corruption that a scrub found. */
 export type ScrubFinding = {
   readonly atMs: number
   /** `identity`, `log`, `engine 1`. */
   readonly part: string
   readonly what: string
   /**
-   * `replacing`: by a copy of the leader's. `only-copy`: what can be read is copied into a new engine; if that is not all,
-   * an operator is needed.
+   * `replacing`: a copy from the leader replaces the data. `only-copy`: the readable data is copied to a new
+   * engine; if any is lost, an operator must intervene.
    */
   readonly fate: 'repaired' | 'replacing' | 'only-copy'
 }
 
 export type ScrubStatus = {
-  /** What is being read again; null: nothing at the moment. */
+  /** The part being scrubbed; null while the scrubber is idle. */
   readonly part: string | null
-  /** Read since the node started. */
+  /** The bytes scrubbed since the node started. */
   readonly bytes: number
-  /** Everything has been read at this time or later (milliseconds since 1970); null: not yet. */
+  /** All data has been scrubbed at or after this time, in Unix milliseconds; null before the first full pass. */
   readonly lastPassMs: number | null
-  /** Damages since the node started. */
+  /** The number of corruptions found since the node started. */
   readonly found: number
-  /** The last of them. */
+  /** The most recent findings. */
   readonly findings: readonly ScrubFinding[]
 }
 
 export type StorageStatus = {
   readonly state: StorageState
-  /** The worst of the troubles in one line; null when healthy. */
+  /** The worst fault in one line; null if storage is healthy. */
   readonly reason: string | null
   readonly troubles: readonly StorageTrouble[]
   readonly logBytes: number

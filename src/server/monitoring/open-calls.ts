@@ -1,19 +1,19 @@
 /**
- * Times calls of the disk and the engine, and knows how long the oldest that has not returned yet is under way:
- * a disk that stands still returns nothing that could be timed.
+ * Times disk and engine calls, and tracks the age of the oldest call in flight, because a stalled disk
+ * completes no call that could be timed.
  */
 import { type DurationHistogram, type OperationLatencies, statusOf } from '../../base/operation-latencies.ts'
 import { type DurationSummary, RecentDurations } from '../../base/recent-durations.ts'
 
 const RECENT_CALLS = 64
 
-/** Those that are waited for, and can hang. */
+/** The operations that callers wait for and that can hang. */
 export const WATCHED_OPERATIONS = ['log-append', 'engine-flush', 'engine-persist', 'engine-read'] as const
 export type WatchedOperation = (typeof WATCHED_OPERATIONS)[number]
 
 class Line {
   readonly success: DurationHistogram
-  /** When each began, oldest first. */
+  /** The start time of each call, oldest first. */
   readonly begun = new Map<number, number>()
   readonly recent = new RecentDurations(RECENT_CALLS)
   last = 0
@@ -36,7 +36,7 @@ export class OpenCalls {
     )
   }
 
-  /** Returns the same promise: whoever waits for it is called no later for being timed. */
+  /** Returns the same promise, so that timing does not delay the caller's continuation. */
   time<Value>(operation: WatchedOperation, call: Promise<Value>): Promise<Value> {
     const line = this.#lines.get(operation) as Line
     const startedMs = this.#nowMs()
@@ -63,7 +63,7 @@ export class OpenCalls {
     return (this.#lines.get(operation) as Line).recent.summary()
   }
 
-  /** How long the oldest call is under way; 0 when there is none. */
+  /** The age of the oldest call in flight; 0 if there is none. */
   oldestMs(operation: WatchedOperation): number {
     const [startedMs] = (this.#lines.get(operation) as Line).begun.values()
     return startedMs === undefined ? 0 : this.#nowMs() - startedMs

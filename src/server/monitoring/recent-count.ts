@@ -1,6 +1,6 @@
 /**
- * How often something happened lately: a ring of counts, one for each slice of the period. What is older
- * than the period is forgotten a slice at a time, so the count covers the period and up to one slice more.
+ * A sliding-window counter: a ring of buckets, one per slice of the period. Old counts expire a bucket at a
+ * time, so the total covers the period and up to one more slice.
  */
 import assert from 'node:assert/strict'
 

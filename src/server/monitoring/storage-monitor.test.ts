@@ -68,14 +68,14 @@ async function fixture(totalMib = 60) {
   return { sim, disk, errors, monitor, check }
 }
 
-test('a disk with room and without inodes takes no more either', async () => {
+test('a disk with free space but no inodes rejects writes too', async () => {
   const { check } = await fixture()
   assert.match(await check({ inodes: 900 }), /^900 inodes are free .* need 1500$/)
   assert.match(await check({ inodes: 1_499 }), /^1499 inodes/)
   assert.equal(await check({ inodes: 1_500 }), 'enough')
 })
 
-test('a disk that is nearly full, then a process that may take no more memory, then enough of both', async () => {
+test('low disk space and low memory are reported in turn, and clear when both recover', async () => {
   const { check } = await fixture()
   assert.equal(await check({ freeMib: 8 }), 'enough')
   assert.match(await check({ freeMib: 7.9 }), /^7\.9 MiB are free .* need 9\.5 MiB/)

@@ -1,4 +1,4 @@
-/** What is wrong with a node's storage, part by part, and whether waiting helps (docs/internals/design/0009-storage-trouble.md). */
+/** The storage faults of a node by part, and whether each heals by itself (docs/internals/design/0009-storage-trouble.md). */
 import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { DurationSummary } from '../../base/recent-durations.ts'
@@ -12,7 +12,7 @@ import type { ScrubStatus, StorageStatus, StorageTrouble } from './node-status.t
 
 export type StorageSources = {
   readonly groups: ReadonlyMap<GroupId, AnyGroup>
-  /** How the attempts to heal a replica stand; null: there are none. */
+  /** The state of a replica's recovery attempts; null if there are none. */
   readonly recoveryOf: (group: GroupId) => RecoveryStatus | null
   readonly log: LogMetrics
   readonly syncLatency: DurationSummary | null
@@ -70,14 +70,14 @@ function replicaTrouble(group: AnyGroup, renewal: RecoveryStatus | null): Storag
   const { health, id, isSoleVoter } = group
   if (health.kind === 'healthy') return null
   const error = errorOf(health) ?? storageError('groupUnavailable', { message: health.reason })
-  // The only copy may still be readable: the first attempt tells.
+  // The only copy may still be readable; the first attempt finds out.
   const isReading = renewal?.attempts === 0
   const hasCopy = health.kind !== 'unfit' || health.trouble.kind === 'refused' || !isSoleVoter || isReading
   const heals = renewal !== null && !renewal.needsOperator && hasCopy
   return describe(`group ${id}`, error, heals, renewal?.attempts ?? 0)
 }
 
-/** A log that was damaged, and what its replica waits for. */
+/** Reports a corrupt WAL, and what its replica needs for the repair. */
 function repairTrouble({ id, raft, logRepair }: AnyGroup): StorageTrouble | null {
   const report = raft.isRepairing && !logRepair.isReturning ? reportRepair(raft.status()) : null
   if (report === null) return null

@@ -1,12 +1,12 @@
 /**
- * The log's files and the engines, timed from outside: neither they nor who calls them know of it. Only the
- * command wraps them; the simulator runs without, so that a seed's run does not depend on what is measured.
+ * Wrappers that time the WAL files and the engines, transparently to them and their callers. Only the real
+ * runtime installs them, so that the outcome of a simulator seed does not depend on measurements.
  */
 import type { Disk, DiskFile } from '../../env/disk.ts'
 import type { Engine, EngineStore } from '../../env/engine.ts'
 import type { OpenCalls } from './open-calls.ts'
 
-/** Files opened as `dedicated` are the log's. */
+/** Files opened as `dedicated` belong to the WAL. */
 export function timedDisk(disk: Disk, calls: OpenCalls): Disk {
   return {
     open: async (path, mode, options) => {
