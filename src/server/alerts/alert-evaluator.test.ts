@@ -1,4 +1,4 @@
-/** Every alert of the table fires and is over again, and a quiet day has none. */
+/** Every alert in the table fires and clears, and a normal day raises none. */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import {
@@ -35,7 +35,7 @@ function ruleOf(name: string): AlertRule {
   return ALERT_RULES.find((rule) => rule.name === name) ?? assert.fail(`there is no rule ${name}`)
 }
 
-/** At which times the values make the rule fire and clear, with a sample every ten seconds. */
+/** The times at which the rule fires and clears, with one sample every ten seconds. */
 function changesOf(rule: AlertRule, values: readonly (number | null)[]): readonly string[] {
   const evaluator = new AlertEvaluator([rule])
   return values.flatMap((value, at) =>
@@ -47,14 +47,14 @@ function changesOf(rule: AlertRule, values: readonly (number | null)[]): readonl
 
 describe('the alerts of a node', () => {
   for (const scenario of ALERT_SCENARIOS) {
-    it(`${scenario.alert} fires once, when it should, and is over when all is well`, () => {
+    it(`${scenario.alert} fires once at the expected time, and clears on recovery`, () => {
       const evaluator = new AlertEvaluator(ALERT_RULES)
       const { severity, forMs } = ruleOf(scenario.alert)
       const changes: string[] = []
       for (let step = 0; step < STEPS; step++) {
         for (const { kind, alert } of evaluator.evaluate(metricsAt(scenario, step), step * STEP_MS)) {
           if (alert.rule.name !== scenario.alert) {
-            // Where almost nothing is left, less than a third is left too.
+            // A critical shortage also exceeds the threshold of the low alert.
             assert.match(`${scenario.alert} ${alert.rule.name}`, /^Holdfast(\w+)Critical Holdfast\1Low$/)
             continue
           }
@@ -68,7 +68,7 @@ describe('the alerts of a node', () => {
     })
   }
 
-  it('every rule has its scenario, its words and a sensible way back', () => {
+  it('every rule has a scenario, its texts and a consistent clearing threshold', () => {
     assert.deepEqual(
       [...new Set(ALERT_SCENARIOS.map(({ alert }) => alert))].sort(),
       ALERT_RULES.map(({ name }) => name).sort(),
@@ -82,7 +82,7 @@ describe('the alerts of a node', () => {
     }
   })
 
-  it('a quiet day has no alert', () => {
+  it('a normal day raises no alert', () => {
     const evaluator = new AlertEvaluator(ALERT_RULES)
     for (let second = 0; second < 86_400; second += 5) {
       const changes = evaluator.evaluate(toMetrics(quietSeries(second)), second * 1_000)
@@ -123,8 +123,8 @@ function quietSeries(second: number): readonly Series[] {
   ]
 }
 
-describe('deciding about an alert', () => {
-  it('a value that swings about the threshold is one alert', () => {
+describe('alert evaluation', () => {
+  it('a value that oscillates around the threshold raises one alert', () => {
     const swinging = Array.from({ length: 30 }, (_, at) => (at % 2 === 0 ? 11 : 9))
     assert.deepEqual(changesOf({ ...LAG, forMs: 0 }, [0, ...swinging, 4, 11]), [
       'fires 10',
@@ -133,11 +133,11 @@ describe('deciding about an alert', () => {
     ])
   })
 
-  it('a condition that breaks off begins anew', () => {
+  it('an interrupted condition restarts its pending period', () => {
     assert.deepEqual(changesOf(LAG, [11, 11, 11, 11, 9, 11, 11, 11, 11, 11, 11, 11]), ['fires 110'])
   })
 
-  it('a missing sample, or one that is no number, has no alert and breaks nothing', () => {
+  it('a missing or NaN sample raises no alert and causes no error', () => {
     assert.deepEqual(changesOf({ ...LAG, forMs: 0 }, [null, 11, null, Number.NaN, 11, Number.NaN]), [
       'fires 10',
       'clears 20',
@@ -149,7 +149,7 @@ describe('deciding about an alert', () => {
     assert.deepEqual(new AlertEvaluator(ALERT_RULES).evaluate(half, 0), [])
   })
 
-  it('who stood still does not know that a condition held all the time', () => {
+  it('a long gap between samples restarts the pending period', () => {
     const evaluator = new AlertEvaluator([LAG])
     const bad = toMetrics([{ metric: 'lag', labels: {}, value: 11 }])
     const kinds = [0, 10_000, 10_001 + SAMPLE_PAUSE_MS_MAX, 10_001 + 2 * SAMPLE_PAUSE_MS_MAX].map((nowMs) =>
@@ -158,7 +158,7 @@ describe('deciding about an alert', () => {
     assert.deepEqual(kinds, [[], [], [], ['fires']])
   })
 
-  it('each series has an alert of its own, with the value it has now', () => {
+  it('each series has its own alert, with its current value', () => {
     const evaluator = new AlertEvaluator([{ ...LAG, forMs: 0 }])
     const sample = (one: number, other: number) =>
       toMetrics([

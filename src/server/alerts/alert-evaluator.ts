@@ -1,21 +1,19 @@
 /**
- * Decides which alerts fire: samples of the metrics in, changes out. Knows no clock: whoever calls says what
- * time it is.
+ * Evaluates the alert rules on metric samples and returns the state changes. The caller supplies the time.
  *
- * An alert is a rule and the labels of one series, so a rule fires once for each group that has no leader. It is
- * pending until its condition has held for `forMs` without a break, firing until the value is back beyond
- * `clearsAt`. A series that is missing, or is no number, has no alert: what is not known is not alarming by
- * itself, and what was alarming about it is gone with it.
+ * An alert is identified by a rule and the labels of one series, so a rule fires once for each group without
+ * a leader. It is pending until its condition has held continuously for `forMs`, then fires until the value
+ * passes `clearsAt`. A missing or NaN series raises no alert, and clears an existing one.
  */
 import type { Labels, Metric } from '../monitoring/metrics-text.ts'
 import { type AlertRule, type AlertValue, isBeyond } from './alert-rule.ts'
 
-/** After a longer pause (a frozen process) nobody knows whether a condition held all the time. */
+/** After a longer gap, as in a frozen process, it is unknown whether a condition held throughout. */
 export const SAMPLE_PAUSE_MS_MAX = 60_000
 
 export type Alert = {
   readonly rule: AlertRule
-  /** Of the series; with the rule's name they say which alert it is. */
+  /** The labels of the series. With the rule's name they identify the alert. */
   readonly labels: Labels
   readonly value: number
   readonly sinceMs: number

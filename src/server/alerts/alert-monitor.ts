@@ -1,6 +1,6 @@
 /**
- * The alerts of one node: looks at its metrics from time to time, writes a log line when an alert fires or
- * clears, tells the webhook if there is one, and knows what fires now.
+ * The alerts of one node. Evaluates its metrics periodically, logs when an alert fires or clears, notifies
+ * the webhook if there is one, and lists the firing alerts.
  */
 import { isoTime } from '../../base/iso-time.ts'
 import type { Clock } from '../../env/clock.ts'
@@ -12,7 +12,7 @@ import { alertRules } from './alert-rules.ts'
 import type { AlertThresholds } from './alert-thresholds.ts'
 import type { AlertWebhook } from './alert-webhook.ts'
 
-/** One that fires, as `/status` has it. */
+/** A firing alert, as `/status` reports it. */
 export type AlertStatus = {
   readonly name: string
   readonly severity: AlertSeverity

@@ -1,17 +1,17 @@
 /**
- * What a rule of the table says (alert-rules.ts). Small enough that the evaluator here and Prometheus can both
- * carry it out and come to the same result; a test compares them.
+ * The type of an alert rule (alert-rules.ts). It is simple enough that the built-in evaluator and Prometheus
+ * reach the same result; a test compares them.
  */
 import type { Labels } from '../monitoring/metrics-text.ts'
 
 export type AlertSeverity = 'warning' | 'critical'
 
-/** A value for each series that is left when `without` labels are summed away. */
+/** One value per series, after summing over the `without` label. */
 export type AlertValue =
   | {
       readonly kind: 'metric'
       readonly metric: string
-      /** Only series with these. */
+      /** Selects only the series with these labels. */
       readonly where?: Labels
       /** Series that differ in this label alone are added up. */
       readonly without?: string
@@ -34,17 +34,17 @@ export type AlertRule = {
   /** On which side of `threshold` it fires. */
   readonly fires: 'above' | 'below'
   readonly threshold: number
-  /** Back on the other side of this it clears, so that a value that swings about the threshold is one alert. */
+  /** The alert clears beyond this value. The hysteresis keeps a value near the threshold from flapping. */
   readonly clearsAt: number
-  /** It fires once this has been so for as long without a break. */
+  /** The alert fires once the condition has held continuously for this long. */
   readonly forMs: number
   /** How the `alert-thresholds` option sets this rule. Absent: the option can only disable it. */
   readonly unit?: ThresholdUnit
   /** One sentence that states the problem. In the table, `{}` stands for the threshold. */
   readonly summary: string
-  /** What it means for data and clients, and what comes next if nobody does anything. */
+  /** The impact on data and clients, and what happens if the operator does not act. */
   readonly meaning: string
-  /** What to do, first things first. */
+  /** The remedy, most important step first. */
   readonly action: string
 }
 

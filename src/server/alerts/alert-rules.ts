@@ -1,9 +1,9 @@
 /**
- * Every alert, once. The node evaluates this table itself (alert-evaluator.ts); the rules for Prometheus and
- * docs/reference/monitoring.md are generated from it.
+ * The single definition of every alert. The node evaluates this table itself (alert-evaluator.ts); the rules
+ * for Prometheus and docs/reference/monitoring.md are generated from it.
  *
- * An alert is something a person should act on. What heals by itself within moments (an election, a restart of a
- * node) is outlasted by `forMs`.
+ * An alert requires operator action. `forMs` outlasts conditions that resolve themselves quickly, such as an
+ * election or a node restart.
  */
 import type { AlertRule, AlertValue } from './alert-rule.ts'
 import { type AlertThresholds, applyThresholds, showLimit } from './alert-thresholds.ts'

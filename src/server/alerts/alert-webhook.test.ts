@@ -1,4 +1,4 @@
-/** Whoever receives alerts may hang, refuse or be gone: the news reaches him when he is back, and nobody waits. */
+/** The receiver may hang, refuse or be down. It gets the notifications when it recovers, and the node never waits for it. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimClock } from '../../../sim/world/clock.ts'
@@ -45,7 +45,7 @@ function setUp(answer: (count: number) => Promise<number>) {
   return { posts, look, wait, told, monitor, lines: () => log.lines }
 }
 
-test('an alert is told once when it fires and once when it is over, in words that Alertmanager uses', async () => {
+test('an alert is sent once when it fires and once when it clears, in the Alertmanager format', async () => {
   const { posts, look, wait, told, monitor } = setUp(async () => 200)
   look([1])
   await wait(5_000)
@@ -75,7 +75,7 @@ test('an alert is told once when it fires and once when it is over, in words tha
   assert.equal(JSON.parse(posts[0]?.body ?? '').version, '4')
 })
 
-test('a receiver that is down gets the latest news when it is back, and is asked ever more rarely', async () => {
+test('delivery backs off while the receiver is down, then sends the latest state', async () => {
   const refuse = (): Promise<number> => Promise.reject(new NetworkFault('POST', 'ECONNREFUSED'))
   const { posts, look, wait, told, lines } = setUp((count) =>
     count < 8 ? refuse() : Promise.resolve(count === 8 ? 503 : 204),
@@ -102,7 +102,7 @@ test('a receiver that is down gets the latest news when it is back, and is asked
   assert.doesNotMatch(JSON.stringify(complaints), /key-12345/)
 })
 
-test('a receiver that hangs holds up nothing, and news that nobody takes is bounded', async () => {
+test('a hanging receiver blocks nothing, and undelivered notifications are bounded', async () => {
   const { posts, look, wait, lines, monitor } = setUp(() => new Promise(() => undefined))
   look(Array.from({ length: WAITING_MAX + 10 }, () => 1))
   assert.equal(monitor.firing().length, WAITING_MAX + 10)
@@ -116,7 +116,7 @@ test('a receiver that hangs holds up nothing, and news that nobody takes is boun
   monitor.stop()
 })
 
-test('news is given up after a day, and nothing is sent after the end', async () => {
+test('a notification is dropped after a day, and nothing is sent after shutdown', async () => {
   const { posts, look, wait, monitor } = setUp(async () => 500)
   look([1])
   await wait(25 * 3_600_000)

@@ -1,9 +1,9 @@
 /**
- * Tells one address of alerts, in the form in which Prometheus' Alertmanager does (its webhook, version 4), so
- * that what receives those understands these.
+ * Sends alerts to one URL in the webhook format of Prometheus Alertmanager (version 4), so that existing
+ * receivers work.
  *
- * Failure model: the receiver may be down, slow or wrong; the node never waits for it. Of each alert only the
- * latest news is kept, and it is sent again, ever more slowly, until it is taken or too old to matter.
+ * Failure model: the receiver may be down, slow or faulty; the node never waits for it. Only the latest
+ * notification of each alert is kept. It is retried with backoff until it is delivered or expires.
  */
 import { backoff } from '../../base/backoff.ts'
 import { storageError } from '../../base/errors/errors.ts'
@@ -14,12 +14,12 @@ import type { Logger } from '../../env/logger.ts'
 import type { Random } from '../../env/random.ts'
 import type { AlertChange } from './alert-evaluator.ts'
 
-/** Alerts with news that is not delivered; beyond that the oldest news is given up. */
+/** The limit of undelivered notifications. Beyond it, the oldest is dropped. */
 export const WAITING_MAX = 256
 const ANSWER_MS_MAX = 10_000
 const PAUSE_MS_MIN = 1_000
 const PAUSE_MS_MAX = 60_000
-/** News older than this is given up. */
+/** Older notifications are dropped. */
 const AGE_MS_MAX = 24 * 3_600_000
 
 export type AlertWebhookWorld = {
@@ -68,7 +68,7 @@ export class AlertWebhook {
       this.#waiting.set(change.key, { change, startsAt, endsAt, atMs: nowMs })
     }
     this.#giveUp((_, index) => index < this.#waiting.size - WAITING_MAX, 'there are too many')
-    // While it is not answered, one attempt at a time is enough.
+    // No attempt is made while a retry is scheduled.
     if (this.#timer === null) this.#send()
   }
 
@@ -99,7 +99,7 @@ export class AlertWebhook {
       this.#send()
       return
     }
-    // Once: the alerts are in the log too, and each attempt would count as an error of its own.
+    // Log only once: the alerts are in the log too, and each attempt would count as a separate error.
     if (this.#failures === 0) this.#world.logger.warning('alert webhook delivery failed; retrying', { error })
     const pauseMs = backoff(PAUSE_MS_MIN, PAUSE_MS_MAX, this.#failures)
     this.#failures += 1
@@ -152,7 +152,7 @@ export class AlertWebhook {
   }
 }
 
-/** What Alertmanager writes where an alert has not ended. */
+/** Alertmanager's end time for an alert that is still firing. */
 const NO_END = '0001-01-01T00:00:00Z'
 
 function refusal(status: number): Error {
