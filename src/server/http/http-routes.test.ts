@@ -47,7 +47,7 @@ const DRAINING: NodeStatus = {
   nodes: STATUS.nodes.map((node) => ({ ...node, state: 'draining' })),
 }
 
-test('a starting node is alive and nothing else', async () => {
+test('a starting node is alive, but neither ready nor healthy', async () => {
   assert.equal((await ask('/livez', null)).status, 200)
   for (const path of ['/readyz', '/healthz', '/status'])
     assert.equal((await ask(path, null)).status, 503, path)
@@ -60,7 +60,7 @@ test('a serving node is ready and healthy', async () => {
   }
 })
 
-test('readiness names each thing that is missing', async () => {
+test('readiness lists each unmet condition', async () => {
   const cases: readonly (readonly [NodeStatus, string])[] = [
     [withUnready(false), 'group 1: no leader is known\n'],
     [DRAINING, 'the node is draining\n'],
@@ -95,7 +95,7 @@ test('health names storage and replicas, and does not depend on a leader', async
   assert.equal((await ask('/healthz', { ...STATUS, groups: [{ ...GROUP, leader: null }] })).status, 200)
 })
 
-test('the status is the JSON of what the node says', async () => {
+test('/status returns the node status as JSON', async () => {
   const { body, headers } = await ask('/status', STATUS)
   assert.equal(headers['content-type'], 'application/json')
   assert.deepEqual(JSON.parse(String(body)), STATUS)
@@ -116,7 +116,7 @@ function withTroubles(...troubles: readonly StorageTrouble[]): NodeStatus {
   return { ...STATUS, storage: { ...STATUS.storage, state, reason: troubles[0]?.message ?? null, troubles } }
 }
 
-test('health in JSON has each part with its code, since when, and what to do', async () => {
+test('health in JSON lists each part with its code, start time and remedy', async () => {
   const damaged = {
     ...FULL_DISK,
     part: 'group 1',
@@ -143,7 +143,7 @@ test('health in JSON has each part with its code, since when, and what to do', a
   assert.equal((await ask('/healthz', null, { query })).status, 503)
 })
 
-test('a part keeps the time since which it is as it is', () => {
+test('a part keeps its start time while its state is unchanged', () => {
   const time = { ms: 0 }
   const history = new HealthHistory({ wallMs: () => time.ms })
   const full = withTroubles(FULL_DISK)
@@ -209,7 +209,7 @@ test('every dashboard path needs the password, and no other route does', async (
   assert.equal((await ask('/dashboard/state', STATUS, { method: 'POST' })).status, 405)
 })
 
-test('unknown paths and methods are refused as problems', async () => {
+test('unknown paths and methods get problem responses', async () => {
   const missing = await ask('/nothing', STATUS)
   assert.equal(missing.status, 404)
   assert.match(String(missing.body), /\/nothing not found/)
@@ -219,7 +219,7 @@ test('unknown paths and methods are refused as problems', async () => {
   assert.equal((await ask('/livez', STATUS, { method: 'HEAD' })).status, 200)
 })
 
-test('every line of the metrics has the form that Prometheus reads', async () => {
+test('every metrics line is valid Prometheus text format', async () => {
   const text = String((await ask('/metrics', STATUS)).body)
   const lines = text.trimEnd().split('\n')
   const form =
@@ -239,7 +239,7 @@ test('every line of the metrics has the form that Prometheus reads', async () =>
   }
 })
 
-test('labels and help are escaped, and a metric stands once', () => {
+test('labels and help are escaped, and each metric appears once', () => {
   const metric = {
     name: 'a',
     kind: 'gauge',
