@@ -1,7 +1,7 @@
 /**
- * eRaft's ShardCtrlerService: Join, Leave, Move and Query over the groups of this cluster. Its clients repeat what is answered
- * with ErrTimeout, so a change that takes longer than they wait is asked for again until it is there: each step is one that
- * does nothing when it is done.
+ * eRaft's ShardCtrlerService: Join, Leave, Move and Query on the groups of this cluster. eRaft clients retry
+ * after ErrTimeout, so a change that outlasts their timeout is requested repeatedly until it completes. Every
+ * step is therefore idempotent.
  */
 
 import { type GroupId, makeGroupId, type ReplicaId } from '../../base/ids.ts'
@@ -25,16 +25,16 @@ export type ControllerSources = {
   readonly clock: Clock
   readonly logger: Logger
   readonly router: () => ControlRouter | null
-  /** Nodes that are alive, best first. */
+  /** The live nodes, in order of preference. */
   readonly reachable: () => readonly ReplicaId[]
 }
 
-/** Its clients wait half a second. */
+/** eRaft clients time out after 500 ms. */
 const PATIENCE_MS = 400
 const POLL_MS = 25
 /** From this cluster version on, a join may choose the group's number. */
 const CHOSEN_NUMBER_VERSION = 3
-/** Others draw theirs from below. */
+/** Other callers use request IDs below this value. */
 const REQUESTS_FROM = 2 ** 33
 
 type Outcome = { readonly catalog: Catalog } | { readonly err: string }
@@ -73,7 +73,7 @@ export class EraftController {
     }
   }
 
-  /** The servers that are named do not count: groups are where this cluster puts them. */
+  /** The listed servers are ignored, because this cluster decides the placement of groups. */
   async #join(catalog: Catalog, gids: readonly number[]): Promise<Outcome | 'again'> {
     for (const gid of gids.toSorted((left, right) => left - right)) {
       const known = catalog.groups.find(({ group }) => group === gid)
@@ -84,7 +84,7 @@ export class EraftController {
         return refusal(
           `below cluster version ${CHOSEN_NUMBER_VERSION} groups are numbered consecutively, and the next is ${catalog.nextGroup}`,
         )
-      // Whoever is asked again, and by whom, asks for the same group.
+      // The request ID derives from the group, so that a retry through any node is the same request.
       const request = REQUESTS_FROM + gid
       const added = await this.#ask(
         {
@@ -147,7 +147,7 @@ export class EraftController {
     const reply = await this.#tell(command, isWrite)
     if (reply.kind === 'refused') return refusal(reply.reason)
     if (reply.kind === 'catalog') return { catalog: reply.catalog }
-    // A change may have been made, which a wrong leader would deny.
+    // A write may have taken effect, and ErrWrongLeader would claim that it did not.
     return { err: isWrite ? Err.timeout : Err.wrongLeader }
   }
 
@@ -156,7 +156,7 @@ export class EraftController {
   }
 }
 
-/** Not one of those that a client repeats: it would do so for ever. */
+/** Uses an error that clients do not retry, or they would retry forever. */
 function refusal(reason: string): { readonly err: string } {
   return { err: `${Err.notReady}: ${reason}` }
 }
@@ -176,7 +176,10 @@ function earlierConfig(catalog: Catalog, { configuration, groups }: Configuratio
   return { num: configuration, shards, groups: serversOf(catalog, groups) }
 }
 
-/** Of nodes that have the group; every node takes every command, so where none of those has such a port, the others. */
+/**
+ * The eRaft addresses of each group's nodes. If none has an eRaft port, those of all nodes, since any node
+ * accepts any command.
+ */
 function serversOf(
   catalog: Catalog,
   groups: readonly { readonly group: GroupId }[],

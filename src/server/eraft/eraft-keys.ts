@@ -1,6 +1,7 @@
 /**
- * eRaft's ShardKVService: PUT, APPEND and GET of texts. Its clients repeat a command, at whichever server, until they are
- * answered; their client and command ids are a session here, so that it takes effect once (docs/internals/formats/keyspace.md, "Sessions").
+ * eRaft's ShardKVService: PUT, APPEND and GET of strings. eRaft clients retry a command on any server until
+ * they get a reply. Their client and command ids map to a deduplication session, so that it takes effect once
+ * (docs/internals/formats/keyspace.md, "Sessions").
  */
 import { Buffer } from 'node:buffer'
 import { type ByteString, bufferToBytes, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
@@ -56,14 +57,14 @@ export class EraftKeys {
     const name = request.op === KeyOp.append ? 'append' : request.op === KeyOp.put ? 'set' : null
     if (name === null) return { err: `${Err.notReady}: there is no operation ${request.op}`, value: '' }
     const sequence = sequenceOf(request)
-    // To take another one in its place could take two commands for one.
+    // Substituting another id could make two different commands look like duplicates.
     if (sequence === null) return { err: `${Err.notReady}: command ids go from 0 to 2^52`, value: '' }
     const session = sessionOf(request, sequence, this.#sources.clock.wallMs())
     const answer = await this.#ask(slot, [name, stored, utf8ToBytes(request.value)], session)
     return { err: errOf(answer), value: '' }
   }
 
-  /** What eRaft clients have stored in these shards. */
+  /** The keys and values that eRaft clients have stored in these shards. */
   async getShardsData({ config_num, shard_ids }: ShardsRequest): Promise<ShardsResponse> {
     if (config_num > (this.#sources.catalog()?.configuration ?? 0)) return { err: Err.notReady }
     const shards: Record<number, { kv: Record<string, string> }> = {}
@@ -94,12 +95,12 @@ export class EraftKeys {
     return 'reply' in answer && typeof answer.reply === 'number' ? answer.reply : null
   }
 
-  /** Groups here forget by themselves what has left them. */
+  /** A no-op: groups delete the data of migrated slots themselves. */
   async deleteShardsData({ config_num }: ShardsRequest): Promise<ShardsResponse> {
     return { err: Err.ok, config_num }
   }
 
-  /** As the catalog has it. */
+  /** The slot's state according to the catalog. */
   stateIn(group: GroupId, slot: number): 'serving' | null {
     const catalog = this.#sources.catalog()
     return catalog !== null && groupOfSlot(catalog, slot) === group ? 'serving' : null
@@ -141,13 +142,13 @@ export class EraftKeys {
   }
 }
 
-/** Counts from 1 where eRaft counts from 0; null: no client of eRaft gets there. */
+/** Sequences start at 1, and eRaft's command ids at 0. Null: out of range, which no eRaft client reaches. */
 function sequenceOf({ command_id }: KeyRequest): number | null {
   const commandId = BigInt(command_id)
   return commandId >= 0n && commandId <= COMMAND_ID_MAX ? Number(commandId) + 1 : null
 }
 
-/** Each command says that its client has seen the answers to all before it. */
+/** Each command acknowledges the replies to all earlier commands of its client. */
 function sessionOf({ client_id }: KeyRequest, sequence: number, startedMs: number): SessionTag {
   return {
     id: sessionIdOf(client_id),
@@ -157,7 +158,7 @@ function sessionOf({ client_id }: KeyRequest, sequence: number, startedMs: numbe
   }
 }
 
-/** 16 bytes, as gateways draw them at random. */
+/** 16 bytes, like the random session ids of gateways. */
 function sessionIdOf(clientId: string): ByteString {
   const bytes = Buffer.alloc(8)
   bytes.writeBigInt64BE(BigInt(clientId))
@@ -167,12 +168,12 @@ function sessionIdOf(clientId: string): ByteString {
 function errOf(answer: Answer): string {
   if ('failure' in answer) return answer.failure.kind === 'noLeader' ? Err.wrongLeader : Err.timeout
   const { reply } = answer
-  // Its client asks the controller, and comes again.
+  // The client then queries the controller and retries.
   if (isOutOfScope(reply)) return Err.wrongGroup
   return isError(reply) ? errOfError(reply) : Err.ok
 }
 
-/** A late copy of a command whose answer has arrived: nobody waits for this one. */
+/** SESSIONFORGOTTEN means a late duplicate of an acknowledged command, for which no client waits. */
 function errOfError({ text }: ErrorReply): string {
   return FORGOTTEN.test(text) ? Err.ok : text
 }

@@ -1,4 +1,4 @@
-/** eRaft's services as a node offers them (docs/reference/eraft.md): what a gRPC server calls. */
+/** The eRaft services of a node, as handlers for a gRPC server (docs/reference/eraft.md). */
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import type { Address } from '../../env/network.ts'
 import { rangeOfSlot, type SlotState, scopeOf } from '../../kv/slots/scope.ts'
@@ -45,7 +45,7 @@ export type ServicesSources = {
   readonly address: Address | null
 }
 
-/** eRaft's clients read both from one number. */
+/** eRaft clients decode the group ID and the replica ID from one number. */
 const GROUP_FACTOR = 100
 /** The calls of one status command are closer together. */
 const ROTATION_RESET_MS = 2_000
@@ -55,7 +55,7 @@ const ROLES = {
   candidate: 'Candidate',
   preCandidate: 'Candidate',
 } as const
-/** Of slots here, in eRaft's words. */
+/** Maps slot states to eRaft's shard states. */
 const SHARD_STATES: Readonly<Record<SlotState, string>> = {
   serving: 'Serving',
   receiving: 'Pulling',
@@ -135,7 +135,7 @@ function shardsOf(group: AnyGroup, keys: EraftKeys): readonly ShardState[] {
   const found: ShardState[] = []
   for (const shard of SHARDS) {
     const slot = slotOfShard(shard)
-    // Where slots have never moved, a group has no list of them.
+    // A group whose slots have never moved has no scope.
     const state = scope === null ? keys.stateIn(group.id, slot) : (rangeOfSlot(scope, slot)?.state ?? null)
     const status = state === null ? undefined : SHARD_STATES[state]
     if (status !== undefined) found.push({ shard_id: shard, status })

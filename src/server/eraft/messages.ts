@@ -1,6 +1,6 @@
-/** The messages of eRaft's services as protocols/*.proto has them: 64-bit numbers that a client draws are texts. */
+/** The messages of eRaft's services, as defined in protocols/*.proto. Client-generated 64-bit integers are strings. */
 
-/** eRaft's own words; after some of them follows why. */
+/** eRaft's error strings. Some are followed by a reason. */
 export const Err = {
   ok: 'OK',
   noKey: 'ErrNoKey',

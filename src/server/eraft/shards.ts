@@ -1,6 +1,6 @@
 /**
- * eRaft's ten shards: its clients put a key where its first byte says. Here each shard is one slot, that of its hash tag, so
- * that what moves slots moves shards.
+ * eRaft's ten shards. eRaft clients choose a key's shard by its first byte. Each shard maps to one slot
+ * through a hash tag, so slot migration also moves shards.
  */
 import type { ByteString } from '../../base/bytes.ts'
 import { type Catalog, groupOfSlot, moveOfSlot } from '../../cluster/catalog.ts'
@@ -10,12 +10,12 @@ export const SHARD_COUNT = 10
 export const SHARDS: readonly number[] = Array.from({ length: SHARD_COUNT }, (_, shard) => shard)
 const SLOTS = SHARDS.map((shard) => slotOf(tagOf(shard)))
 
-/** 0 where the key is empty. */
+/** 0 for the empty key. */
 export function shardOf(key: ByteString): number {
   return key === '' ? 0 : key.charCodeAt(0) % SHARD_COUNT
 }
 
-/** Under which Redis clients find the key of an eRaft client. */
+/** The name under which Redis clients see the key of an eRaft client. */
 export function storedKey(key: ByteString): ByteString {
   return tagOf(shardOf(key)) + key
 }
@@ -36,7 +36,7 @@ function tagOf(shard: number): ByteString {
 
 export type ShardMove = { readonly shard: number; readonly to: number }
 
-/** As few moves as it takes for no group to have two shards more than another. What is under way counts as there. */
+/** The fewest moves after which the groups differ by at most one shard. A migration in progress counts as complete. */
 export function evenShards(catalog: Catalog): readonly ShardMove[] {
   const takers = catalog.groups.filter(({ founding, isLeaving }) => founding === null && !isLeaving)
   const shardsOf = new Map<number, number[]>(takers.map(({ group }) => [group, []]))
