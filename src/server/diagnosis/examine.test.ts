@@ -19,7 +19,7 @@ const WHOLE: NodeStatus = {
   groups: [{ ...GROUP, replicas: REPLICAS, slots: [[0, 16_383]] }],
 }
 
-/** Three that are well, but for what is changed of one of them. */
+/** Three healthy nodes, with `change` applied to one of them. */
 function cluster(at = 0, change: Partial<NodeStatus> = {}, clockMs = 0): Examined[] {
   return NODES.map((node, index) => {
     const status = { ...WHOLE, nodeId: node.id, ...(index === at ? change : {}) }
@@ -35,20 +35,20 @@ function only(findings: readonly Finding[]): string {
   return `${severity} ${about}: ${what}`
 }
 
-test('a cluster that is well, of three nodes or one', () => {
+test('a healthy cluster of three nodes or one has no findings', () => {
   assert.deepEqual(examine(cluster()), [])
   const alone = { ...WHOLE, nodes: [SUMMARY], groups: [{ ...GROUP, slots: WHOLE.groups[0]?.slots ?? [] }] }
   const answer = { status: alone, clockMs: 0, ownClockMs: 0 }
   assert.deepEqual(examine([{ node: SUMMARY, answer, silence: null, closedPorts: [] }]), [])
 })
 
-test('a node that is gone', () => {
+test('an unreachable node is reported', () => {
   const nodes = cluster()
   nodes[1] = { node: NODES[1] as NodeSummary, answer: null, silence: 'refused', closedPorts: [] }
   assert.equal(only(examine(nodes)), 'critical node n2: unreachable: refused')
 })
 
-test('a partition: both run, and one does not hear the other', () => {
+test('two running nodes without a connection are reported as a partition', () => {
   const state = 'unreachable'
   const nodes = NODES.map((node) => (node.id === 'n3' ? { ...node, state } : node) as NodeSummary)
   assert.equal(
@@ -57,7 +57,7 @@ test('a partition: both run, and one does not hear the other', () => {
   )
 })
 
-test('a group without a leader counts as such only when nobody with news knows one', () => {
+test('a group is leaderless only if no replica in its latest term knows a leader', () => {
   const [group] = WHOLE.groups as [NodeStatus['groups'][number]]
   assert.deepEqual(examine(cluster(0, { groups: [{ ...group, leader: null }] })), [])
   const nodes = cluster(0, {
@@ -66,7 +66,7 @@ test('a group without a leader counts as such only when nobody with news knows o
   assert.match(only(examine(nodes)), /critical group 1: no leader/)
 })
 
-test('slots that nobody has, too few replicas, storage in trouble, alerts, versions, clocks, closed ports', () => {
+test('reports unserved slots, missing replicas, storage faults, alerts, versions, clocks and closed ports', () => {
   const [group] = WHOLE.groups as [NodeStatus['groups'][number]]
   const slots = [[0, 99]] as const
   const few = cluster().map((one) => {

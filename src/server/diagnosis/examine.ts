@@ -14,17 +14,17 @@ import { newestOfGroups } from './newest-of-groups.ts'
 
 export type Answer = {
   readonly status: NodeStatus
-  /** The node's clock, and ours in the same moment, in milliseconds since 1970; to the second. */
+  /** The node's clock and the local clock at the same moment, in Unix milliseconds, accurate to a second. */
   readonly clockMs: number
   readonly ownClockMs: number
 }
 
-/** All that the cluster says it has; `answer` is null where nobody answers, with the reason. */
+/** One per member of the cluster. If the node does not respond, `answer` is null and `silence` is the reason. */
 export type Examined = {
   readonly node: NodeSummary
   readonly answer: Answer | null
   readonly silence: string | null
-  /** Of the ports that clients and peers use, those that nobody can connect to from here. */
+  /** The client and peer ports that are unreachable from this host. */
   readonly closedPorts: readonly string[]
 }
 
@@ -50,7 +50,7 @@ export function examine(
     ...nodes.flatMap(alertsOf),
     ...disagreements(nodes),
   ]
-  // Critical ones first, each in the order above.
+  // Critical findings first; otherwise in the order above.
   return [...found.filter(isCritical), ...found.filter((finding) => !isCritical(finding))]
 }
 
