@@ -45,6 +45,6 @@ test('without a limit the host decides; on macOS its count of free pages does no
   assert.deepEqual(measure('', {}, 'darwin'), [9_000, 8_900])
 })
 
-test('there is memory left for a test', () => {
+test('the test host has memory available', () => {
   assert(availableMemoryBytes() > 0)
 })

@@ -28,7 +28,7 @@ async function refusal(directory: string): Promise<StorageError> {
 
 type Other = { readonly pid: number; readonly answer: string; kill(): Promise<void> }
 
-/** Another process that tries to take the lock, says how it went, and stays until it is killed. */
+/** Starts another process that tries to take the lock, prints the result, and runs until it is killed. */
 async function tryInProcess(t: TestContext, directory: string): Promise<Other> {
   const script =
     `const { lockDataDirectory } = await import(${JSON.stringify(MODULE)});` +
@@ -47,12 +47,12 @@ async function tryInProcess(t: TestContext, directory: string): Promise<Other> {
   return { pid: child.pid ?? assert.fail('no process'), answer: String(answer).trim(), kill }
 }
 
-test('a directory is locked once, and again after it was released', async (t) => {
+test('a directory can be locked only once until it is released', async (t) => {
   const directory = await temporaryDirectory(t)
   const lock = await lockDataDirectory(directory, process.pid)
   await refusal(directory)
   await refusal(directory)
-  // Closing a file drops every POSIX lock its process holds on it: a refusal must not have done that.
+  // Closing a file drops all of the process's POSIX locks on it. The refused attempt must not have done so.
   assert.equal((await tryInProcess(t, directory)).answer, 'dataDirectoryInUse')
   lock.release()
   lock.release()
@@ -61,7 +61,7 @@ test('a directory is locked once, and again after it was released', async (t) =>
   again.release()
 })
 
-test('the lock of another process is named by its id, and ends with kill -9', async (t) => {
+test('the error names the process that holds the lock, and kill -9 releases the lock', async (t) => {
   const directory = await temporaryDirectory(t)
   const holder = await tryInProcess(t, directory)
   assert.equal(holder.answer, 'held')
@@ -72,7 +72,7 @@ test('the lock of another process is named by its id, and ends with kill -9', as
   lock.release()
 })
 
-test('what is said about the holder may be wrong or absent without harm', async (t) => {
+test('a stale, invalid or missing holder file is harmless', async (t) => {
   const directory = await temporaryDirectory(t)
   await writeFile(join(directory, LOCK_HOLDER_FILE), '999999\n')
   const lock = await lockDataDirectory(directory, process.pid)
@@ -83,7 +83,7 @@ test('what is said about the holder may be wrong or absent without harm', async 
   lock.release()
 })
 
-test('a directory that is missing, or is a file, is reported as the system says it', async (t) => {
+test('a missing directory, or a file in its place, is reported with its errno', async (t) => {
   const directory = await temporaryDirectory(t)
   await assert.rejects(lockDataDirectory(join(directory, 'none'), 1), { code: 'ENOENT' })
   await writeFile(join(directory, 'file'), '')

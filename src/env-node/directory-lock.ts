@@ -1,13 +1,12 @@
 /**
- * One process per data directory: two would write one log and vote twice under one name.
+ * Ensures one process per data directory: two would write the same WAL and vote twice under one identity.
  *
- * The operating system holds the lock and lets go of it when the process ends, however it ends:
- * there is no stale lock to remove by hand, and a process id that was given to somebody else
- * fools nobody. Node has no call for such a lock; SQLite, which is part of it, takes one (fcntl)
- * for an exclusive transaction, and that is all it is used for here: nothing is stored.
+ * The operating system releases the lock however the process ends, so there is no stale lock to remove and
+ * PID reuse is harmless. Node.js has no file lock API, but its built-in SQLite takes an fcntl lock for an
+ * exclusive transaction. SQLite is used only for that, and stores nothing.
  *
- * Who holds the lock is written beside it, for the message to whoever comes second. It is only a
- * hint, and may be old.
+ * A separate file records the holder's PID for the error message of a second process. It is only a hint and
+ * may be stale.
  */
 import assert from 'node:assert/strict'
 import { open, readFile, writeFile } from 'node:fs/promises'
@@ -16,12 +15,12 @@ import type { DatabaseSync } from 'node:sqlite'
 import { type StorageError, storageError } from '../base/errors/errors.ts'
 import { openLockFile } from './sqlite-lock-file.ts'
 
-/** Names with a dot: a directory that holds nothing else counts as empty. */
+/** Dot files, so that a directory with nothing else counts as empty. */
 export const LOCK_FILE = '.lock'
 export const LOCK_HOLDER_FILE = '.lock-holder'
 
 const SQLITE_BUSY = 5
-/** What SQLite says without the system's own word for it. */
+/** The errno for each SQLite result code, because SQLite does not report it. */
 const ERRNO_OF_SQLITE: ReadonlyMap<number, string> = new Map([
   [8, 'EROFS'],
   [10, 'EIO'],
@@ -58,26 +57,26 @@ export async function lockDataDirectory(directory: string, processId: number): P
 }
 
 /**
- * A file that was opened otherwise must not be closed while this process holds the lock: that
- * would drop it (POSIX). So only a failure looks closer.
+ * Closing another descriptor of the file would drop this process's POSIX lock, so the file is inspected only
+ * after a failure.
  */
 async function openDatabase(path: string): Promise<DatabaseSync> {
   try {
     return openLockFile(path)
   } catch (error) {
-    // SQLite only says that it can't open it; the file system says why.
+    // SQLite reports only that the open failed; the file system gives the errno.
     await (await open(path, 'a', 0o600)).close()
     throw error
   }
 }
 
-/** The low byte of SQLite's code is what failed; the rest says where. */
+/** The low byte is SQLite's primary result code; the rest is the extended code. */
 function withErrno(error: unknown, errcode: unknown): unknown {
   const code = typeof errcode === 'number' ? ERRNO_OF_SQLITE.get(errcode & 0xff) : undefined
   return code === undefined ? error : Object.assign(new Error(`lock: ${code}`, { cause: error }), { code })
 }
 
-/** The process that seems to use the directory; null: none. Only the lock itself is certain. */
+/** The PID that appears to use the directory, or null. Only the lock itself is authoritative. */
 export async function findHolder(directory: string): Promise<number | null> {
   const holder = await readHolder(directory)
   return holder !== null && isAlive(holder) ? holder : null
@@ -106,7 +105,7 @@ async function readHolder(directory: string): Promise<number | null> {
     const text = await readFile(join(directory, LOCK_HOLDER_FILE), 'utf8')
     return /^\d{1,10}\n$/.test(text) ? Number(text) : null
   } catch {
-    return null // not written yet: the message does without it
+    return null // Not written yet: the message omits the PID.
   }
 }
 

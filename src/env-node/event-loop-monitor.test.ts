@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import { createEventLoopMonitor } from './event-loop-monitor.ts'
 import { createNodeClock } from './node-clock.ts'
 
-test('the timers of a clock show how long the loop was kept from turning', async () => {
+test('the lateness of timers measures event loop delay', async () => {
   const monitor = createEventLoopMonitor()
   const clock = createNodeClock((lateMs) => monitor.timerFired(lateMs))
   const fired = new Promise<void>((resolve) => void clock.setTimer(20, resolve))
@@ -16,7 +16,7 @@ test('the timers of a clock show how long the loop was kept from turning', async
   assert(reading.busyRatio > 0.3 && reading.busyRatio <= 1, `busy ${reading.busyRatio}`)
 })
 
-test('a delay is seen by all who read for half a minute at least, and for a minute at most', () => {
+test('a delay is visible to every reader for at least 30 s and at most 60 s', () => {
   let nowMs = 0
   const monitor = createEventLoopMonitor(() => nowMs)
   const isSeen = (): boolean => monitor.read().maxMs > 100

@@ -1,13 +1,12 @@
 /**
- * How late the main loop turns, and how busy it is: a metric, an alert, and a reason to give elections more time.
+ * Measures event loop delay and utilization, for a metric, an alert and the extension of election timeouts.
  *
- * The samples are the timers that the process has anyway (a node's ticks come every few hundredths of a
- * second): how late one fires is the delay. One callback that takes 50 ms shows as a delay of up to 50 ms.
- * A timer of its own would wake an idle process as often as the ticks do. (Node's own monitor has one, forgets
- * a delay that spans its reset, and counts the interval in.)
+ * The samples are the lateness of the process's existing timers (a node ticks every few tens of
+ * milliseconds), so a callback that takes 50 ms shows as a delay of up to 50 ms. A dedicated timer would wake
+ * an idle process as often again. Node's own monitor uses one, loses a delay that spans its reset, and
+ * includes the interval in its samples.
  *
- * A reading covers the last half minute at least and the last minute at most, so that several may read, each at
- * its own pace, and none takes anything away from the others.
+ * A reading covers the last 30 to 60 seconds and resets nothing, so several readers can poll independently.
  */
 import { createHistogram, type EventLoopUtilization, type RecordableHistogram } from 'node:perf_hooks'
 
@@ -15,13 +14,13 @@ export type EventLoopReading = {
   readonly p50Ms: number
   readonly p99Ms: number
   readonly maxMs: number
-  /** Part of the time in which the loop was not waiting, 0 to 1. */
+  /** Event loop utilization, from 0 to 1. */
   readonly busyRatio: number
 }
 
 export interface EventLoopMonitor {
   read(): EventLoopReading
-  /** A timer of the main loop fired, so long after it was due. */
+  /** Records that a main thread timer fired `lateMs` after it was due. */
   timerFired(lateMs: number): void
 }
 
@@ -31,7 +30,7 @@ const SPAN_MS = 30_000
 const MICROSECONDS_PER_MS = 1_000
 
 export function createEventLoopMonitor(nowMs: () => number = () => performance.now()): EventLoopMonitor {
-  // In microseconds, of which it takes no fewer than one.
+  // The histogram holds microseconds, and its smallest value is 1.
   const begin = (): Span => ({
     delays: createHistogram(),
     atStart: performance.eventLoopUtilization(),
@@ -41,7 +40,7 @@ export function createEventLoopMonitor(nowMs: () => number = () => performance.n
   let turnAtMs = nowMs() + SPAN_MS
   const turn = (): void => {
     if (nowMs() < turnAtMs) return
-    // After a long silence what is in the current span is old too.
+    // After a long gap, the current span is outdated too.
     previous = nowMs() < turnAtMs + SPAN_MS ? current : begin()
     current = begin()
     turnAtMs = nowMs() + SPAN_MS

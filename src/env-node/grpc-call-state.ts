@@ -1,7 +1,7 @@
 /** Tracks what a client does with the stream of one gRPC call after it has sent the request. */
 import { setMaxListeners } from 'node:events'
 
-/** A client that half-closes does so right behind its request; this allows for a TCP retransmission. */
+/** A client that half-closes does so right after its request; this allows for a TCP retransmission. */
 const HALF_CLOSE_TIMEOUT_MS = 500
 
 export class CallState {

@@ -1,7 +1,7 @@
 /**
- * Calls a gRPC service, one request and one reply each, in the forms that `GrpcService` knows (grpc-server.ts).
+ * A client for unary gRPC calls, with the message representation of `GrpcService` (grpc-server.ts).
  *
- * Failure model: a call rejects with a `StorageError` when no reply comes; what the service says of a request is in its reply.
+ * Failure model: a call rejects with a `StorageError` if no reply arrives. The service reports application errors in its reply.
  */
 import { createSecureContext } from 'node:tls'
 import { Client, credentials, Metadata, type ServiceDefinition } from '@grpc/grpc-js'
@@ -16,7 +16,7 @@ const NO_SERVER_NAME = 'holdfast.invalid'
 
 export type GrpcClientOptions = {
   readonly address: Address
-  /** A file that defines the service, and its full name there. */
+  /** The .proto file that defines the service, and the service's full name. */
   readonly file: string
   readonly name: string
   readonly metadata: Readonly<Record<string, string>>
@@ -26,7 +26,7 @@ export type GrpcClientOptions = {
 }
 
 export type GrpcClient = {
-  /** What the request leaves out has the value that its type begins with. */
+  /** Fields that the request omits have their protobuf default values. */
   call(method: string, request: object): Promise<unknown>
   close(): void
 }

@@ -26,10 +26,10 @@ import { type Endpoint, listenShared } from './shared-port.ts'
 import type { TlsGate } from './tls-gate.ts'
 
 export type GrpcService = {
-  /** A file that defines it, and its full name there. */
+  /** The .proto file that defines the service, and the service's full name. */
   readonly file: string
   readonly name: string
-  /** Any of its methods. Requests have the names of its fields, 64-bit numbers as texts. */
+  /** Handles every method. Requests keep the .proto field names, and 64-bit integers are strings. */
   readonly call: (
     method: string,
     request: unknown,
@@ -47,7 +47,7 @@ export type GrpcService = {
   readonly isDenial?: (error: unknown) => error is Error
 }
 
-/** What the client sent beside its request, by name. */
+/** Reads a gRPC metadata value. */
 export type GrpcMetadata = (name: string) => string | undefined
 
 export type GrpcContext = {
@@ -140,7 +140,7 @@ function readerOf(metadata: Metadata): GrpcMetadata {
   return (name) => metadata.get(name)[0]?.toString()
 }
 
-/** What a client is told of an error that is in no reply. */
+/** The gRPC status for a thrown error. */
 function failureOf(error: unknown, method: string, logger: Logger): { code: status; details: string } {
   if (error instanceof StorageError && error.type === 'temporary')
     return {

@@ -1,6 +1,6 @@
 /**
- * A call whose request is complete with its first message, whether or not the client has closed its side. gRPC's own server for
- * Node waits for that, those in Go do not; and Milvus' client for Node leaves it out when it sends a request again.
+ * Treats a request as complete after its first message, even if the client has not half-closed. grpc-js waits for the
+ * half-close, but Go servers do not, and the Milvus Node.js client omits it on retries.
  *
  * A call is authenticated from its headers. The request of a refused call is neither buffered nor decompressed.
  */
@@ -65,12 +65,12 @@ class UnaryCall extends ServerInterceptingCall {
         else proceed(admission)
       },
       onReceiveMessage: (message) => {
-        // The answer to the first is on its way.
+        // Ignore further messages: the first one is already being answered.
         if (isComplete || !this.#limits.execute()) return
         listener.onReceiveMessage(message)
         complete()
       },
-      // Without a message before it, this is an error, which the server answers.
+      // A half-close without a message is an error, which the server reports.
       onReceiveHalfClose: () => {
         state.onHalfClose()
         complete()

@@ -24,7 +24,7 @@ async function faultOf(sent: Promise<number>): Promise<NetworkFault> {
   return error
 }
 
-test('the body arrives whole, and the status comes back whatever the answer is', async (t) => {
+test('the body is sent in full, and any response status is returned', async (t) => {
   const bodies: string[] = []
   const url = await serve(t, (request, response) => {
     let body = ''
@@ -41,7 +41,7 @@ test('the body arrives whole, and the status comes back whatever the answer is',
   assert.deepEqual(bodies, ['POST /a?b=c application/json {"ö":1}', 'POST /moved application/json '])
 })
 
-test('who does not answer is given up, and who refuses is a fault without the secrets of the address', async (t) => {
+test('a silent server times out, and a connection error omits the secrets of the URL', async (t) => {
   const url = await serve(t, () => undefined)
   const client = createHttpClient()
   const hanging = await faultOf(client.post(`${url}/token-12345`, '{}', 50))

@@ -1,6 +1,6 @@
 /**
- * Requests that the node sends itself, each on a connection of its own: they are rare. Not `fetch`, whose first
- * call keeps the main loop busy for as long as an election may take.
+ * Outgoing HTTP requests. They are rare, so each uses its own connection. `fetch` is avoided because its
+ * first call blocks the event loop for about an election timeout.
  */
 import type { ClientRequest, IncomingMessage, RequestOptions } from 'node:http'
 import { request as requestPlain } from 'node:http'
@@ -17,7 +17,7 @@ export function createHttpClient(): HttpClient {
   return {
     post: async (url, body, timeoutMs) => {
       const target = new URL(url)
-      // Only who needs TLS loads it.
+      // TLS is loaded only when it is needed.
       const request = target.protocol === 'https:' ? (await import('node:https')).request : requestPlain
       return post(request, target, body, timeoutMs)
     },

@@ -53,7 +53,7 @@ async function ask({ address }: HttpListener, asked: Asked): Promise<Answer> {
   return { status: incoming.statusCode, headers: incoming.headers, body: text }
 }
 
-/** Everything the other side sends until it closes. */
+/** Returns everything that the server sends until it closes. */
 async function sendRaw({ address }: HttpListener, bytes: string): Promise<string> {
   const socket = connect(address.port, address.host)
   socket.end(bytes)
@@ -64,7 +64,7 @@ async function sendRaw({ address }: HttpListener, bytes: string): Promise<string
 
 const ok: HttpHandler = async () => ({ status: 200, headers: {}, body: 'ok' })
 
-test('a request arrives decoded', async (t) => {
+test('the handler receives a decoded request', async (t) => {
   let seen: HttpRequest | undefined
   const { listener } = await listen(t, async (request) => {
     seen = request
@@ -86,13 +86,13 @@ test('a request arrives decoded', async (t) => {
   )
 })
 
-test('HEAD answers without a body, and with its length', async (t) => {
+test('HEAD returns the content length without a body', async (t) => {
   const { listener } = await listen(t, ok)
   const answer = await ask(listener, { path: '/', method: 'HEAD' })
   assert.deepEqual([answer.status, answer.body, answer.headers['content-length']], [200, '', '2'])
 })
 
-test('a body above the limit is refused, and no body is waited for', async (t) => {
+test('a body above the limit is refused, and the server never waits for a body', async (t) => {
   let calls = 0
   const { listener } = await listen(t, async (request) => {
     calls++
@@ -116,7 +116,7 @@ test('a body above the limit is refused, and no body is waited for', async (t) =
   assert.equal(fits.status, 200)
 })
 
-test('a handler that fails answers 500 and is logged; its error is not shown', async (t) => {
+test('a handler error returns 500 and is logged, but not exposed', async (t) => {
   const { listener, errors } = await listen(t, () => Promise.reject(new Error('inner secret')))
   const answer = await ask(listener, { path: '/' })
   assert.equal(answer.status, 500)
@@ -124,12 +124,12 @@ test('a handler that fails answers 500 and is logged; its error is not shown', a
   assert.deepEqual(errors, ['an HTTP request failed'])
 })
 
-test('a handler that does not answer in time is given up', async (t) => {
+test('a handler that does not respond in time is abandoned', async (t) => {
   const { listener } = await listen(t, () => new Promise(() => undefined))
   assert.equal((await ask(listener, { path: '/' })).status, 504)
 })
 
-test('what is no HTTP gets an answer and a closed connection', async (t) => {
+test('malformed HTTP gets an error response and a closed connection', async (t) => {
   const { listener } = await listen(t, ok)
   assert.match(await sendRaw(listener, 'no http at all\r\n\r\n'), /^HTTP\/1\.1 400 /)
   const header = `x-long: ${'y'.repeat(20_000)}`
@@ -141,7 +141,7 @@ test('what is no HTTP gets an answer and a closed connection', async (t) => {
   assert.equal((await ask(listener, { path: '/' })).status, 200)
 })
 
-test('a client that dies in the middle of its request is not an error of ours', async (t) => {
+test('a client that disconnects in the middle of a request is not a server error', async (t) => {
   const { listener, errors } = await listen(t, ok)
   const socket = connect(listener.address.port, listener.address.host)
   await once(socket, 'connect')
@@ -152,7 +152,7 @@ test('a client that dies in the middle of its request is not an error of ours', 
   assert.deepEqual(errors, [])
 })
 
-test('a port that is taken is reported as the fault of the network layer', async (t) => {
+test('a port in use is reported as a network fault', async (t) => {
   const { listener } = await listen(t, ok)
   const { logger } = recordingLogger()
   await assert.rejects(listenHttp(listener.address, ok, logger), (error) => {
@@ -163,7 +163,7 @@ test('a port that is taken is reported as the fault of the network layer', async
   })
 })
 
-test('close ends idle connections at once and stuck ones after the grace', async (t) => {
+test('close ends idle connections at once, and stuck ones after the grace period', async (t) => {
   const { listener } = await listen(t, () => new Promise(() => undefined), {
     ...LIMITS,
     handlerTimeoutMs: 60_000,

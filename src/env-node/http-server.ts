@@ -1,6 +1,6 @@
 /**
- * The HTTP port. Its routes take no body, so a request is answered from its headers and a body is never buffered. Slow senders and
- * handlers that never answer end here, each with its own status.
+ * The HTTP port. Its routes take no body, so a request is answered from its headers and a body is never
+ * buffered. Slow senders and stuck handlers time out, each with its own status.
  */
 import assert from 'node:assert/strict'
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
@@ -211,7 +211,7 @@ function parseTarget(url: string): Pick<HttpRequest, 'path' | 'query'> | null {
     const path = decodeURIComponent(mark < 0 ? url : url.slice(0, mark))
     return { path, query: new Map(new URLSearchParams(mark < 0 ? '' : url.slice(mark + 1))) }
   } catch {
-    return null // a broken %-escape
+    return null // An invalid percent-escape.
   }
 }
 
@@ -219,7 +219,7 @@ function isResponse(value: HttpRequest | HttpResponse): value is HttpResponse {
   return 'status' in value
 }
 
-/** The handler's answer, or one that says that it took too long; null when nobody waits for it any more. */
+/** The handler's response or a timeout response; null if the client has disconnected. */
 async function untilGone(
   outgoing: ServerResponse,
   response: Promise<HttpResponse>,

@@ -1,18 +1,18 @@
 /**
  * The memory that the main thread and the log lane's worker share.
  *
- *   control  Int32 [submitted, completed]: counters of trips, wrapping; each side writes only its own
- *   slots    Float64, SLOT_FIELDS per trip: what to do, and how it went
- *   arena    the bytes to write, one contiguous piece per trip
+ *   control  Int32 [submitted, completed]: wrapping counters of I/O batches; each side writes only its own
+ *   slots    Float64, SLOT_FIELDS per batch: the operation and its result
+ *   arena    the bytes to write, one contiguous region per batch
  *
- * A slot and its piece belong to the worker from the moment `submitted` passes it until `completed`
- * does; the atomic store and load of those counters order everything else.
+ * A slot and its region belong to the worker from the moment `submitted` passes it until `completed` does;
+ * the atomic store and load of those counters order everything else.
  */
 
-/** Trips on their way at once; a power of two, so that wrapped counters keep naming the right slot. */
+/** The limit of I/O batches in flight. A power of two, so that wrapped counters still map to the right slot. */
 export const SLOT_COUNT = 64
 export const ARENA_BYTES = 4 * 1024 * 1024
-/** A longer write takes several trips, so that the arena always holds more than one. */
+/** A longer write is split into several batches, so that the arena always holds more than one. */
 export const MAX_PIECE_BYTES = 1024 * 1024
 
 export const SUBMITTED = 0
@@ -24,9 +24,9 @@ export const FIELD_DESCRIPTOR = 1
 export const FIELD_OFFSET = 2
 export const FIELD_START = 3
 export const FIELD_LENGTH = 4
-/** The answer: 0, or the errno as Node gives it (negative). */
+/** The result: 0, or a negative errno as Node.js reports it. */
 export const FIELD_ERRNO = 5
-/** Whether it was the sync that failed. */
+/** Whether the sync failed, rather than the write. */
 export const FIELD_SYNC_FAILED = 6
 
 const CONTROL_BYTES = 64

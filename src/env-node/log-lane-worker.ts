@@ -1,9 +1,8 @@
 /**
- * The log lane's thread: takes trips from shared memory in order, writes and syncs with blocking
- * system calls, and sleeps on the counter when there is nothing to do. It owns no file: descriptors
- * are the main thread's, which closes none that has a trip on its way.
+ * The WAL I/O thread. It takes I/O batches from shared memory in order, writes and syncs with blocking system calls, and waits on
+ * the counter when idle. The main thread owns the descriptors, and never closes one with a batch in flight.
  *
- * A failure of the disk is an answer. Anything else ends the thread, which fails every trip.
+ * Failure model: a disk error is reported as the batch's result. Any other error ends the thread, which fails every batch.
  */
 import assert from 'node:assert/strict'
 import { fdatasyncSync, writeSync } from 'node:fs'
@@ -24,7 +23,7 @@ import {
   SUBMITTED,
 } from './log-lane-memory.ts'
 
-/** A write that takes no byte and reports no error would be tried forever. */
+/** A write of zero bytes without an error would otherwise be retried forever. */
 const ERRNO_OF_STUCK_WRITE = -5
 
 serve(mapLaneMemory(workerData as SharedArrayBuffer))

@@ -4,10 +4,10 @@ import { test } from 'node:test'
 import { DiskFault } from '../env/disk.ts'
 import { createLogLane } from './log-lane.ts'
 
-test('when its thread dies, every trip on its way and every later one fails', async () => {
+test('when the thread dies, every pending and later I/O batch fails', async () => {
   const lane = createLogLane()
   const job = { path: 'log', chunks: [Buffer.from('x')], offset: 0, syncs: true }
-  // No descriptor at all: a mistake of the program, which the thread does not survive.
+  // An invalid descriptor is a programming error, which ends the thread.
   const impossible = 2 ** 40
   const results = await Promise.allSettled([
     lane.run({ ...job, descriptor: impossible }),
@@ -22,7 +22,7 @@ test('when its thread dies, every trip on its way and every later one fails', as
   await lane.close()
 })
 
-test('a descriptor that is not open is an answer, and the lane goes on', async () => {
+test('a closed descriptor fails its batch, and the thread continues', async () => {
   const lane = createLogLane()
   const job = { path: 'log', chunks: [Buffer.from('x')], offset: 0, syncs: false, descriptor: 900_000 }
   for (let round = 0; round < 3; round++) {

@@ -1,13 +1,13 @@
 /**
- * The log's own lane to the disk: one thread that writes and syncs the files opened with
- * `dedicated`, so that a log sync never waits behind the engine's work in libuv's four threads.
+ * A dedicated thread that writes and syncs the files opened with `dedicated`, so that a WAL sync never queues
+ * behind the engine's work in libuv's four threads.
  *
- * Trips are performed in the order of the calls, and one trip carries a write and its sync. Bytes
- * are copied into shared memory before the call returns control to the event loop or wait in a
- * bounded queue; a trip costs about 15 µs beyond the disk's own time (a message to a worker: 27).
+ * I/O batches ("trips") run in call order, and one batch carries a write and its sync. Bytes are copied to
+ * shared memory before control returns to the event loop, or wait in a bounded queue. A batch adds about 15
+ * µs to the disk's latency, against 27 µs for a worker message.
  *
- * A trip that failed says nothing about later ones. When the thread dies, every trip on its way and
- * every later one fails with EIO: the log must be treated as lost to this process.
+ * Failure model: a failed batch does not affect later ones. If the thread dies, every pending and later batch
+ * fails with EIO, and the process must treat the WAL as lost.
  */
 import assert from 'node:assert/strict'
 import { getSystemErrorName } from 'node:util'
@@ -32,7 +32,7 @@ import {
 } from './log-lane-memory.ts'
 import { workerUrl } from './worker-url.ts'
 
-/** Callers have a few batches on their way each; this many waiting means that somebody does not wait for his. */
+/** Each caller has only a few batches in flight. A queue this long means that a caller does not await its writes. */
 export const MAX_WAITING_JOBS = 4096
 
 export type LaneJob = {
@@ -45,7 +45,7 @@ export type LaneJob = {
 
 export interface LogLane {
   run(job: LaneJob): Promise<void>
-  /** Waits for what is on its way, then ends the thread. */
+  /** Waits for the batches in flight, then ends the thread. */
   close(): Promise<void>
 }
 
@@ -83,7 +83,7 @@ class WorkerLane implements LogLane {
     this.#worker = new Worker(workerUrl(import.meta.url, 'log-lane-worker'), {
       workerData: this.#memory.shared,
       name: 'holdfast-log-lane',
-      // The process's own flags (code on the command line, say) are not the thread's.
+      // The thread must not inherit the process's flags, such as code on the command line.
       execArgv: [],
     })
     this.#worker.unref()
@@ -125,8 +125,8 @@ class WorkerLane implements LogLane {
     return this.#trips.length === 0 && this.#waiting.length === 0
   }
 
-  // A job of several pieces sends the next one only when the last one succeeded: nothing of it
-  // may be written, let alone synced, behind a hole.
+  // A job of several chunks submits the next only after the previous one succeeded, so that nothing is
+  // written or synced after a hole.
   #submitWaiting(): void {
     let isAnySubmitted = false
     for (;;) {
@@ -162,8 +162,8 @@ class WorkerLane implements LogLane {
     return true
   }
 
-  // A ring of contiguous pieces, freed in the order they were taken; the end of the ring that is
-  // too short for a piece is charged to it.
+  // A ring allocator of contiguous regions, freed in FIFO order. A tail too short for a region is charged to
+  // that region.
   #allocate(length: number): { start: number; charge: number } | null {
     assert(length <= MAX_PIECE_BYTES)
     if (this.#arenaUsed === 0) this.#arenaHead = 0

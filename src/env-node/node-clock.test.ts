@@ -6,13 +6,13 @@ import { createTurnQueue } from './turn-queue.ts'
 
 describeClock('node clock', () => ({ clock: createNodeClock(), run: (body) => body() }))
 
-test('a delay that Node would turn into none is refused', () => {
+test('a delay that overflows the timers of Node.js is refused', () => {
   const clock = createNodeClock()
   assert.throws(() => clock.setTimer(MAX_TIMER_DELAY_MS + 1, () => undefined))
   clock.setTimer(MAX_TIMER_DELAY_MS, () => undefined).cancel()
 })
 
-test('many callbacks of one turn run in one turn, flushes last, microtasks between', async () => {
+test('end-of-turn callbacks run in one turn, followed by microtasks and then flushes', async () => {
   const queue = createTurnQueue()
   const order: string[] = []
   await new Promise<void>((resolve) => {

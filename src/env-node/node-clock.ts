@@ -1,10 +1,10 @@
 /**
- * The machine's clock.
+ * The system clock.
  *
- * Timers keep the process alive: a pending timer is pending work, and whoever stops cancels his.
- * Node may fire a timer early (it counts from the start of the turn, in whole milliseconds), so each is
- * given a millisecond more, checked against the monotonic clock, and armed again for what is missing.
- * Without that millisecond most would wake an idle process twice.
+ * Timers keep the process alive, so a component must cancel its timers when it stops. Node.js may fire a
+ * timer early, because it counts whole milliseconds from the start of the event loop turn. Each timer
+ * therefore gets one extra millisecond, is checked against the monotonic clock, and is rearmed for any
+ * remainder. Without that millisecond, most timers would wake an idle process twice.
  */
 import assert from 'node:assert/strict'
 import type { Clock, Timer } from '../env/clock.ts'
@@ -13,7 +13,7 @@ import { turnQueue } from './turn-queue.ts'
 /** Node fires longer timers at once; about 24.8 days. */
 export const MAX_TIMER_DELAY_MS = 2 ** 31 - 1
 
-/** `onTimer` hears how long after its time each timer fired, in ms. */
+/** `onTimer` receives the lateness of each timer, in ms. */
 export function createNodeClock(onTimer: (lateMs: number) => void = ignore): Clock {
   return {
     wallMs: Date.now,
@@ -61,8 +61,8 @@ class NodeTimer implements Timer {
   }
 
   /**
-   * A long piece of work that gives way to others wants to go on at once, not in a millisecond. Two
-   * immediates, because one may still come before the end of this turn.
+   * A task that yields should resume in the next turn, not a millisecond later. It takes two immediates,
+   * because the first may still run in this turn.
    */
   #yield(): void {
     this.#immediate = setImmediate(() => {

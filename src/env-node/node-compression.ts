@@ -1,4 +1,4 @@
-/** Zstandard in libuv's threads. Level 1: a backup is made of what was just read, and the next one comes soon. */
+/** Zstandard on the libuv thread pool. Level 1, because backups compress data as it is read and run frequently. */
 import type { Buffer } from 'node:buffer'
 import { promisify } from 'node:util'
 import { constants, zstdCompress, zstdDecompress } from 'node:zlib'

@@ -1,4 +1,4 @@
-/** The machine's disk against the suite for every disk, and what only a real one shows. */
+/** Runs the disk contract suite on the real file system, plus cases that only a real disk has. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { mkdtemp, readFile, rm, symlink } from 'node:fs/promises'
@@ -41,7 +41,7 @@ describeDisk('node disk', makeDisk)
 
 describe('paths', () => {
   const bad = ['../x', 'a/../x', '/etc/passwd', './x', 'a//b', 'a/', '..', 'a\0b']
-  test('that could leave the directory are refused by every operation', () =>
+  test('that could escape the directory are refused by every operation', () =>
     withDisk(async (disk) => {
       for (const path of bad) {
         const refused = faultOf('EINVAL')
@@ -66,7 +66,7 @@ describe('paths', () => {
       await assert.rejects(disk.removeDirectory(''), faultOf('EINVAL'))
     }))
 
-  test('an absent data directory is said by its errno', async () => {
+  test('a missing data directory is reported with its errno', async () => {
     const disk = createNodeDisk({ directory: join(tmpdir(), 'holdfast-no-such-directory') })
     await assert.rejects(disk.open('a', 'create'), faultOf('ENOENT'))
     await assert.rejects(disk.freeSpace(), faultOf('ENOENT'))
@@ -105,7 +105,7 @@ describe('a full device', () => {
 })
 
 describe('the log lane', () => {
-  test('keeps the order of writes to one place', () =>
+  test('keeps the order of writes to the same offset', () =>
     withDisk(async (disk, directory) => {
       const file = await disk.open('log', 'create', { dedicated: true })
       const writes: Promise<void>[] = []
@@ -118,7 +118,7 @@ describe('the log lane', () => {
       await file.close()
     }))
 
-  test('serves several files at once, whatever the sizes and cuts', () =>
+  test('serves several files concurrently, with any write sizes and chunk boundaries', () =>
     withDisk(async (disk, directory) => {
       const sizes = [0, 1, 511, 4096, 70_000, 1_048_576, 1_048_577, 5_000_000]
       const files: DiskFile[] = []
@@ -135,7 +135,7 @@ describe('the log lane', () => {
       for (const file of files) await file.close()
     }))
 
-  test('copies the bytes before the call settles, and more of them than its memory holds', () =>
+  test('copies the bytes before the call settles, also when they exceed its shared memory', () =>
     withDisk(async (disk, directory) => {
       const file = await disk.open('log', 'create', { dedicated: true })
       const piece = 900_000
@@ -152,7 +152,7 @@ describe('the log lane', () => {
       await file.close()
     }))
 
-  test('answers each call after the ones before it', () =>
+  test('completes calls in order', () =>
     withDisk(async (disk) => {
       const file = await disk.open('log', 'create', { dedicated: true })
       const order: number[] = []
@@ -168,7 +168,7 @@ describe('the log lane', () => {
       await file.close()
     }))
 
-  test('closes a file only when its trips are over, and refuses later ones', () =>
+  test('closes a file only after its pending I/O, and refuses later I/O', () =>
     withDisk(async (disk, directory) => {
       const file = await disk.open('log', 'create', { dedicated: true })
       const write = file.writeAndSync([Buffer.alloc(2_000_000, 7)], 0)
@@ -179,7 +179,7 @@ describe('the log lane', () => {
       await assert.rejects(file.datasync(), faultOf('EBADF'))
     }))
 
-  test('tells when a trip begins and when it is over, well or not', () =>
+  test('reports the start and end of each I/O batch, also of a failed one', () =>
     withDisk(async (_, directory) => {
       const counts = { begun: 0, finished: 0 }
       const disk = createNodeDisk({
@@ -199,7 +199,7 @@ describe('the log lane', () => {
       await disk.close()
     }))
 
-  test('after the disk is closed every trip fails', () =>
+  test('fails every I/O batch after the disk is closed', () =>
     withDisk(async (disk) => {
       const file = await disk.open('log', 'create', { dedicated: true })
       await file.write([Buffer.from('x')], 0)
@@ -210,7 +210,7 @@ describe('the log lane', () => {
 })
 
 describe('writeFully', () => {
-  test('goes on after writes that took fewer bytes than they were given', async () => {
+  test('continues after a short write', async () => {
     for (const taken of [1, 2, 3, 5, 100]) {
       const target = Buffer.alloc(20)
       const handle = {
@@ -226,7 +226,7 @@ describe('writeFully', () => {
     }
   })
 
-  test('does not try for ever when nothing is taken', async () => {
+  test('does not retry forever if no bytes are written', async () => {
     const handle = { writev: async () => ({ bytesWritten: 0 }) }
     await assert.rejects(writeFully(handle, [Buffer.from('x')], 0), { code: 'EIO' })
   })

@@ -1,10 +1,9 @@
 /**
- * Files of the machine, under one data directory.
+ * The real file system, under one data directory.
  *
- * Ordinary work runs in libuv's threads; files opened with `dedicated` write and sync in the log
- * lane's own thread (`log-lane.ts`). Nothing is retried and nothing is cached here: what the
- * operating system answers is what the caller gets, as a `DiskFault` with the errno's name. An
- * error without an errno is a mistake in this program and passes through unchanged.
+ * Ordinary I/O runs on the libuv thread pool; files opened with `dedicated` write and sync in the WAL I/O
+ * thread (`log-lane.ts`). Nothing is retried or cached. An operating system error reaches the caller as a
+ * `DiskFault` with the errno's name. An error without an errno is a bug and passes through unchanged.
  */
 
 import assert from 'node:assert/strict'
@@ -26,7 +25,7 @@ import { createLogLane, type LogLane } from './log-lane.ts'
 export type NodeDiskOptions = {
   /** Must exist. */
   readonly directory: string
-  /** Hears of every trip of the dedicated files: the watchdog, which tells a stuck disk from an idle one. */
+  /** Notified of every I/O batch on dedicated files, so that the watchdog can tell a stuck disk from an idle one. */
   readonly dedicatedProgress?: DedicatedProgress
 }
 
@@ -36,7 +35,7 @@ export interface DedicatedProgress {
 }
 
 export interface NodeDisk extends Disk {
-  /** Ends the log lane's thread, if one was needed. Files must be closed before. */
+  /** Ends the WAL I/O thread, if it was started. Close all files first. */
   close(): Promise<void>
 }
 
@@ -151,7 +150,7 @@ class NodeFile implements DiskFile {
   readonly #handle: fs.FileHandle
   readonly #lane: LogLane | null
   readonly #progress: DedicatedProgress | null
-  /** Settles after every trip sent so far, because the lane is first in, first out. */
+  /** Settles after all batches submitted so far, because the lane is FIFO. */
   #lastTrip: Promise<void> = Promise.resolve()
   #isClosed = false
 
@@ -204,8 +203,7 @@ class NodeFile implements DiskFile {
     await attempt('truncate', this.path, () => this.#handle.truncate(sizeBytes))
   }
 
-  // The descriptor's number may be given to another file as soon as it is closed: no trip may
-  // still be on its way then.
+  // A closed descriptor's number can be reused at once, so no batch may still be in flight.
   async close(): Promise<void> {
     if (this.#isClosed) return
     this.#isClosed = true
@@ -220,7 +218,7 @@ class NodeFile implements DiskFile {
     const finished = (): void => this.#progress?.logFinished()
     this.#progress?.logBegun()
     const trip = lane.run({ descriptor: this.#handle.fd, path: this.path, chunks, offset, syncs })
-    // The caller gets the failure; closing only needs to know that the trip is over.
+    // The caller receives the failure; `close` only needs to know that the batch has finished.
     this.#lastTrip = trip.then(finished, finished)
     return trip
   }
@@ -230,7 +228,7 @@ type VectorWriter = {
   writev(chunks: readonly Uint8Array[], position: number): Promise<{ readonly bytesWritten: number }>
 }
 
-/** Writes all bytes: the operating system may take fewer than it was given. */
+/** Writes all bytes, continuing after short writes. */
 export async function writeFully(
   handle: VectorWriter,
   chunks: readonly Uint8Array[],

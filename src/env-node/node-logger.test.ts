@@ -57,7 +57,7 @@ describe('node logger', () => {
     assert.match(String(entries[0]?.['time']), /^\d{4}-\d\d-\d\dT.*Z$/)
   })
 
-  test('never writes a secret that is named as one', async () => {
+  test('redacts fields that are named as secrets', async () => {
     const lines = await linesOf({ level: 'debug', count: 1 }, (logger) => {
       logger.info('configured', { password: 'hunter2', store: { secretKey: 'hunter2', bucket: 'b' } })
     })
@@ -65,13 +65,13 @@ describe('node logger', () => {
     assert.match(lines[0] ?? '', /"bucket":"b"/)
   })
 
-  test('its last lines are written before flushSync returns, but for one that is under way', async () => {
+  test('flushSync writes all lines before it returns, except one that is in flight', async () => {
     const lines = await linesOf({ level: 'info', count: 3 }, (logger) => {
       for (const message of ['first', 'second', 'third']) logger.info(message)
       logger.flushSync()
     })
     const messages = lines.map((line) => (JSON.parse(line) as { message: string }).message)
-    // The first is on its way to a thread.
+    // The first line is already being written by a pool thread.
     assert.deepEqual(
       messages.filter((message) => message !== 'first'),
       ['second', 'third'],
@@ -79,7 +79,7 @@ describe('node logger', () => {
     assert.equal(messages.length, 3)
   })
 
-  test('for people: one line per entry', async () => {
+  test('the pretty format has one line per entry', async () => {
     const lines = await linesOf({ level: 'info', isPretty: true, count: 1 }, (logger) => {
       logger.warning('disk\nnearly full', { freeBytes: 12, path: '/a b', error: new Error('no space') })
     })
@@ -90,7 +90,7 @@ describe('node logger', () => {
     )
   })
 
-  test('a line that is no JSON is shown as it is, a long value is cut', () => {
+  test('a non-JSON line is shown unchanged, and a long value is truncated', () => {
     assert.equal(formatPrettyLine('plain\n'), 'plain\n')
     const line = formatPrettyLine(
       JSON.stringify({ level: 'info', time: 't', message: 'm', value: 'x'.repeat(5_000) }),
@@ -112,7 +112,7 @@ describe('node random', () => {
       assert(Number.isInteger(word) && word >= 0 && word < 2 ** 32)
       bits |= word
     }
-    // 1,000 expected in each, standard deviation 31: eight of them is never chance.
+    // Each bucket expects 1,000 with a standard deviation of 31, so the bound is eight standard deviations.
     for (const count of buckets) assert(Math.abs(count - 1_000) < 250, buckets.join())
     assert.equal(bits >>> 0, 0xffffffff)
     assert.notDeepEqual(

@@ -13,18 +13,18 @@ export type LogLevel = 'debug' | 'info' | 'warning' | 'error'
 
 export type NodeLoggerOptions = {
   readonly level: LogLevel
-  /** For people: one short line per entry instead of JSON. */
+  /** Writes one short human-readable line per entry instead of JSON. */
   readonly isPretty?: boolean
   /** A file descriptor; standard error when absent, so that standard output stays the command's own. */
   readonly target?: number
-  /** In every line; the node's id, say. */
+  /** Added to every line, such as the node's id. */
   readonly fields?: LogFields
 }
 
 export interface NodeLogger extends Logger {
   /**
-   * Hands every waiting line to the operating system before it returns, for the last lines of a process. Lines
-   * that a thread is writing at that moment are not waited for: they may come after the others.
+   * Writes all queued lines synchronously, for use before exit. It does not wait for a background write in
+   * progress, whose lines may therefore appear after the others.
    */
   flushSync(): void
 }

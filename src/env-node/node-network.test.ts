@@ -1,4 +1,4 @@
-/** The machine's TCP against the suite for every network, and what only a real one shows. */
+/** Runs the network contract suite on real TCP, plus cases that only a real network has. */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -32,7 +32,7 @@ describeNetwork('node network with certificates', () => {
   return { server: network, client: network, host: '127.0.0.1', clock, run: (body) => body() }
 })
 
-test('who has no certificate of the same authority is no peer', async () => {
+test('a peer without a certificate from the same CA is rejected', async () => {
   const faults: NetworkFault[] = []
   const network = createNodeNetwork({
     certificates: certificatesOf('node'),
@@ -55,7 +55,7 @@ test('who has no certificate of the same authority is no peer', async () => {
   await listener.close()
   assert.equal(faults.length, 3)
 
-  // Nor is it one to them.
+  // The node also rejects such a peer as a server.
   const other = createNodeNetwork({ certificates: certificatesOf('stranger') })
   const trap = await other.listen({ host: '127.0.0.1', port: 0 }, () => assert.fail('it was trusted'))
   const fault = await new Promise((resolve) => {
@@ -66,8 +66,8 @@ test('who has no certificate of the same authority is no peer', async () => {
   await trap.close()
 })
 
-describe('other programs', () => {
-  test('one that ends its half after its request gets what was written at once, and both sides close', async () => {
+describe('external peers', () => {
+  test('a client that half-closes gets the immediate reply, then both sides close', async () => {
     const faults: unknown[] = []
     const listener = await createNodeNetwork().listen({ host: '127.0.0.1', port: 0 }, (connection) => {
       connection.handle({
@@ -88,7 +88,7 @@ describe('other programs', () => {
     await listener.close()
   })
 
-  test('one that ends its half is answered later, if the handler wants that', async () => {
+  test('a client that half-closes gets a later reply if the handler defers closing', async () => {
     const faults: unknown[] = []
     const listener = await createNodeNetwork().listen({ host: '127.0.0.1', port: 0 }, (connection) => {
       const answer = async (): Promise<void> => {
@@ -115,7 +115,7 @@ describe('other programs', () => {
     await listener.close()
   })
 
-  test('one that is frozen with a full queue: connecting times out, once', async () => {
+  test('connecting to a frozen server with a full backlog times out exactly once', async () => {
     const program = `require('node:net').createServer().listen({ port: 0, host: '127.0.0.1', backlog: 1 },
       function () { console.log(this.address().port) })`
     const child = spawn(process.execPath, ['-e', program], { stdio: ['ignore', 'pipe', 'inherit'] })
@@ -146,7 +146,7 @@ describe('other programs', () => {
 })
 
 describe('system calls', () => {
-  test('what is written in one turn leaves as one piece', async () => {
+  test('the writes of one event loop turn are sent together', async () => {
     const network = createNodeNetwork()
     const listener = await network.listen({ host: '127.0.0.1', port: 0 }, (connection) => {
       connection.handle({
@@ -168,7 +168,7 @@ describe('system calls', () => {
     await listener.close()
   })
 
-  test('authenticated connections beyond the limit are closed, the others go on', async () => {
+  test('authenticated connections beyond the limit are closed, and the others continue', async () => {
     const network = createNodeNetwork({ limiter: new ClientLimits().port('peer', 2) })
     let closes = 0
     const listener = await network.listen({ host: '127.0.0.1', port: 0 }, (connection) => {
@@ -189,7 +189,7 @@ describe('system calls', () => {
     await listener.close()
   })
 
-  test('a host name that does not exist is a fault of the connection', async () => {
+  test('an unknown host name is a connection fault', async () => {
     const connection = createNodeNetwork().connect(
       { host: 'no-such-host.invalid', port: 1 },
       { timeoutMs: 3_000 },

@@ -1,12 +1,12 @@
 /**
- * TCP of the machine, or TLS over it between those that trust the same authority.
+ * Real TCP, with optional mutual TLS between nodes that trust the same CA.
  *
- * Writes are collected as long as the reader's event or the turn lasts and then leave in one system
- * call: byte strings joined into one latin1 write, buffers in one gathered write. What the
- * operating system does not take at once waits in the socket and counts as `bufferedBytes`.
+ * Writes are buffered until the end of the read event or event loop turn, then sent in one system call: byte
+ * strings as one latin1 write, buffers as one vectored write. Bytes that the operating system does not accept
+ * at once wait in the socket and count as `bufferedBytes`.
  *
- * A connection ends in exactly one `onClose`, always from the event loop and never from inside a
- * call of ours, whatever happens first: the other side's close, a reset, a timeout, `destroy`.
+ * Every connection ends with exactly one `onClose`, whether by a remote close, a reset, a timeout or
+ * `destroy`. It is always called from the event loop, never from inside a method of the connection.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -33,15 +33,15 @@ import { turnQueue } from './turn-queue.ts'
 export type NodeNetworkOptions = {
   /** For accepted connections, whose protocol must then attach itself to `Connection.limits`. */
   readonly limiter?: PortLimiter
-  /** Both sides must show a certificate of the authority. Renewed ones are asked for once a minute. */
+  /** Both sides must present a certificate from the CA. The certificates are reread once a minute. */
   readonly certificates?: { readonly read: () => Certificates }
   /** TLS for accepted client connections. Excludes `certificates`. */
   readonly gate?: TlsGate
-  /** A listener that could not accept a connection (no file descriptors, say) goes on; this hears of it. */
+  /** Called if an accept fails, for example for lack of file descriptors. The listener continues. */
   readonly onAcceptFault?: (fault: NetworkFault) => void
 }
 
-/** A silent peer's machine is asked for a sign of life after this; the system's own probes follow. */
+/** The idle time before the first TCP keepalive probe. The operating system schedules further probes. */
 export const KEEP_ALIVE_DELAY_MS = 10_000
 /** How long an ended connection waits for the other side to close too. */
 export const END_TIMEOUT_MS = 10_000
@@ -51,7 +51,7 @@ const RENEWAL_MS = 60_000
 const HANDSHAKE_MS = 10_000
 const TLS_OPTIONS = { minVersion: 'TLSv1.3' } as const
 
-/** Up to this, copying mixed pieces into one buffer is cheaper than a gathered write. */
+/** Up to this size, copying mixed chunks into one buffer is cheaper than a vectored write. */
 const MAX_JOINED_BYTES = 16 * 1024
 
 const IPV4_IN_IPV6 = /^::ffff:(?=\d+\.)/
@@ -80,7 +80,7 @@ function connect(
   const plain = { host, port, ...SOCKET_OPTIONS }
   if (certificates === undefined)
     return new SocketConnection(openSocket(plain), address, { timeoutMs, event: 'connect' })
-  // Nodes have addresses, not names: that the authority knows them is what counts.
+  // Nodes are identified by their CA, not by host name.
   const secured = { ...plain, ...TLS_OPTIONS, ...certificates.read(), checkServerIdentity: () => undefined }
   return new SocketConnection(openTlsSocket(secured), address, { timeoutMs, event: 'secureConnect' })
 }
@@ -140,7 +140,7 @@ function createSecured(
   )
   server.once('close', () => clearInterval(timer))
   timer.unref()
-  // Whoever is no node of ours, or a node without certificates.
+  // The client is not a node of this cluster, or has no certificate.
   server.on('tlsClientError', (error, socket) => {
     onAcceptFault?.(toFault(`secure connection with ${socket.remoteAddress ?? 'a disconnected peer'}`, error))
     socket.destroy()
@@ -176,7 +176,7 @@ class SocketConnection implements Connection {
   readonly limits: SocketLimits | undefined
   readonly #socket: Socket
   #handler: ConnectionHandler | null = null
-  /** Byte strings queued behind `#pieces`. */
+  /** Byte strings queued after `#pieces`. */
   #text = ''
   #pieces: (Buffer | Uint8Array)[] = []
   #pieceBytes = 0
@@ -184,7 +184,7 @@ class SocketConnection implements Connection {
   #isAwaitingDrain = false
   #isClosed = false
   #isEnded = false
-  /** Of the connecting, later of the ending. */
+  /** The connect timeout, and later the close timeout. */
   #deadline: NodeJS.Timeout | null = null
   #fault: NetworkFault | undefined
   readonly #flushLater = (): void => {
@@ -195,7 +195,7 @@ class SocketConnection implements Connection {
     if (error === undefined || error === null) this.#drainIfLow()
   }
 
-  /** `opening`: null: it is open. */
+  /** `opening` is null if the socket is already open. */
   constructor(
     socket: Socket,
     remote: Address,
@@ -259,7 +259,7 @@ class SocketConnection implements Connection {
     if (this.#isClosed || this.#isEnded) return
     this.#flush()
     this.#endSocket()
-    // Unread bytes would turn our close into a reset, and a paused socket never sees the other side's.
+    // Unread bytes would turn this close into a reset, and a paused socket never sees the peer's close.
     this.#socket.resume()
   }
 
@@ -284,7 +284,7 @@ class SocketConnection implements Connection {
       this.#handler.onEnd()
       return
     }
-    // The socket closes with the other side: what is written from now on has no reader.
+    // The socket closes when the peer does, so further writes have no reader.
     this.#dropQueued()
     this.#endSocket()
   }
@@ -311,8 +311,8 @@ class SocketConnection implements Connection {
   }
 
   /**
-   * Not at once, though everything may be there: whoever reads has the processor then, and wakes up once for
-   * the answers of a whole turn instead of once for each. A GET with a pipeline of 1 costs 1 to 2 µs less that way.
+   * Flushes at the end of the turn, even if the output is complete. A write wakes the reader, which takes the
+   * CPU; this way it wakes once per turn instead of once per reply. That saves 1 to 2 µs per unpipelined GET.
    */
   #scheduleFlush(): void {
     if (this.#isFlushScheduled) return
@@ -378,7 +378,7 @@ class SocketConnection implements Connection {
   }
 }
 
-/** Only what the operating system answered becomes a fault; anything else is a mistake of ours. */
+/** Only operating system errors become faults; any other error is a bug. */
 function toFault(what: string, error: unknown): NetworkFault {
   const cause = error instanceof AggregateError && error.errors.length > 0 ? error.errors[0] : error
   const { code } = cause as NodeJS.ErrnoException

@@ -1,7 +1,6 @@
 /**
- * Randomness for timers, jitter and names: the sfc32 generator, seeded from the operating system.
- * Fast and evenly distributed, but predictable to who sees enough of it: never a source of
- * secrets, tokens or salts.
+ * Randomness for timers, jitter and names: the sfc32 generator, seeded from the operating system. Fast and
+ * evenly distributed, but predictable from enough output: never a source of secrets, tokens or salts.
  */
 import { randomFillSync } from 'node:crypto'
 import type { Random } from '../env/random.ts'

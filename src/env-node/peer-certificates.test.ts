@@ -9,7 +9,7 @@ import { PeerCertificates } from './peer-certificates.ts'
 const folderOf = (name: string): string =>
   fileURLToPath(new URL(`../../test/support/certificates/${name}`, import.meta.url))
 
-test('renewed files are taken over when they are whole; until then the last good ones go on', async (t) => {
+test('renewed files are loaded once they are valid; until then the previous ones stay in use', async (t) => {
   const directory = await temporaryDirectory(t)
   const copy = (folder: string, name: string): Promise<void> =>
     copyFile(join(folderOf(folder), name), join(directory, name))

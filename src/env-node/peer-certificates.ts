@@ -1,9 +1,9 @@
 /**
- * What proves to the other nodes that this one belongs to them. A folder has them under the names that secrets of Kubernetes have:
- * `ca.crt`, the authority whose certificates are trusted; `tls.crt`, the node's own; `tls.key`, its private key.
+ * The certificates that authenticate a node to its peers. The files have the names of a Kubernetes TLS
+ * secret: `ca.crt` (the trusted CA), `tls.crt` (the node's certificate) and `tls.key` (its private key).
  *
- * Failure model: what can't be used at the start is an error of the configuration. Files that are renewed later are taken over when
- * they are whole; until then, and where they are not, the last ones that were good go on.
+ * Failure model: invalid files at startup are a configuration error. Renewed files are loaded once they are
+ * complete and valid; until then the last valid ones stay in use.
  */
 import { X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
@@ -18,14 +18,14 @@ export class PeerCertificates {
   readonly #onFault: (error: unknown) => void
   #last: Certificates
 
-  /** `onFault` hears of renewed files that can't be used. */
+  /** `onFault` is called if renewed files are invalid. */
   constructor(directory: string, onFault: (error: unknown) => void) {
     this.#directory = directory
     this.#onFault = onFault
     this.#last = read(directory)
   }
 
-  /** As the files are now. */
+  /** Rereads the files. */
   read(): Certificates {
     try {
       this.#last = read(this.#directory)
@@ -52,7 +52,7 @@ function read(directory: string): Certificates {
     )
     if (own === undefined || !isKnown) throw new Error('tls.crt is not signed by an authority of ca.crt')
     if (own.validToDate < new Date()) throw new Error(`tls.crt has expired on ${own.validTo}`)
-    // Whatever else the library does not take shows here, and not in a connection.
+    // Surfaces any other OpenSSL objection here instead of in a connection.
     createSecureContext({ ca, cert, key })
   } catch (error) {
     throw unusable(`${directory}: ${error instanceof Error ? error.message : String(error)}`, error)

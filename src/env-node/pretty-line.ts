@@ -1,9 +1,9 @@
-/** A log entry as one line for people: time, level, message, then the fields as `name=value`. Pure. */
+/** Formats a log entry as one human-readable line: time, level, message, then the fields as `name=value`. Pure. */
 
 const LEVEL_WIDTH = 7
 const MAX_VALUE_CHARS = 400
 
-/** `line` is one JSON entry as pino writes it; a line that is none comes back as it is. */
+/** `line` is one JSON entry as pino writes it. Any other line is returned unchanged. */
 export function formatPrettyLine(line: string): string {
   let entry: Record<string, unknown>
   try {
@@ -22,7 +22,7 @@ function formatValue(value: unknown): string {
   return text.length <= MAX_VALUE_CHARS ? text : `${text.slice(0, MAX_VALUE_CHARS)}…`
 }
 
-// An error's stack is for the JSON form; its message already names its causes.
+// Only the JSON format shows an error's stack; the message already names its causes.
 function describe(value: unknown): unknown {
   if (typeof value !== 'object' || value === null || !('stack' in value) || !('message' in value))
     return value

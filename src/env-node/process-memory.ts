@@ -1,11 +1,11 @@
-/** What the process occupies. The system tells it in a file, which can't be opened when it has no more descriptors: then what was told last. */
+/** The memory usage of the process. Reading it needs a file descriptor, so the last value is returned if none is available. */
 let last = { rss: 0, heapUsed: 0 }
 
 export function processMemory(): { readonly rss: number; readonly heapUsed: number } {
   try {
     last = process.memoryUsage()
   } catch {
-    // Whoever needs a descriptor says that there is none.
+    // The code that needs a descriptor reports the exhaustion.
   }
   return last
 }

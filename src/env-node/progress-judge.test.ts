@@ -8,8 +8,8 @@ function sample(nowMs: number, beats: number, logBegun = 0, logFinished = 0): Pr
   return { nowMs, beats, logBegun, logFinished }
 }
 
-describe('the main loop', () => {
-  test('is alive while it counts, wedged after the limit, alive at once when it counts again', () => {
+describe('the event loop', () => {
+  test('is alive while it beats, wedged after the limit, and alive as soon as it beats again', () => {
     const judge = createProgressJudge(LIMITS)
     for (let nowMs = 0; nowMs <= 1_000; nowMs += 100) {
       assert.equal(judge.judge(sample(nowMs, nowMs)).kind, 'alive')
@@ -21,7 +21,7 @@ describe('the main loop', () => {
     assert.equal(judge.judge(sample(2_100, 1_001)).kind, 'alive')
   })
 
-  test('is not blamed for a time in which the judge was absent too', () => {
+  test('is not wedged by a period in which the watchdog was suspended too', () => {
     const judge = createProgressJudge(LIMITS)
     judge.judge(sample(0, 1))
     assert.equal(judge.judge(sample(60_000, 1)).kind, 'alive')
@@ -31,8 +31,8 @@ describe('the main loop', () => {
   })
 })
 
-describe('the log', () => {
-  test('owes nothing while idle, and progress while something is on its way', () => {
+describe('the WAL', () => {
+  test('must make progress only while a write is in flight', () => {
     const judge = createProgressJudge(LIMITS)
     let nowMs = 0
     const at = (begun: number, finished: number): string => {

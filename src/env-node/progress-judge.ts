@@ -1,17 +1,16 @@
 /**
- * Decides whether the main loop and the log still make progress. Pure: samples in, verdict out.
+ * Decides from samples whether the event loop and the WAL still make progress. Pure.
  *
- * The main loop must count up all the time. The log must count up while something is on its way to the
- * disk; when nothing is, it owes nothing. A judge that was itself not called for a while (the process
- * was stopped, the machine slept) blames nobody for that time.
+ * The event loop's counter must always advance; the WAL's only while a write is in flight. A period in which
+ * the watchdog itself did not run (the process was stopped, or the host slept) does not count as a stall.
  */
 import assert from 'node:assert/strict'
 
 export type ProgressSample = {
   readonly nowMs: number
-  /** Turns of the main loop; any counter that changes. */
+  /** Event loop heartbeats; any counter that changes. */
   readonly beats: number
-  /** Log writes begun and finished; their difference is what is on its way. */
+  /** WAL writes started and finished. The difference is the number in flight. */
   readonly logBegun: number
   readonly logFinished: number
 }
@@ -25,7 +24,7 @@ export type Verdict =
   | { readonly kind: 'alive' }
   | { readonly kind: 'wedged'; readonly part: 'main loop' | 'log'; readonly stuckMs: number }
 
-/** A longer time between two samples is the judge's own absence. */
+/** A longer gap between samples means that the watchdog itself was suspended. */
 export const MAX_SAMPLE_GAP_MS = 500
 
 export interface ProgressJudge {

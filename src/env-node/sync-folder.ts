@@ -1,4 +1,4 @@
-/** Makes the names in a folder durable: files that were created, renamed or removed there. */
+/** Syncs a directory, which makes its created, renamed and removed entries durable. */
 import { open } from 'node:fs/promises'
 
 export async function syncFolder(path: string): Promise<void> {

@@ -1,9 +1,9 @@
 /**
- * The end of an event-loop turn, shared by the clock and all connections of the process.
+ * End-of-turn scheduling for the event loop, shared by the clock and all connections of the process.
  *
- * Many callers per turn share two immediates: the first calls what `endOfTurn` queued (and what
- * those calls queue in turn), the second hands the connections' bytes to the operating system.
- * Microtasks run between the two, so that a reply that needed a promise still leaves in its turn.
+ * All callers in a turn share two immediates. The first runs the `endOfTurn` callbacks, including those that
+ * they queue; the second flushes the connections. Microtasks run between the two, so a reply that awaited a
+ * promise is still sent in the same turn.
  */
 
 /** Work queued beyond this in one turn waits for the next one, so that sockets and timers are not starved. */
@@ -11,7 +11,7 @@ export const MAX_CALLBACKS_PER_TURN = 100_000
 
 export interface TurnQueue {
   endOfTurn(run: () => void): void
-  /** After everything that `endOfTurn` queued. */
+  /** Runs `flush` after all `endOfTurn` callbacks. */
   flushAfterTurn(flush: () => void): void
 }
 
@@ -51,10 +51,10 @@ class ImmediateTurnQueue implements TurnQueue {
   }
 }
 
-/** The one of this thread's event loop. */
+/** The queue of this thread's event loop. */
 export const turnQueue: TurnQueue = createTurnQueue()
 
-// A callback that throws must not take the others with it: they stay queued for the next turn.
+// If a callback throws, the remaining ones stay queued for the next turn.
 function drain(queue: (() => void)[]): void {
   let called = 0
   try {

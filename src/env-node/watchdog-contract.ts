@@ -1,4 +1,4 @@
-/** What the watchdog's two threads share: counters in memory, the worker's orders, its first answer. */
+/** The interface between the watchdog's two threads: shared counters, the worker's options and its startup message. */
 import type { ProgressLimits } from './progress-judge.ts'
 
 /** The order of the shared Int32 counters. */

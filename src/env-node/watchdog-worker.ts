@@ -1,9 +1,9 @@
 /**
- * The watchdog's thread: looks at the shared counters, answers `GET /livez` on its own port, and says on
- * standard error when the main loop or the log is stuck, and when it goes on again.
+ * The watchdog thread. It polls the shared counters, serves `GET /livez` on its own port, and logs to
+ * standard error when the event loop or the WAL stalls and when it recovers.
  *
- * It speaks to the outside by itself: a worker's `process.stderr` passes through the main thread, which
- * is the one that may be stuck. It also hosts the keepalive sender.
+ * It writes to the descriptor directly, because a worker's `process.stderr` goes through the main thread,
+ * which may be the one that is stuck. It also hosts the keepalive sender.
  */
 import assert from 'node:assert/strict'
 import { writeSync } from 'node:fs'
@@ -46,7 +46,7 @@ function serve(data: WatchdogWorkerData): void {
     verdict = judge.judge({
       nowMs: performance.now(),
       beats: Atomics.load(counters, BEATS),
-      // Finished first: a write that begins between the two reads must not look finished early.
+      // Read the finished count first, so that a write that starts between the two reads does not appear finished.
       logFinished: Atomics.load(counters, LOG_FINISHED),
       logBegun: Atomics.load(counters, LOG_BEGUN),
     })
@@ -58,7 +58,7 @@ function serve(data: WatchdogWorkerData): void {
 
 function listen(address: { readonly host: string; readonly port: number }): void {
   const server = createServer({ requestTimeout: REQUEST_TIMEOUT_MS, keepAlive: false }, answer)
-  // The oldest connection gives way, so that idle clients cannot make a liveness probe fail.
+  // The oldest connection is evicted, so that idle clients cannot make a liveness probe fail.
   const sockets = new Set<Socket>()
   server.on('connection', (socket) => {
     sockets.add(socket.once('close', () => sockets.delete(socket)))
@@ -103,7 +103,7 @@ function report(before: Verdict, after: Verdict, isPretty: boolean): void {
   try {
     writeSync(STANDARD_ERROR, isPretty ? formatPrettyLine(line) : line)
   } catch {
-    // A standard error that takes nothing (a full pipe): /livez still tells.
+    // Standard error may be a full pipe; /livez still reports the stall.
   }
 }
 

@@ -1,4 +1,4 @@
-/** The watchdog in a real process whose main loop, log, or whole self stops. */
+/** The watchdog in a real process in which the event loop, the WAL or the whole process stalls. */
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -59,7 +59,7 @@ async function until(port: number, isIt: (live: Live) => boolean): Promise<Live>
 }
 
 describe('watchdog', () => {
-  test('tells a stuck main loop and a stuck log, and when they go on', async () => {
+  test('reports a stalled event loop and a stalled WAL, and their recovery', async () => {
     const watched = await start()
     try {
       assert.deepEqual((await until(watched.port, (live) => live.status === 200)).body, { status: 'alive' })
@@ -86,7 +86,7 @@ describe('watchdog', () => {
     }
   })
 
-  test('a process that was stopped as a whole is not called stuck afterwards', async () => {
+  test('a process that was suspended is not reported as stalled afterwards', async () => {
     const watched = await start()
     try {
       watched.child.kill('SIGSTOP')
@@ -102,7 +102,7 @@ describe('watchdog', () => {
     }
   })
 
-  test('idle connections do not keep a probe out', async (t) => {
+  test('idle connections do not block a probe', async (t) => {
     const { child, port } = await start()
     t.after(() => child.kill('SIGKILL'))
     const sockets: Socket[] = []
@@ -116,7 +116,7 @@ describe('watchdog', () => {
     for (const socket of sockets) socket.destroy()
   })
 
-  test('knows only /livez, and a port that is taken is a fault', async () => {
+  test('serves only /livez, and reports a port in use as a fault', async () => {
     const dog = await startWatchdog({ listen: { host: '127.0.0.1', port: 0 }, onDeath: fail })
     assert(dog.address !== null)
     assert.equal((await fetch(`http://127.0.0.1:${dog.address.port}/metrics`)).status, 404)

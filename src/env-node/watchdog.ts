@@ -1,10 +1,10 @@
 /**
- * Notices when this process cannot do its work any more, from a thread that can still say so.
+ * Detects from a separate thread that the process has stalled.
  *
- * The main thread counts its turns and its log writes in shared memory; `watchdog-worker.ts` watches the
- * counters. A busy loop that still turns is alive; a loop that is stuck, or a log whose write does not
- * come back, is not, and must fall silent towards the outside. The watchdog only observes and tells: it
- * ends nothing.
+ * The main thread counts its event loop heartbeats and WAL writes in shared memory, and `watchdog-worker.ts`
+ * polls the counters. A busy event loop that still turns is alive. A blocked event loop or a hung WAL write
+ * is not, and the node must then stop appearing alive to others. The watchdog only observes and reports; it
+ * never ends the process.
  */
 import assert from 'node:assert/strict'
 import { Worker } from 'node:worker_threads'
@@ -21,26 +21,26 @@ import {
 import { workerUrl } from './worker-url.ts'
 
 export type WatchdogOptions = {
-  /** Where `GET /livez` is answered; null: nowhere. Port 0 = any free one. */
+  /** The address for `GET /livez`; null disables it. Port 0 picks a free port. */
   readonly listen: Address | null
-  /** The main loop counts as stuck when it has not turned for this long. */
+  /** The event loop counts as stalled after this long without a heartbeat. */
   readonly mainLimitMs?: number
-  /** The log counts as stuck when a write is on its way and none has come back for this long. */
+  /** The WAL counts as stalled if a write is in flight and none has completed for this long. */
   readonly logLimitMs?: number
-  /** Lines for people instead of JSON on standard error. */
+  /** Writes human-readable lines instead of JSON to standard error. */
   readonly isPretty?: boolean
-  /** The watchdog's own thread ended: nobody watches any more. */
+  /** Called if the watchdog thread dies; stalls are then no longer detected. */
   readonly onDeath: (error: unknown) => void
 }
 
 export interface Watchdog {
-  /** Of `/livez`; null when it is not served. */
+  /** The address of `/livez`; null if it is not served. */
   readonly address: Address | null
-  /** The main loop turned. Called by the watchdog's own timer; more often does no harm. */
+  /** Records an event loop heartbeat. The watchdog's own timer calls it; extra calls are harmless. */
   beat(): void
-  /** A log write is on its way. */
+  /** A WAL write has started. */
   logBegun(): void
-  /** It came back, well or not. */
+  /** A WAL write has completed or failed. */
   logFinished(): void
   /** The watchdog thread also sends the keepalives, which saves the memory of another thread. */
   updateKeepalives(update: KeepaliveUpdate): void
@@ -51,7 +51,7 @@ export const DEFAULT_MAIN_LIMIT_MS = 1_000
 export const DEFAULT_LOG_LIMIT_MS = 5_000
 const BEAT_INTERVAL_MS = 100
 
-/** Resolves when somebody watches; fails with `NetworkFault` when `listen` cannot be had. */
+/** Resolves once the thread is running. Rejects with `NetworkFault` if `listen` cannot be bound. */
 export async function startWatchdog(options: WatchdogOptions): Promise<Watchdog> {
   const shared = new SharedArrayBuffer(COUNTERS * Int32Array.BYTES_PER_ELEMENT)
   const data: WatchdogWorkerData = {

@@ -1,6 +1,6 @@
 /**
- * Where the source of a worker thread is: beside its owner, with the owner's extension. Sources run
- * as `.ts`, the published build as `.js`, and no compiler rewrites a URL.
+ * Locates a worker's source file, which is next to its owner and has the same extension. Sources run as `.ts`
+ * and the published build as `.js`, and the compiler does not rewrite URLs.
  */
 import assert from 'node:assert/strict'
 
