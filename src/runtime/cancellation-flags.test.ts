@@ -55,7 +55,7 @@ test('the search thread abandons a running read and a queued one, and answers th
   for (const reply of [other, ...reusingFlags]) assert.deepEqual(await reply, { kind: 'count', count: ROWS })
 })
 
-test('reads beyond those that the search thread takes at a time wait for their turn', async (t) => {
+test('reads beyond the concurrency limit of the search thread are queued', async (t) => {
   const views = new ThreadViews(await temporaryDirectory(t), createSimLog(createScheduler()).logger('node'))
   const keepAlive = setInterval(() => {}, 1_000)
   t.after(() => clearInterval(keepAlive))

@@ -20,7 +20,7 @@ function nameOf(collection: number): string {
   return formatIndexFile({ ...rows, shard, time: 1n, fingerprint: '0123456789abcdef' })
 }
 
-test('the indexes of abandoned shards are removed though no collection is in memory', async () => {
+test('the indexes of abandoned shards are removed even if no collection is loaded', async () => {
   const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-indexes-'))
   try {
     const indexes = path.join(directory, 'indexes')
@@ -36,7 +36,7 @@ test('the indexes of abandoned shards are removed though no collection is in mem
   }
 })
 
-test('a search for many vectors finds what searches for each of them find', async () => {
+test('a multi-vector search returns the hits of the individual searches', async () => {
   const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-indexes-'))
   const views = new ThreadViews(directory, createSimLog(createScheduler()).logger('node'))
   try {
@@ -77,7 +77,7 @@ test('a search for many vectors finds what searches for each of them find', asyn
   }
 })
 
-test('a question that fails leaves the rows where they are', async () => {
+test('a failed read leaves the view intact', async () => {
   const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-indexes-'))
   const views = new ThreadViews(directory, createSimLog(createScheduler()).logger('node'))
   try {

@@ -54,7 +54,7 @@ type Question =
       readonly flag: number
     }
   | { readonly call: 'status' | 'settled'; readonly number: number }
-/** `error`: there is no value. */
+/** If `error` is set, there is no value. */
 export type FromCollectionsThread = {
   readonly number: number
   readonly value: unknown
@@ -70,13 +70,13 @@ export class ThreadViews implements CollectionViews {
   readonly #open = new Map<number, Open>()
   readonly #flags = new CancellationFlags(QUESTIONS_MAX)
   #last = 0
-  /** Of this turn. */
+  /** The messages queued in this event loop turn. */
   #messages: ToCollectionsThread[] = []
   #transfers: ArrayBuffer[] = []
   #isClosing = false
   readonly #lostListeners: (() => void)[] = []
 
-  /** `directory`: for indexes, which can be built again. */
+  /** `directory` holds the index files, which can be rebuilt. */
   constructor(directory: string, logger: Logger) {
     this.#data = {
       directory,
@@ -152,7 +152,7 @@ export class ThreadViews implements CollectionViews {
     return this.#worker === null ? Promise.resolve([]) : this.#ask({ call: 'status', number: ++this.#last })
   }
 
-  /** Here and not in the thread, which need not have begun. */
+  /** Runs on the main thread, because the worker may not have started. */
   async removeIndexes(isAbandoned: (shard: ByteString) => boolean): Promise<void> {
     const { directory } = this.#data
     if (!existsSync(directory)) return

@@ -27,9 +27,9 @@ import type {
 import { packReply, unpackRequest } from './packed-searches.ts'
 import { ScanThreads } from './scan-threads.ts'
 
-/** Between two looks at what is worth an index. */
+/** The interval between checks for indexes to build. */
 const LOOK_MS = 250
-/** An answer waits for others only so long. */
+/** The longest time that a reply waits to be batched with others. */
 const ANSWER_MS_MAX = 1
 /** Including this thread. Beyond this many, the serial parts of a search dominate. */
 const THREADS = Math.min(availableParallelism(), 8)
@@ -45,7 +45,7 @@ type Question = Extract<ToCollectionsThread, { readonly call: 'ask' }>
 
 const { directory, cancellations, diskAvailable } = workerData as CollectionsThreadData
 mkdirSync(directory, { recursive: true })
-// Of indexes that were being built when the last thread or process ended.
+// Remove the partial files of index builds that the previous thread or process did not finish.
 for (const name of readdirSync(directory)) if (name.endsWith('.tmp')) rmSync(join(directory, name))
 const logger = createNodeLogger({ level: 'warning', isPretty: false })
 const builder = createIndexBuilder(() => Number(Atomics.load(diskAvailable, 0)))

@@ -1,4 +1,4 @@
-/** The one place where a node's interfaces to the world get the real one behind them. */
+/** Wires a node's environment interfaces to their real implementations. */
 import { join } from 'node:path'
 import { statusOf } from '../base/operation-latencies.ts'
 import type { Logger } from '../env/logger.ts'
@@ -26,7 +26,7 @@ import { createPeerNetwork, loadPeerCertificates } from './peer-network.ts'
 
 export type ComposedWorld = {
   readonly world: World
-  /** After the node stopped. */
+  /** Call after the node has stopped. */
   close(): Promise<void>
 }
 
@@ -39,11 +39,11 @@ export type WorldParts = {
   readonly electionTimeoutMs: number
   readonly watchdog: Watchdog | null
   readonly loop: EventLoopMonitor
-  /** Null: nodes trust whoever reaches them. */
+  /** Null: peers are not authenticated. */
   readonly peerCertificates: string | null
   /** Undefined: Redis clients connect without TLS. */
   readonly redisGate: TlsGate | undefined
-  /** The only servers, beside the services' own, that get to see the node's credentials. */
+  /** The only endpoints, besides the providers' own, that may receive the node's object store credentials. */
   readonly storeEndpoints: readonly string[]
 }
 

@@ -1,8 +1,8 @@
 /**
- * Makes the data directory if it is missing, and takes it for this process.
+ * Creates the data directory if it is missing, and locks it for this process.
  *
- * Its name is durable before anything in it is: a founder whose directory a power loss took would found
- * a second cluster in its place.
+ * The directory entry is made durable before any content. Otherwise a power loss could remove the directory,
+ * and the node would bootstrap a second cluster.
  */
 import { type DataDirectoryLock, lockDataDirectory } from '../env-node/directory-lock.ts'
 import { removeEndpoints } from './endpoints-file.ts'
@@ -14,7 +14,7 @@ export async function acquireDataDirectory(directory: string, processId: number)
   await makeDirectory(directory, 0o700)
   const lock = await lockDataDirectory(directory, processId)
   try {
-    // What a process that was killed left behind would send clients to nobody.
+    // The endpoints file of a killed process would point clients to closed ports.
     await removeEndpoints(directory)
   } catch (error) {
     lock.release()

@@ -1,7 +1,7 @@
 /**
- * `endpoints.json` in the data directory: where the node that runs on it can be reached. It exists
- * only while a node serves, so whoever waits for a start waits for this file; a node that was
- * killed leaves it behind, hence the process id in it.
+ * `endpoints.json` in the data directory holds the addresses of the running node. It exists only while the
+ * node serves, so callers can wait for it to detect startup. A killed node leaves it behind, which is why it
+ * includes the PID.
  */
 import { readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -30,7 +30,7 @@ export type EndpointsTls = {
   readonly requiresClientCertificate: boolean
 }
 
-/** Complete or absent: written beside, then renamed. Not synced: after a crash nobody serves. */
+/** Atomic: writes a temporary file and renames it. No sync is needed, because the file is obsolete after a crash. */
 export async function writeEndpoints(directory: string, endpoints: Endpoints): Promise<void> {
   const target = join(directory, ENDPOINTS_FILE)
   await writeFile(`${target}.tmp`, `${JSON.stringify(endpoints, null, 2)}\n`)
@@ -41,7 +41,7 @@ export async function removeEndpoints(directory: string): Promise<void> {
   await rm(join(directory, ENDPOINTS_FILE), { force: true })
 }
 
-/** null when there are none, or they aren't ours. */
+/** null if the file is missing or was not written by Holdfast. */
 export async function readEndpoints(directory: string): Promise<Endpoints | null> {
   let value: unknown
   try {

@@ -17,7 +17,7 @@ function resolved(flags: Partial<Record<OptionName, string>> = {}): ResolvedOpti
   return options
 }
 
-test('a port in use names the option that asks for it and where that was said', () => {
+test('a port in use names the option and its source', () => {
   const byFlag = explainFailure(
     new NetworkFault('listen on 127.0.0.1:7500', 'EADDRINUSE'),
     resolved({ 'peer-port': '7500' }),
@@ -33,7 +33,7 @@ test('a port in use names the option that asks for it and where that was said', 
   assert.deepEqual(byDefault.context['option'], 'redis-port')
 })
 
-test('a port that is forbidden is told from a file that is', () => {
+test('a permission error on a port is distinguished from one on a file', () => {
   const port = explainFailure(
     new NetworkFault('listen on 127.0.0.1:80', 'EACCES'),
     resolved({ 'http-port': '80' }),
@@ -46,7 +46,7 @@ test('a port that is forbidden is told from a file that is', () => {
   assert.match(file.message, /open log\/1: EACCES/)
 })
 
-test('what the directory refuses names the directory, and how it was chosen', () => {
+test('a data directory error names the directory and the source of the option', () => {
   const options = resolved({ 'data-dir': '/d' })
   for (const errno of ['EACCES', 'EPERM', 'EROFS', 'EEXIST', 'ENOTDIR']) {
     const error = explainDirectory(new DiskFault('makeDirectory', '', errno), options)
@@ -60,13 +60,13 @@ test('what the directory refuses names the directory, and how it was chosen', ()
   assert.equal(explainDirectory(used, options), used)
 })
 
-test('an error that is known already is not changed, and an unknown one is an internal error', () => {
+test('a known error is unchanged, and an unknown one becomes an internal error', () => {
   const known = storageError('newerFormat')
   assert.equal(explainFailure(known, resolved()), known)
   assert.equal(explainFailure(new Error('surprise'), resolved()).name, 'internalError')
 })
 
-test('an error is told as one line with its code, and one with what to do', () => {
+test('an error prints as one line with its code and one line with the remedy', () => {
   const error = storageError('diskFull', { message: 'no room' })
   const [first, second, ...rest] = renderError("can't start", error).split('\n')
   assert.equal(
@@ -77,7 +77,7 @@ test('an error is told as one line with its code, and one with what to do', () =
   assert.deepEqual(rest, [''])
 })
 
-test('the options of a node are those of the operator', () => {
+test('the node options are derived from the operator options', () => {
   const httpAddress = { host: '127.0.0.1', port: 9999 }
   const bound = {
     httpAddress,

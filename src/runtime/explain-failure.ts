@@ -1,6 +1,6 @@
 /**
- * Turns what ended a start into an error that names the option to change. The layers below know
- * what failed; only the command knows which option asked for it.
+ * Converts a startup failure to an error that names the option to change. Lower layers know what failed, but
+ * only the command knows which option caused it.
  */
 import { type StorageError, storageError, toStorageError } from '../base/errors/errors.ts'
 import type { OptionName } from './options/option-table.ts'
@@ -26,7 +26,7 @@ export function explainFailure(thrown: unknown, resolved: ResolvedOptions): Stor
   }
 }
 
-/** For failures while the directory is made and taken, before anything in it was read. */
+/** For failures while the directory is created and locked, before anything in it is read. */
 export function explainDirectory(thrown: unknown, resolved: ResolvedOptions): StorageError {
   const error = toStorageError(thrown)
   if (!NOT_WRITABLE.has(error.name)) return explainFailure(error, resolved)

@@ -1,4 +1,4 @@
-/** Opens the port for eRaft's clients, where one is asked for: docs/reference/eraft.md. */
+/** Opens the port for eRaft clients, if one is configured (docs/reference/eraft.md). */
 import { fileURLToPath } from 'node:url'
 import type { Logger } from '../env/logger.ts'
 import type { GrpcListener, GrpcService } from '../env-node/grpc-server.ts'
@@ -12,7 +12,7 @@ const PROTOCOLS = new URL('../../protocols/', import.meta.url)
 
 type Methods = Readonly<Record<string, (request: unknown) => Promise<unknown>>>
 
-/** Null: no port was asked for. `services`: null until the node answers. */
+/** Null: no port is configured. `services` returns null until the node serves. */
 export async function listenEraft(
   { host, 'eraft-port': port }: Pick<OptionValues, 'host' | 'eraft-port'>,
   services: () => EraftServices | null,
@@ -27,7 +27,7 @@ export async function listenEraft(
     name: `${file}pb.${name}`,
     call: async (method, request) => {
       const service = services()?.[name] as Methods | undefined
-      // A node that starts is asked again.
+      // While the node starts, this error makes the client retry.
       return service === undefined ? { err: Err.wrongLeader } : service[method]?.(request)
     },
   })

@@ -17,7 +17,7 @@ const SERVICES = {
 
 export type MilvusListener = { readonly address: Address; close(): Promise<void> }
 
-/** `service`: null until the node answers. */
+/** `service` returns null until the node serves. */
 export function listenMilvus(
   address: Address,
   service: () => MilvusService | null,

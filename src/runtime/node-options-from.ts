@@ -1,4 +1,4 @@
-/** From options as an operator writes them to those a node takes. */
+/** Converts the operator's options to the options of a node. */
 import { arch, release, type } from 'node:os'
 import { resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -120,7 +120,7 @@ function formerPeerWaitMs(values: OptionValues): number {
   return REDIAL_WAIT_MS + (isLoopback(values.host) ? 0 : SYN_RETRANSMISSION_MS)
 }
 
-/** The servers of object stores that the operator has named. */
+/** The object store endpoints that the operator has configured. */
 export function storeEndpointsFrom(values: OptionValues): readonly string[] {
   const configured = [values['backup-to'], values['snapshot-store']].map((url) => {
     const place = url === null ? null : parseObjectUrl(url)
@@ -129,7 +129,7 @@ export function storeEndpointsFrom(values: OptionValues): readonly string[] {
   return [...configured, values['backup-endpoint']].filter((endpoint) => endpoint !== null)
 }
 
-/** The host at which a process of this machine reaches a listener that is bound to `host`. */
+/** The address at which a local process reaches a listener that is bound to `host`. */
 export function localHost(host: string): string {
   if (host === '0.0.0.0') return '127.0.0.1'
   return host === '::' ? '::1' : host

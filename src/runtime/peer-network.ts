@@ -1,4 +1,4 @@
-/** Connections between nodes that prove to each other that they are nodes (`peer-tls-dir`). */
+/** Mutually authenticated connections between nodes (`peer-tls-dir`). */
 import type { Logger } from '../env/logger.ts'
 import type { Network } from '../env/network.ts'
 import type { PortLimiter } from '../env-node/limits/client-limits.ts'
@@ -8,7 +8,7 @@ import { PeerCertificates } from '../env-node/peer-certificates.ts'
 /** A refused peer reconnects many times a second. */
 const TELL_EVERY_MS = 60_000
 
-/** Throws where the certificates can't be used. */
+/** Throws if the certificates are invalid. */
 export function loadPeerCertificates(directory: string, logger: Logger): PeerCertificates {
   return new PeerCertificates(directory, (error) =>
     logger.error('the new certificates are invalid; keeping the previous ones', { error }),

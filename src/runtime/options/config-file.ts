@@ -64,7 +64,7 @@ class ConfigReader {
     }
   }
 
-  /** The parser's own errors do not name what text copied from a web page brings along. */
+  /** The parser's own errors do not identify artifacts of text pasted from a web page. */
   #reportPasteArtifact(text: string): boolean {
     const fence = text.search(/^```/m)
     const space = text.search(/(?<=^[ \w-]*:?)[\u00a0\u200b]/m)
@@ -113,7 +113,7 @@ class ConfigReader {
     return typeof node.value === 'boolean' ? 'boolean' : 'text'
   }
 
-  /** As it would be written in a flag; null when it could not be. */
+  /** The value as the text of a flag; null if it has no such form. */
   #textOf(node: Node, types: readonly YamlType[]): string | null {
     if (this.#yaml.isScalar(node)) {
       const { value } = node

@@ -13,7 +13,7 @@ import { readTextFile } from './text-file.ts'
 
 const PASSWORD_FILE_BYTES_MAX = 4_096
 
-/** Throws one error that names everything that is wrong. */
+/** Throws one error that lists all problems. */
 export async function loadOptions(
   flags: ReadonlyMap<OptionName, string>,
   context: { readonly environment: OptionInputs['environment']; writeError(text: string): void },
@@ -39,7 +39,7 @@ async function readConfigFile(path: string): Promise<ConfigFile> {
   return parseConfigFile(path, await readTextFile(path, CONFIG_FILE_BYTES_MAX, 'the configuration file'))
 }
 
-/** The password in force, from wherever it is; null when clients need none. */
+/** The effective password, from the option or its file; null if clients need none. */
 export async function loadPassword(resolved: ResolvedOptions): Promise<string | null> {
   const path = resolved.values['password-file']
   if (path === null) return resolved.values.password
@@ -52,7 +52,7 @@ export async function loadPassword(resolved: ResolvedOptions): Promise<string | 
   throw storageError('invalidConfiguration', { message, hint })
 }
 
-/** The key of the backups, from wherever it is; null when they are not encrypted. */
+/** The backup key, from the option or its file; null if backups are not encrypted. */
 export async function loadBackupKey(resolved: ResolvedOptions): Promise<BackupKey | null> {
   const path = resolved.values['backup-key-file']
   const text = resolved.values['backup-key']

@@ -1,6 +1,6 @@
 /**
- * What is wrong with an option, and where it came from. Problems are collected and reported
- * together, so that an operator fixes a file once and not once per line.
+ * A problem with an option, and its source. Problems are collected and reported together, so that an operator
+ * can fix them all in one pass.
  */
 
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
@@ -13,13 +13,13 @@ export type OptionSource =
   | { readonly kind: 'default' }
 
 export type OptionProblem = {
-  /** `file:line:column`, `--flag` or the environment variable: where to go and change it. */
+  /** The source to change: `file:line:column`, `--flag` or the environment variable. */
   readonly where: string
-  /** What is wrong, as a sentence without its full stop. */
+  /** The problem, as a sentence without its full stop. */
   readonly message: string
-  /** What would be right; null when the message says it. */
+  /** The allowed values; null if the message states them. */
   readonly allowed: string | null
-  /** Told apart because it has an error code of its own. */
+  /** Marks the problem that has its own error code. */
   readonly kind?: 'exposure'
 }
 
@@ -41,7 +41,7 @@ export function describeProblem(problem: OptionProblem): string {
   return `${problem.where}: ${problem.message}${allowed}`
 }
 
-/** One error for all that is wrong with the options; the catalogue's own code where there is one. */
+/** Combines all problems into one error, with a specific error code where one applies. */
 export function configurationError(problems: readonly OptionProblem[]): StorageError {
   const lines = problems.map((problem) => `\n  ${describeProblem(problem)}`).join('')
   const isExposure = problems.length === 1 && problems[0]?.kind === 'exposure'

@@ -1,8 +1,7 @@
 /**
- * Every option of `holdfast start`, once. Flags, environment variables, YAML keys, defaults, help
- * and docs/reference/options.md all derive from this table; an option that is not here does not
- * exist. One name serves everywhere: `redis-port` is `--redis-port`, `HOLDFAST_REDIS_PORT` and
- * the key `redis-port`.
+ * The single definition of every option of `holdfast start`. Flags, environment variables, YAML keys,
+ * defaults, help and docs/reference/options.md all derive from this table. One name serves everywhere:
+ * `redis-port` is `--redis-port`, `HOLDFAST_REDIS_PORT` and the key `redis-port`.
  */
 
 import { CLUSTER_VERSION_MAX } from '../../base/format-versions.ts'
@@ -44,10 +43,10 @@ export type OptionSpec<Value> = {
   readonly default: NoInfer<Value> | null
   /** One sentence, without its full stop. */
   readonly summary: string
-  /** More of what an operator should know, for the reference page only. */
+  /** Further detail for operators, shown only on the reference page. */
   readonly detail?: string
   readonly section: Section
-  /** `flag`: not in the file. */
+  /** `flag`: not allowed in the configuration file. */
   readonly where?: 'everywhere' | 'flag'
   /** Never shown in an error or a log line. */
   readonly secret?: boolean

@@ -6,12 +6,12 @@ import { OPTION_NAMES } from './option-table.ts'
 import { renderOptionsPage } from './options-page.ts'
 import { resolveOptions } from './resolve-options.ts'
 
-test('docs/reference/options.md is what the option table says (node tools/write-options-page.ts writes it)', () => {
+test('docs/reference/options.md matches the option table (update: node tools/write-options-page.ts)', () => {
   const page = readFileSync(new URL('../../../docs/reference/options.md', import.meta.url), 'utf8')
   assert.equal(page, renderOptionsPage())
 })
 
-test('every option has its place on the page', () => {
+test('every option appears on the page', () => {
   const page = renderOptionsPage()
   for (const name of OPTION_NAMES) assert.equal(page.split(`\n### ${name}\n`).length, 2, name)
 })

@@ -1,4 +1,4 @@
-/** docs/reference/options.md, from the option table. Pure. */
+/** Generates docs/reference/options.md from the option table. Pure. */
 import {
   environmentVariable,
   mayStandInFile,

@@ -47,14 +47,14 @@ test('flags win over the environment, the environment over the file, the file ov
   assert.deepEqual(await of({ yaml, environment, flags }), [1003, '--redis-port'])
 })
 
-test('a weaker source that is wrong is reported although a stronger one replaces it', async () => {
+test('an invalid value is reported even if a higher-precedence source overrides it', async () => {
   const problems = await problemsOf({ yaml: 'redis-port: 70000', flags: { 'redis-port': '6379' } })
   assert.deepEqual(problems, [
     'h.yaml:1:13: option redis-port: "70000" is not allowed; it must be a port from 0 to 65535 (0 picks a free port)',
   ])
 })
 
-test('every problem of every source is reported, with where it stands and what is allowed', async () => {
+test('every problem of every source is reported with its location and the allowed values', async () => {
   const problems = await problemsOf({
     yaml: 'redis-prt: 1\nhost: [a]\nheartbeat: 30\nroles: [data, cook]\n',
     environment: { HOLDFAST_NODE_ID: 'a b', HOLDFAST_LOG_LEVEL: 'loud' },
@@ -87,7 +87,7 @@ test('lists may be written as YAML lists or with commas', async () => {
   }
 })
 
-test('YAML that can not be read, names its place', async () => {
+test('a YAML syntax error is reported with its location', async () => {
   const cases: readonly (readonly [string, RegExp])[] = [
     ['host: "a\n', /^h\.yaml:\d+:\d+: /],
     ['host: a\nhost: b\n', /^h\.yaml:2:1: Map keys must be unique/],
@@ -109,7 +109,7 @@ test('YAML that can not be read, names its place', async () => {
   }
 })
 
-test('an empty file and a file of comments say nothing', async () => {
+test('an empty file and a file of comments set no options', async () => {
   assert.deepEqual(await problemsOf({ yaml: '' }), [])
   assert.deepEqual(await problemsOf({ yaml: '# nothing\n' }), [])
 })
@@ -121,7 +121,7 @@ test('a secret is never repeated in an error', async () => {
   assert.ok(!problems[0]?.includes('s3cret'))
 })
 
-test('binding beyond loopback needs a password or the word of the operator', async () => {
+test('binding beyond loopback needs a password or force-insecure-bind', async () => {
   const [problem] = await problemsOf({ flags: { host: '0.0.0.0' } })
   assert.match(
     problem ?? '',
@@ -137,7 +137,7 @@ test('binding beyond loopback needs a password or the word of the operator', asy
   }
 })
 
-test('combinations that can not work are refused and name both sides', async () => {
+test('conflicting options are refused, and the error names both', async () => {
   const cases: readonly (readonly [Inputs, RegExp])[] = [
     [{ flags: { 'redis-port': '7400' } }, /peer-port: 7400 is also used by redis-port \(--redis-port\)/],
     [{ flags: { heartbeat: '100ms' } }, /150ms is too short for a heartbeat of 100ms \(--heartbeat\).*300ms/],
@@ -154,7 +154,7 @@ test('combinations that can not work are refused and name both sides', async () 
   assert.deepEqual(await problemsOf({ flags: anyFree }), [])
 })
 
-test('variables: empty means absent, a misspelling is warned of', async () => {
+test('an empty variable counts as unset, and a misspelled one causes a warning', async () => {
   assert.deepEqual(await problemsOf({ environment: { HOLDFAST_JOIN: '' } }), [])
 
   const { warnings } = await resolve({

@@ -30,7 +30,7 @@ export type Resolution = {
   /** Meaningful only when there are no problems. */
   readonly resolved: ResolvedOptions
   readonly problems: readonly OptionProblem[]
-  /** Not wrong, but probably not meant. */
+  /** Settings that are valid but probably unintended. */
   readonly warnings: readonly OptionProblem[]
 }
 
@@ -104,7 +104,7 @@ function givenFor(name: OptionName, inputs: OptionInputs): readonly Given[] {
     const { line, column } = entry
     given.push({ text: entry.text, source: { kind: 'file', path: inputs.file.path, line, column } })
   }
-  // Deployment tools pass variables that were left out as empty ones.
+  // Deployment tools pass unset variables as empty strings.
   const variable = inputs.environment[environmentVariable(name)]
   if (variable !== undefined && variable !== '' && !isServiceLink(environmentVariable(name), variable))
     given.push({ text: variable, source: { kind: 'environment' } })

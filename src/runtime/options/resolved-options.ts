@@ -8,7 +8,7 @@ export type ResolvedOptions = {
   readonly sources: ReadonlyMap<OptionName, OptionSource>
 }
 
-/** Where the value in force came from, as an operator would look for it. */
+/** The source of the effective value, in a form that an operator can look up. */
 export function sourceOf(resolved: ResolvedOptions, name: OptionName): string {
   const source = resolved.sources.get(name)
   assert(source !== undefined)

@@ -1,4 +1,4 @@
-/** The known word that somebody who wrote `word` probably meant; null when none is near. */
+/** Suggests the known word closest to a misspelled `word`; null if none is close. */
 export function suggest(word: string, known: Iterable<string>): string | null {
   let best: string | null = null
   let bestDistance = Math.min(3, Math.floor(word.length / 3)) + 1

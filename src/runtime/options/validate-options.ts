@@ -123,7 +123,7 @@ function checkPorts(resolved: ResolvedOptions): readonly OptionProblem[] {
   return problems
 }
 
-/** The others would call themselves when they call this node. */
+/** If a node advertises a loopback address, remote peers would connect to themselves. */
 function checkReach(resolved: ResolvedOptions): readonly OptionProblem[] {
   const { host, join, members } = resolved.values
   const far = [...(join ?? []), ...(members ?? [])].find((address) => !isLoopback(address.host))

@@ -18,7 +18,7 @@ import {
 
 const SEED = 20_261
 
-test('a port is a whole number from 0 to 65535, and nothing that merely looks like one', () => {
+test('a port is an integer from 0 to 65535, parsed strictly', () => {
   assert.equal(portKind.parse('0'), 0)
   assert.equal(portKind.parse('65535'), 65_535)
   for (const text of [
@@ -76,7 +76,7 @@ test('addresses are split at commas, with IPv6 hosts in brackets', () => {
   }
 })
 
-test('an address that is shown is read back as the same address', () => {
+test('a formatted address parses back to the same address', () => {
   const host = fc.constantFrom('localhost', '127.0.0.1', '::1', 'fe80::2', 'n1.example')
   const address = fc.record({ host, port: fc.integer({ min: 1, max: 65_535 }) }, { noNullPrototype: true })
   fc.assert(
@@ -88,7 +88,7 @@ test('an address that is shown is read back as the same address', () => {
   )
 })
 
-test('a duration needs its unit and keeps to its range', () => {
+test('a duration needs a unit and must be in range', () => {
   const kind = durationKind(5, 60_000)
   assert.equal(kind.parse('30ms'), 30)
   assert.equal(kind.parse('1.5s'), 1_500)
@@ -97,7 +97,7 @@ test('a duration needs its unit and keeps to its range', () => {
   assert.match(kind.allowed, /5ms to 1m$/)
 })
 
-test('a size tells decimal from binary units', () => {
+test('a size distinguishes decimal from binary units', () => {
   const kind = sizeKind(0, 2 ** 40)
   assert.equal(kind.parse('1KB'), 1_000)
   assert.equal(kind.parse('1KiB'), 1_024)
@@ -106,7 +106,7 @@ test('a size tells decimal from binary units', () => {
     assert.equal(kind.parse(text), null, text)
 })
 
-test('every duration and size that is shown is read back exactly', () => {
+test('every formatted duration and size parses back exactly', () => {
   const duration = durationKind(0, 2 ** 40)
   const size = sizeKind(0, 2 ** 45)
   fc.assert(
@@ -118,13 +118,13 @@ test('every duration and size that is shown is read back exactly', () => {
   )
 })
 
-test('lists of choices take each at most once', () => {
+test('a list of choices allows each at most once', () => {
   const kind = choicesKind(['control', 'data'])
   assert.deepEqual(kind.parse('data,control'), ['data', 'control'])
   for (const text of ['', 'data,data', 'data,', 'gateway']) assert.equal(kind.parse(text), null, text)
 })
 
-test('switches, ids and hosts refuse what is nearly right', () => {
+test('switches, ids and hosts reject near misses', () => {
   assert.equal(switchKind.parse('true'), true)
   assert.equal(switchKind.parse('0'), false)
   assert.equal(switchKind.parse('ye'), null)
@@ -132,7 +132,7 @@ test('switches, ids and hosts refuse what is nearly right', () => {
   assert.equal(hostKind.parse('127.0.0.1:6379'), null)
 })
 
-test('the address of a webhook is one, and is never shown', () => {
+test('a webhook address must be a URL, and is never shown', () => {
   for (const text of ['http://127.0.0.1:9000/x', 'https://a.example/key?b=c'])
     assert.equal(webhookKind.parse(text), text)
   for (const text of ['', 'a.example', 'ftp://a.example', 'http://', 'http//a'])
@@ -140,7 +140,7 @@ test('the address of a webhook is one, and is never shown', () => {
   assert.doesNotMatch(webhookKind.show('https://a.example/key'), /key/)
 })
 
-test("each option's default is a value it takes, and shows as one", () => {
+test('the default of each option is valid and can be formatted', () => {
   for (const name of OPTION_NAMES) {
     const { default: value, kind } = specOf(name)
     if (value === null) continue

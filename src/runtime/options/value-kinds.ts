@@ -1,9 +1,9 @@
 /**
- * The kinds of value an option can have: how each is written on the command line and in the
- * environment (always text), which YAML types may carry it, and how what is allowed is said.
+ * The value types of options: the text form for flags and environment variables, the accepted YAML types, and
+ * the description of the allowed values.
  *
- * `parse` answers null for anything it does not take, never a guess: the caller knows where the
- * text came from and makes the error.
+ * `parse` returns null for invalid input and never guesses. The caller knows the source of the text and
+ * builds the error.
  */
 
 import { pathToFileURL } from 'node:url'
@@ -21,7 +21,7 @@ export const DEFAULT_PEER_PORT = 7400
 export type YamlType = 'text' | 'number' | 'boolean' | 'list'
 
 export type ValueKind<Value> = {
-  /** Stands for the value in the help: `PORT`. Empty for a switch, which takes none on the command line. */
+  /** The value's placeholder in the help, such as `PORT`. Empty for a switch, which takes no value on the command line. */
   readonly placeholder: string
   /** Ends the sentence "… must be". */
   readonly allowed: string
@@ -30,7 +30,7 @@ export type ValueKind<Value> = {
   /** A leading `~` is expanded. */
   readonly isPath?: true
   parse(text: string): Value | null
-  /** As an operator would write it. */
+  /** Formats a value as an operator would write it. */
   show(value: Value): string
 }
 
@@ -105,7 +105,7 @@ export const httpUrlKind: ValueKind<string> = {
 
 export const webhookKind: ValueKind<string> = {
   ...httpUrlKind,
-  // Such addresses often hold the key to the receiver.
+  // A webhook URL often contains the receiver's access token.
   show: () => '(secret)',
 }
 
