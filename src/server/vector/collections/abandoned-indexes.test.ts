@@ -15,7 +15,7 @@ const MOVED = 6
 const DROPPED = 7
 const YOUNG = 8
 
-test('only indexes that nobody here will search any more are removed, at a later look if the disk refuses', async () => {
+test('only abandoned indexes are removed, and a failed removal is retried at the next poll', async () => {
   const scheduler = createScheduler()
   const left = new Set(
     [RELEASED, MOVED, DROPPED, YOUNG].map((collection) => shardId({ collection, number: 0 })),

@@ -1,9 +1,9 @@
 /**
- * Removes the indexes on this node's disk that nobody here will search any more: of collections that were dropped, and of shards whose
- * group has gone to other nodes. Those of a collection that is released stay: it may be loaded again. What goes with a segment is
- * removed by whoever has it in memory (segment-indexes.ts).
+ * Removes the index files that this node will never search again: those of dropped collections, and of shards
+ * whose group has moved to other nodes. A released collection keeps its files, because it may be loaded
+ * again. The index of a removed segment is deleted by segment-indexes.ts.
  *
- * Failure model: files that could not be removed are found again at the next look.
+ * Failure model: a failed removal is retried at the next poll.
  */
 
 import type { ByteString } from '../../../base/bytes.ts'
@@ -22,7 +22,7 @@ export type AbandonedIndexSources = {
   readonly logger: Logger
   readonly views: CollectionViews
   readonly collections: () => Collections
-  /** Null: nobody has its slot, or this node does not know who. */
+  /** Null if no group owns the shard's slot, or this node does not know the owner. */
   readonly groupOf: (shard: ByteString) => GroupId | null
   /** This node has a replica of the group, or should have one. */
   readonly isHolder: (group: GroupId) => boolean
@@ -53,7 +53,7 @@ export class AbandonedIndexes {
     const { collections, groupOf, isHolder } = this.#sources
     const known = collections()
     const { collection: id } = parseShardId(shard)
-    // Of a collection that this node has not heard of yet.
+    // The local catalog does not know this collection yet.
     if (id >= known.nextId) return false
     if (collectionWithId(known, id) === null) return true
     const group = groupOf(shard)

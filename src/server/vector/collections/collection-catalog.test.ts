@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { ChangeRefused, CollectionCatalog } from './collection-catalog.ts'
 
-test('what would fill the catalog of all nodes is refused before it is sent', async () => {
+test('a change that would bloat the replicated catalog is rejected before it is proposed', async () => {
   const catalog = new CollectionCatalog({ router: () => null, onChange: () => {}, onFailure: assert.ifError })
   const alter = (text: string): Promise<object> =>
     catalog.change({ kind: 'alterDatabase', database: 'default', set: { note: text }, remove: [] })

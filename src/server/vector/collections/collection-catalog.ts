@@ -1,8 +1,9 @@
 /**
- * This node's knowledge of databases and collections. What is asked about them is answered by the control group itself, so
- * that nobody is shown what is gone; the copy here is for reads that may be old, and for work in the background.
+ * This node's access to the catalog of databases and collections. Catalog requests are served by the control
+ * group, so clients never see a dropped object. The local copy serves stale reads and background work.
  *
- * Failure model: rejects with a `StorageError` where the control group can't be asked, with a `ChangeRefused` where it says no.
+ * Failure model: rejects with a `StorageError` if the control group is unavailable, and with `ChangeRefused`
+ * if it refuses a change.
  */
 import type { ByteString } from '../../../base/bytes.ts'
 import { CONTROL_GROUP } from '../../../base/ids.ts'
@@ -20,11 +21,11 @@ import { RecordWatcher } from '../../control/record-watcher.ts'
 import { failureError } from '../../routing/failure-error.ts'
 
 const COMMAND_BYTES = 4_096
-/** All collections are one record, which every change writes anew. */
+/** The whole catalog is one record, which every change rewrites. */
 const CHANGE_CHARS_MAX = 1_000_000
-/** Numbers for rows that have none of their own are taken from the control group by the million. */
+/** Auto IDs are allocated from the control group in blocks of this size. */
 const ID_BLOCK = 1_000_000
-/** All others go by names, which may mean another collection the second time. */
+/** The changes that are safe to retry. All others use names, which may refer to another collection on a retry. */
 const REPEATABLE: ReadonlySet<CollectionsChange['kind']> = new Set(['allocateRowIds', 'forgetDropped'])
 
 export class ChangeRefused extends Error {
@@ -38,7 +39,7 @@ export class ChangeRefused extends Error {
 }
 
 export type CatalogSources = {
-  /** Null: the node does not serve yet. */
+  /** Null until the node is serving. */
   readonly router: () => ControlRouter | null
   readonly onChange: () => void
   readonly onFailure: (error: unknown) => void
@@ -48,7 +49,7 @@ export class CollectionCatalog {
   readonly #sources: CatalogSources
   readonly #watcher: RecordWatcher
   #known: Collections = NO_COLLECTIONS
-  /** [next, end) */
+  /** The cached block of unused row ids, [next, end). */
   #ids = { next: 0, end: 0 }
   #allocating: Promise<void> | null = null
 
@@ -61,12 +62,12 @@ export class CollectionCatalog {
     )
   }
 
-  /** The newest that this node has heard of. */
+  /** The newest catalog that this node has seen. It may be stale. */
   get known(): Collections {
     return this.#known
   }
 
-  /** The control group applied something: look. */
+  /** Call when the control group has applied entries. */
   refresh(store: StateStore): void {
     this.#watcher.refresh(store)
   }

@@ -9,7 +9,7 @@ import { shardId } from '../../../vector/shard/shard-records.ts'
 import { CollectionService } from './collection-service.ts'
 import { createLocalViews } from './collection-views.ts'
 
-test('who waits for rows does not outlive the node', async () => {
+test('a read that is waiting for rows is rejected when the node stops', async () => {
   const scheduler = createScheduler()
   const service = new CollectionService({
     availableMemoryBytes: () => Number.POSITIVE_INFINITY,

@@ -1,4 +1,4 @@
-/** A node's part in keeping collections: the catalog's copy, rows in memory, and what writes and reads them. */
+/** A node's collection subsystem: the local catalog, the in-memory views, and the shard readers and writers. */
 
 import type { ByteString } from '../../../base/bytes.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../../base/ids.ts'
@@ -37,11 +37,11 @@ export type CollectionServiceSources = {
   readonly routers: () => Routers | null
   readonly clusterCatalog: () => Catalog | null
   readonly groupHere: (group: GroupId) => AnyGroup | null
-  /** Those that can be reached, without this node. */
+  /** The reachable replicas of the group, excluding this node. */
   readonly othersWith: (group: GroupId) => readonly ReplicaId[]
   /** This node has a replica of the group, or should have one. */
   readonly isHolder: (group: GroupId) => boolean
-  /** What the process may still take. */
+  /** Memory that the process can still allocate. */
   readonly availableMemoryBytes: () => number
 }
 
@@ -150,7 +150,7 @@ export class CollectionService {
     })
   }
 
-  /** The group applied something: it may be the control group, and about collections. */
+  /** Call when a group has applied entries. Those of the control group may change the catalog. */
   onApplied(group: GroupId, here: AnyGroup | null): void {
     if (group === CONTROL_GROUP && here !== null) this.catalog.refresh(here.store)
   }

@@ -1,4 +1,4 @@
-/** Where the rows of loaded collections are kept and searched, as the node sees it: calls take effect in their order. */
+/** The node's interface to the in-memory views that hold and search loaded shards. Calls take effect in order. */
 import type { ByteString } from '../../../base/bytes.ts'
 import type { SegmentIndexes } from './view/segment-indexes.ts'
 import { type ShardStatus, ViewHost } from './view/view-host.ts'
@@ -7,24 +7,25 @@ import type { ShardDefinition, ViewReply, ViewRequest } from './view-messages.ts
 export interface CollectionViews {
   open(shard: ByteString, definition: ShardDefinition): void
   change(shard: ByteString, definition: ShardDefinition): void
-  /** Stored pieces as `takeOutPiece` makes them, in their order. The bytes are given away. */
+  /** Applies record batches in order, in the form that `takeOutPiece` returns. Takes ownership of the buffers. */
   apply(shard: ByteString, pieces: readonly Uint8Array<ArrayBuffer>[]): void
   close(shard: ByteString): void
   /**
-   * Sees all that was applied before the call, but not rows that were written before `sinceSeconds`: they have expired. Rejects when
-   * the search thread dies, and with the reason of `signal` once that aborts, which also stops the work.
+   * Sees every batch applied before the call, and omits the expired rows written before `sinceSeconds`.
+   * Rejects if the search thread dies, or with the reason of `signal` once that aborts, which also stops the
+   * work.
    */
   ask(shard: ByteString, request: ViewRequest, sinceSeconds: number, signal?: AbortSignal): Promise<ViewReply>
-  /** Resolves when all that was applied before the call is taken in, also when it is lost since. */
+  /** Resolves once every batch applied before the call has been processed, even if the views were lost since. */
   settled(): Promise<void>
   status(): Promise<readonly ShardStatus[]>
-  /** Removes the files of these shards' indexes. */
+  /** Removes the index files of the matching shards. */
   removeIndexes(isAbandoned: (shard: ByteString) => boolean): Promise<void>
-  /** Calls `listener` whenever all rows are gone: they have to be brought again. */
+  /** Calls `listener` whenever all views are lost and must be reloaded. */
   onLost(listener: () => void): void
 }
 
-/** In the caller's own thread: for small worlds. */
+/** Hosts the views on the calling thread, for tests and the simulator. */
 export function createLocalViews(indexes: SegmentIndexes | null = null): CollectionViews {
   const host = new ViewHost(indexes)
   return {

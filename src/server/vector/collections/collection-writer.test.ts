@@ -30,7 +30,7 @@ const TENANT = makeField(101, 'tenant', DataType.int32, { isPartitionKey: true }
 const SHARDS = 3
 const PARTITIONS = [11, 12, 13, 14]
 
-test('each row is in one shard, the same one as its deletion, and all of a tenant in one partition', async () => {
+test("a row and its deletion go to the same shard, and a tenant's rows to one partition", async () => {
   await fc.assert(
     fc.asyncProperty(arbitraryRows([KEY, TENANT], 30), async (rows) => {
       const { writer, pieces } = createShards()
@@ -63,7 +63,7 @@ test('each row is in one shard, the same one as its deletion, and all of a tenan
   )
 })
 
-test('rows for a dropped collection are refused, in whichever shard that is known', async () => {
+test('an insert into a dropped collection is rejected if any shard knows of the drop', async () => {
   const { writer, ask } = createShards()
   const target = collection([KEY])
   const ids = Array.from({ length: 30 }, (_, at) => `row ${at}`)
@@ -76,7 +76,7 @@ test('rows for a dropped collection are refused, in whichever shard that is know
   assert.equal(parseHeadReply(ask(shard, [ShardStep.head])), null)
 })
 
-test('a write to several shards is answered when all have ended, and is refused only when all have refused', async () => {
+test('a multi-shard write waits for every shard, and counts as refused only if all refuse', async () => {
   const stories = [
     { count: 30, ends: ['noLeader', 'overloaded', 'noLeader'], told: 'noLeader' },
     { count: 30, ends: ['noLeader', 'done', 'noLeader'], told: 'partlyWritten' },
@@ -99,7 +99,7 @@ test('a write to several shards is answered when all have ended, and is refused 
   }
 })
 
-test('a field that no row has takes no room', async () => {
+test('a field that is null in every row is not stored', async () => {
   const { writer, pieces } = createShards()
   const place = makeField(102, 'place', DataType.floatVector, { dimension: 4, isNullable: true })
   const columns = new Map([
@@ -111,7 +111,7 @@ test('a field that no row has takes no room', async () => {
     assert.deepEqual(piece.kind === 'rows' && [...piece.rows.columns.keys()], [KEY.id])
 })
 
-test('emptied partitions are told to every shard', async () => {
+test('emptying a partition writes to every shard', async () => {
   const { writer, pieces } = createShards()
   await writer.emptyPartitions(collection([KEY]), [12, 14])
   for (const own of pieces())
@@ -197,7 +197,7 @@ function byText(left: string, right: string): number {
   return left < right ? -1 : Number(left > right)
 }
 
-/** Of all rows, those that the other shards don't count. */
+/** The row count minus the counts that the other shards report. */
 function rowsIn(
   rows: Rows,
   ask: (shard: ByteString, args: readonly ByteString[]) => ByteString,

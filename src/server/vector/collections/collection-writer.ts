@@ -27,7 +27,7 @@ export type RowChange =
   /** `rows` holds only primary keys. */
   | { readonly kind: 'delete'; readonly rows: Rows }
 
-/** Reads the rows of one shard and derives a change. The read saw at least every piece below `readSequence`. */
+/** Reads the rows of one shard and derives a change. The read saw at least every batch below `readSequence`. */
 export type ShardPlan = (number: number) => Promise<RowChange & { readonly readSequence: number }>
 
 /** Every method resolves once the write is durable on a majority. A null time means that the collection was dropped. */
@@ -152,7 +152,7 @@ export class CollectionWriter {
   }
 }
 
-/** One write for each shard, in order. Shards that get no row have no pieces. */
+/** One write for each shard, in order. The write is empty for a shard that gets no row. */
 function splitByShard(
   collection: Collection,
   change: RowChange,
@@ -218,7 +218,10 @@ function isRefusal(error: unknown): boolean {
   return error instanceof MilvusError || (error instanceof StorageError && error.name !== 'outcomeUnknown')
 }
 
-/** Readers find nothing where a column is missing either, and vectors that are not there would take as much room as others. */
+/**
+ * Drops all-null columns. Readers treat a missing column as null, and null vectors would take as much space
+ * as real ones.
+ */
 function withoutEmpty({ count, columns }: Rows): Rows {
   const hasValues = ({ validity }: Column): boolean => validity === null || countBits(validity, count) > 0
   return { count, columns: new Map([...columns].filter(([, column]) => hasValues(column))) }

@@ -1,6 +1,6 @@
 /**
- * Removes the rows of collections that were dropped, bit by bit, and then the last word of them from the catalog. The node that
- * leads the control group does it; whoever leads next goes on.
+ * Deletes the rows of dropped collections in small steps, and then removes their tombstones from the catalog.
+ * Runs on the control leader; a new leader resumes the work.
  */
 
 import { type Clock, sleep, type Timer } from '../../../env/clock.ts'
@@ -12,9 +12,9 @@ import type { CollectionCatalog } from './collection-catalog.ts'
 import type { ShardRouter } from './shard-router.ts'
 
 const POLL_MS = 1_000
-/** Pieces of one step: each is read before it is removed. */
+/** Record batches deleted per step. Each is read before it is deleted. */
 const STEP_PIECES = 32
-/** Others write meanwhile. */
+/** The pause between steps, which lets client writes through. */
 const PAUSE_MS = 5
 
 export type DroppedSources = {

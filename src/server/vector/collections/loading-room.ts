@@ -1,34 +1,34 @@
 /**
- * Whether rows that are being loaded still fit into memory. Those that don't are given up in time: the operating system would end the
- * whole process otherwise, and the next one would load the same again.
+ * Checks that a shard still fits into memory while it is loaded, so that the load can be aborted in time.
+ * Otherwise the OS would kill the process, and the restarted process would attempt the same load.
  *
- * Failure model: memory that others take at the same moment is not seen; the room that is kept is for that.
+ * Failure model: concurrent allocations are not tracked; the reserve covers them.
  */
 import { type StorageError, storageError } from '../../../base/errors/errors.ts'
 
-/** For requests under way (storage-monitor.ts keeps 64 MiB for them), and for rows on their way from disk to memory. */
+/** The reserve for in-flight requests (64 MiB in storage-monitor.ts) and for rows that were read but not yet applied. */
 const KEPT_BYTES = 96 * 1024 * 1024
-/** What a byte that was read takes in memory, with its index and what is not collected yet. */
+/** Memory used per byte read, including the index and uncollected garbage. */
 const MEMORY_FACTOR = 2
 const MIB = 1024 * 1024
 
 export class LoadingRoom {
   readonly #availableBytes: () => number
   #readBytes = 0
-  /** Of the longest attempt that was given up. */
+  /** Bytes read by the longest aborted load. */
   #needed = 0
 
   constructor(availableBytes: () => number) {
     this.#availableBytes = availableBytes
   }
 
-  /** From the first row on. Null: it is worth trying. */
+  /** Starts a load from the first row. Null if there is enough memory to try. */
   begin(): StorageError | null {
     this.#readBytes = 0
     return this.#shortage(this.#needed * MEMORY_FACTOR)
   }
 
-  /** Null: there is room for `bytes` more. */
+  /** Null if `bytes` more fit into memory. */
   take(bytes: number): StorageError | null {
     this.#readBytes += bytes
     const shortage = this.#shortage(bytes * MEMORY_FACTOR)

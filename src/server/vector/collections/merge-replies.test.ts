@@ -13,7 +13,7 @@ const schema: Schema = { fields: [KEY, COLOUR] }
 
 type Hit = { readonly id: string; readonly colour: number | null; readonly score: number }
 
-/** No key comes twice: a row is in one shard. */
+/** Keys are unique, because each row belongs to one shard. */
 const arbitraryHits = fc.uniqueArray(
   fc.record({
     id: fc.string({ minLength: 1, maxLength: 3 }),
@@ -23,7 +23,7 @@ const arbitraryHits = fc.uniqueArray(
   { selector: ({ id }) => id, maxLength: 30 },
 )
 
-test('rows of several shards come by their keys, as many as wanted', () => {
+test('rows of several shards are merged in key order, up to the limit', () => {
   fc.assert(
     fc.property(
       arbitraryHits,
@@ -42,7 +42,7 @@ for (const metric of ['L2', 'IP'] as const) {
   const byScore = (left: Hit, right: Hit): number =>
     (metric === 'IP' ? right.score - left.score : left.score - right.score) || byKey(left, right)
 
-  test(`the hits of several shards are those of one with all rows (${metric})`, () => {
+  test(`merged hits equal those of a single shard with all rows (${metric})`, () => {
     fc.assert(
       fc.property(
         fc.array(arbitraryHits, { minLength: 1, maxLength: 3 }),

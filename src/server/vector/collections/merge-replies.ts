@@ -31,13 +31,13 @@ export function mergeRows(
   return gatherRows(all, order.subarray(0, limit))
 }
 
-/** `request`: what each part answers. */
+/** `request` is the search that each part answered. */
 export function mergeHits(schema: Schema, parts: readonly Hits[], request: Search): Hits {
   const { metric, limit, groupBy } = request
   const field = groupBy === null ? undefined : schema.fields.find(({ id }) => id === groupBy.field)
   const merged = mergeLists(schema, parts, metric, field === undefined ? limit : Number.MAX_SAFE_INTEGER)
   if (groupBy === null || field === undefined || parts.length === 1) return merged
-  // Each shard knows its own groups only.
+  // Each shard grouped only its own hits, so regroup the merged list.
   const hits = { ...merged, counts: Uint32Array.from(merged.counts) }
   const { counts, scores, rows } = pickGroups(hits, limit, { ...groupBy, field }).result
   return { counts: [...counts], scores, rows }
@@ -75,7 +75,7 @@ function mergeLists(schema: Schema, parts: readonly Hits[], metric: Metric, limi
   }
 }
 
-/** Where the hits of each query of each part begin, when all stand one behind the other. */
+/** The offset of each query's hits, per part, in the concatenation of all parts. */
 function beginsOf(parts: readonly Hits[]): readonly (readonly number[])[] {
   let next = 0
   return parts.map(({ counts }) =>
@@ -87,7 +87,7 @@ function beginsOf(parts: readonly Hits[]): readonly (readonly number[])[] {
   )
 }
 
-/** Answers to parts of one search, each to the queries after those of the part before. */
+/** Concatenates the replies to consecutive slices of one search's queries. */
 export function joinHits(parts: readonly Hits[]): Hits {
   const scores = new Float32Array(parts.reduce((sum, part) => sum + part.scores.length, 0))
   let next = 0

@@ -28,7 +28,7 @@ export type RemoteReadSources = {
 export type ShardRead = {
   readonly shard: ByteString
   readonly request: ViewRequest
-  /** The view must have applied every piece below this sequence. */
+  /** The view must have applied every record batch below this sequence. */
   readonly next: number
   readonly signal: AbortSignal | undefined
 }

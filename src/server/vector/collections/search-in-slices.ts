@@ -1,6 +1,6 @@
 /**
- * A search for many vectors, some of them at a time: whoever else asks for rows gets between. Each slice sees at least what was applied
- * before the search began.
+ * Runs a search with many query vectors in slices, so that other reads can run in between. Each slice sees at
+ * least the batches applied before the search began.
  */
 import { rowsBytes } from '../../../vector/rows-codec.ts'
 import { refusalOf } from '../../../vector/view/answer-room.ts'
@@ -9,7 +9,7 @@ import type { Hits, ViewReply, ViewRequest } from './view-messages.ts'
 
 type Search = Extract<ViewRequest, { readonly kind: 'search' }>
 
-/** Where all rows are compared, each of them may take a tenth of a second. */
+/** An exhaustive scan can take 100 ms per query. */
 const SLICE_QUERIES = 8
 
 export function isLongSearch(request: ViewRequest): request is Search {
@@ -30,7 +30,7 @@ export async function searchInSlices(
     parts.push(reply)
     rowCount += reply.rows.count
     bytes += rowsBytes(reply.rows)
-    // Each slice has room for itself; the answer is all of them.
+    // Each slice was checked against the size limit alone, so check the combined reply too.
     const message = refusalOf(rowCount, bytes)
     if (message !== null) return { kind: 'refused', message }
   }

@@ -26,7 +26,7 @@ const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
 const DEFINITION = { schema: { fields: [KEY] }, graphs: [], lifeSeconds: null }
 const EVERYTHING = { expression: '', values: new Map(), partitions: null }
 
-test('pieces that are applied while older ones are read come after them, each once', async () => {
+test('batches applied during the initial load follow the stored ones, exactly once', async () => {
   const world = new World()
   for (let id = 0; id < 100; id++) world.insert(id)
   world.pageGate = Promise.withResolvers()
@@ -37,7 +37,7 @@ test('pieces that are applied while older ones are read come after them, each on
   assert.equal(feed.isLoaded, false)
   world.pageGate.resolve()
   assert.equal(await world.settle(feed.reached(103, 1_000)), true)
-  // And one of nothing, which tells the time of the last that was read.
+  // Plus one empty batch, which carries the time of the last record read.
   assert.equal(world.applied, 102 + 1)
   world.insert(3)
   assert.deepEqual(
@@ -46,14 +46,14 @@ test('pieces that are applied while older ones are read come after them, each on
   )
 })
 
-test('what is merged while it is read, or later, changes nothing in memory', async () => {
+test('a merge during or after the load does not change the view', async () => {
   const world = new World()
   for (const id of [1, 2, 1, 3]) world.insert(id)
   world.remove(2)
   world.pageGate = Promise.withResolvers()
   const feed = world.feed()
   await world.run(10)
-  // Of the rows 1, 2, 1, 3 the last two live; so the deletion can go too.
+  // Of rows 1, 2, 1, 3 only the last two are live, so the tombstone can be dropped too.
   world.merge(1, 5, 0b1100)
   assert.equal(world.shard.pieces().length, 1)
   world.pageGate.resolve()
@@ -64,7 +64,7 @@ test('what is merged while it is read, or later, changes nothing in memory', asy
   assert.equal(feed.merges.count, 2)
 })
 
-test('a shard whose last pieces were merged away is loaded up to where it ended', async () => {
+test('a shard whose last batches were compacted away is loaded up to its head', async () => {
   const world = new World()
   world.insert(1)
   world.remove(1)
@@ -78,7 +78,7 @@ test('a shard whose last pieces were merged away is loaded up to where it ended'
   assert.deepEqual(await world.ids(), [2n])
 })
 
-test('another state begins anew, and a failed read is tried again', async () => {
+test('an installed snapshot restarts the load, and a failed read is retried', async () => {
   const world = new World()
   world.insert(1)
   const feed = world.feed()
@@ -96,7 +96,7 @@ test('another state begins anew, and a failed read is tried again', async () => 
   assert.equal(await world.settle(waiting), false)
 })
 
-test('a shard that left its group and came back is read again, whatever was merged meanwhile', async () => {
+test('a shard that left its group and returned is reloaded, even if compacted meanwhile', async () => {
   const world = new World()
   for (const id of [1, 2, 3]) world.insert(id)
   const feed = world.feed()
@@ -106,17 +106,17 @@ test('a shard that left its group and came back is read again, whatever was merg
   world.moveTo('receiving')
   world.insertSilently(4)
   world.insertSilently(5)
-  // One record for all of them: nobody will ever tell the fourth.
+  // All batches are merged into one record, so the feed never sees the fourth on its own.
   world.merge(1, 5, 0b11111)
   world.moveTo('serving')
   assert.equal(await world.settle(feed.reached(6, 5_000)), true)
   assert.deepEqual(await world.ids(), [1n, 2n, 3n, 4n, 5n])
 })
 
-test('rows that do not fit into memory leave it to others, and come when there is room', async () => {
+test('a load that runs out of memory frees it, and is retried once memory is available', async () => {
   const world = new World()
   for (let id = 0; id < 200; id++) world.insert(id)
-  // It runs short amid the rows.
+  // Memory runs out in the middle of the load.
   world.memoryBytes = [1e9, 1e9, 1e8]
   const feed = world.feed()
   assert.equal(await world.settle(feed.reached(201, 2_000)), false)
@@ -136,15 +136,15 @@ function rowWith(id: number) {
   return { count: 1, columns: new Map([[KEY.id, makeColumn(KEY, [BigInt(id)])]]) }
 }
 
-/** A shard in a group that has only what a feed looks at, and a node that follows it. */
+/** A shard in a minimal fake group, and the node that loads it. */
 class World {
-  /** Pieces that came into memory. */
+  /** Batches applied to the view. */
   applied = 0
-  /** What is free at each look; the last one stays. */
+  /** Available memory at each check. The last value repeats. */
   memoryBytes = [1e9]
-  /** Reads that fail. */
+  /** The number of reads that will fail. */
   failures = 0
-  /** Pages are read once it is open. */
+  /** Page reads block until this resolves. */
   pageGate: PromiseWithResolvers<void> | null = null
   onInstalled: () => void = () => {}
   readonly shard = new MemoryShard((writes) =>
@@ -163,7 +163,7 @@ class World {
     this.shard.run([ShardStep.write, '1', piece])
   }
 
-  /** As part of a state that took the place of another. */
+  /** Inserts without notifying the watcher, as an installed snapshot would. */
   insertSilently(id: number): void {
     const watcher = this.#watcher
     this.#watcher = null
@@ -171,7 +171,7 @@ class World {
     this.#watcher = watcher
   }
 
-  /** What happens to all slots of the group. */
+  /** Sets the state of all the group's slots. */
   moveTo(state: SlotState): void {
     this.#scope = encodeScope([{ first: 0, last: SLOT_COUNT - 1, state, move: 1, peer: makeGroupId(2) }])
     this.#watcher?.onWrites([], false)
@@ -181,7 +181,7 @@ class World {
     this.shard.run([ShardStep.write, '0', encodePiece({ kind: 'deletion', rows: rowWith(id) })])
   }
 
-  /** `living`: a bit for each row. */
+  /** `living` has one bit per row. */
   merge(first: number, last: number, living: number): void {
     const merges = parseMerges(this.shard.records.get(MERGES_KEY) ?? null).count
     const order = { merges, first, last, keyField: KEY.id, keepsDeletions: false }

@@ -41,18 +41,18 @@ const PAGE_PIECES = 64
 const PAGE_BYTES = 1024 * 1024
 const PAGE_PIECES_MIN = 2
 const RETRY_MS = 1_000
-/** Before the next look whether there is memory. */
+/** The retry delay after a memory shortage. */
 const ROOM_MS = 5_000
-/** Before the next look whether a slot that moves, or a new replica's first entry, has arrived. */
+/** The poll interval while waiting for a moving slot or for a new replica's first entry. */
 const ARRIVAL_MS = 100
-/** Sequences are far below. */
+/** An upper bound on all sequences. */
 const LAST_SEQUENCE = Number.MAX_SAFE_INTEGER
 
 export type FeedWorld = {
   readonly clock: Clock
   readonly logger: Logger
   readonly views: CollectionViews
-  /** What the process may still take. */
+  /** Memory that the process can still allocate. */
   readonly availableMemoryBytes: () => number
 }
 
@@ -62,7 +62,7 @@ type Waiting = { readonly next: number; readonly resolve: (isThere: boolean) => 
 export class ShardFeed {
   readonly shard: ByteString
   readonly group: AnyGroup
-  /** Small records, which are worth merging when there are many. */
+  /** Counts small records, to decide when to merge them. */
   readonly loose: SmallRecordCounter = new SmallRecordCounter()
   readonly #world: FeedWorld
   readonly #prefix: ByteString
@@ -73,20 +73,20 @@ export class ShardFeed {
   #merges: ShardMerges = NO_MERGES
   /** Null until it has been read or written. */
   #pinnedBelow: number | null = null
-  /** The sequence that comes next. */
+  /** The next sequence to apply to the view. */
   #next = 1
-  /** What was last waited for in vain: until it is there, the replica is far behind. */
+  /** The sequence of the last wait that timed out. The replica counts as lagging until the view reaches it. */
   #missed = 0
-  /** Counts the beginnings: what belongs to an earlier one is dropped. */
+  /** Incremented whenever the load restarts. Results of earlier loads are discarded. */
   #run = 0
   #isLoaded = false
-  /** What it has in memory, or is reading, was the group's. */
+  /** The group served the shard in the state that was loaded, or is being loaded. */
   #isHere = false
-  /** It is open among the views. */
+  /** The shard's view is open. */
   #isOpen = false
   readonly #room: LoadingRoom
   #shortage: StorageError | null = null
-  /** Applied while those before them were read. */
+  /** Batches applied while earlier ones were still being loaded, by sequence. */
   #late = new Map<number, ByteString>()
   #waiting: Waiting[] = []
   #timer: Timer | null = null
@@ -114,12 +114,12 @@ export class ShardFeed {
     this.begin()
   }
 
-  /** All that was there when it was opened is in memory. */
+  /** Every record that existed when the load began is in memory. */
   get isLoaded(): boolean {
     return this.#isLoaded
   }
 
-  /** Why the rows are not in memory; null: they are, or will be. */
+  /** The memory shortage that prevents the load, or null. */
   get shortage(): StorageError | null {
     return this.#shortage
   }
@@ -128,7 +128,7 @@ export class ShardFeed {
     return this.#definition
   }
 
-  /** As this replica has applied them. */
+  /** The shard's merge state on this replica. */
   get merges(): ShardMerges {
     return this.#merges
   }
@@ -140,18 +140,18 @@ export class ShardFeed {
 
   change(definition: ShardDefinition): void {
     if (definition === this.#definition) return
-    // Each version of the catalog has new objects for all that it holds.
+    // Each catalog version has new objects, so compare by value.
     const isSame = isDeepStrictEqual(definition, this.#definition)
     this.#definition = definition
     if (this.#isOpen && !isSame) this.#world.views.change(this.shard, definition)
   }
 
-  /** Every piece below `next` is in memory, or will be in a moment, for all that is known. */
+  /** Whether the view has every batch below `next`, or can be expected to have them shortly. */
   isCloseTo(next: number): boolean {
     return this.#isLoaded && this.#next >= Math.min(next, this.#missed)
   }
 
-  /** Resolves when every piece below `next` is in memory; false: not in time. */
+  /** Resolves to true once every batch below `next` is in memory, or to false on timeout. */
   reached(next: number, timeoutMs: number): Promise<boolean> {
     if (this.#isLoaded && this.#next >= next) return Promise.resolve(true)
     if (this.#isStopped || this.#shortage !== null) return Promise.resolve(false)
@@ -168,7 +168,7 @@ export class ShardFeed {
 
   stop(): void {
     this.#isStopped = true
-    // What is in memory under this name from now on is another feed's, which may have only begun.
+    // From now on the view under this name belongs to another feed, which may still be loading.
     this.#isLoaded = false
     this.#run += 1
     this.#unwatch()
@@ -176,9 +176,9 @@ export class ShardFeed {
     this.#leave()
   }
 
-  /** From the first piece on. */
+  /** Restarts the load from the first record. */
   begin(): void {
-    // It would empty what its successor has loaded.
+    // A stopped feed would clear the view that its successor has loaded.
     if (this.#isStopped) return
     this.#run += 1
     this.#isLoaded = false
@@ -202,7 +202,7 @@ export class ShardFeed {
   }
 
   async #load(run: number): Promise<void> {
-    // A replica that has just been made: there is no state to read yet.
+    // A new replica has no state to read yet.
     if (this.group.store.applied.position.index === 0) {
       this.#timer = this.#world.clock.setTimer(ARRIVAL_MS, () => this.begin())
       return
@@ -216,13 +216,13 @@ export class ShardFeed {
     const state = await this.group.store.freeze()
     let head = EMPTY_HEAD
     try {
-      // Not yet, or not any more: the records may be parts of two states.
+      // The group does not serve the shard now, so its records may mix two states.
       if (!isServed(state.applied.scope, this.shard)) {
         if (run === this.#run) this.#timer = this.#world.clock.setTimer(ARRIVAL_MS, () => this.begin())
         return
       }
       this.#isHere ||= run === this.#run
-      // It may have left while the state was frozen.
+      // The shard may have left the group while the state was being frozen.
       if (run === this.#run && hasLeft(this.group.store.scope, this.shard)) this.begin()
       const [stored, merges, pins] = await state.values(
         [HEAD_KEY, MERGES_KEY, PINS_KEY].map((key) => this.#prefix + key),
@@ -234,11 +234,11 @@ export class ShardFeed {
         this.#timer = this.#world.clock.setTimer(ARRIVAL_MS, () => this.begin())
         return
       }
-      // Those that came meanwhile have been seen already.
+      // Values that the watcher saw during the load are newer, and take precedence.
       this.#pinnedBelow ??= pinnedBelow(pins?.value ?? null)
       const found = parseMerges(merges?.value ?? null)
       if (found.count >= this.#merges.count && found.wanted >= this.#merges.wanted) this.#merges = found
-      // One page is read while the one before it is taken in. Who loses them says so by `onLost`.
+      // Read each page while the view applies the previous one. Lost views are reported through `onLost`.
       let taken: Promise<unknown> = Promise.resolve()
       for (let isMore = true, limit = PAGE_PIECES_MIN; isMore; ) {
         const from = this.#prefix + pieceKey(this.#next)
@@ -264,7 +264,7 @@ export class ShardFeed {
       await state.close()
     }
     if (run !== this.#run) return
-    // The last pieces may have been merged away: what they said of the time is still true.
+    // The last batches may have been compacted away, but the view must still advance to their time.
     this.#reach(head.next)
     const nothing = u64Bytes(head.time) + encodePiece({ kind: 'several', pieces: [] })
     this.#world.views.apply(this.shard, [takeOutPiece(head.next - 1, nothing)])
@@ -272,7 +272,7 @@ export class ShardFeed {
     this.#takeLate()
   }
 
-  /** The memory is left to others meanwhile. */
+  /** Frees the view and schedules a retry. */
   #waitForRoom(shortage: StorageError): void {
     if (this.#shortage === null)
       this.#world.logger.error('a collection is not in memory', { error: shortage })
@@ -294,7 +294,7 @@ export class ShardFeed {
   }
 
   #onWrites(writes: readonly Write[]): void {
-    // What is there now will be read from the state.
+    // The load will read these writes from the frozen state.
     if (!this.#isOpen) return
     if (this.#isHere && hasLeft(this.group.store.scope, this.shard)) {
       this.begin()
@@ -316,7 +316,7 @@ export class ShardFeed {
     if (isNew && this.#isLoaded) this.#takeLate()
   }
 
-  /** Hands over what follows on what is there. */
+  /** Applies the buffered batches that directly follow the view's last sequence. */
   #takeLate(): void {
     const pieces: Sequenced[] = []
     for (let next = this.#next; ; next++) {
@@ -361,7 +361,7 @@ export class ShardFeed {
   }
 }
 
-/** The group deletes its records of the shard, or has done so. */
+/** Whether the group is deleting its records of the shard, or has deleted them. */
 function hasLeft(scopeText: ByteString, shard: ByteString): boolean {
   const scope = scopeOf(scopeText)
   if (scope === null) return false
@@ -369,7 +369,7 @@ function hasLeft(scopeText: ByteString, shard: ByteString): boolean {
   return state === 'leaving' || state === 'receiving'
 }
 
-/** False: the group's records of the shard may be parts of two states. */
+/** If false, the group's records of the shard may mix two states. */
 export function isServed(scopeText: ByteString, shard: ByteString): boolean {
   const scope = scopeOf(scopeText)
   return scope === null || scope.serves[slotOf(shard)] === 1

@@ -1,6 +1,6 @@
 /**
- * Keeps in memory what should be there: the shards of loaded collections whose groups have a replica on this node. Looked at
- * again and again, since collections, groups and slots come and go.
+ * Keeps a feed for each shard of a loaded collection whose group has a replica on this node. Reconciles
+ * periodically, because collections, groups and slots change.
  */
 
 import type { ByteString } from '../../../base/bytes.ts'
@@ -49,7 +49,7 @@ export class ShardFeeds {
     this.#timer = startPeriodicTask(this.#sources.clock, POLL_MS, () => this.keep())
   }
 
-  /** Null: it is not in memory here, and will not be. */
+  /** Null if this node neither has the shard in memory nor is loading it. */
   feedOf(shard: ByteString): ShardFeed | null {
     return this.#feeds.get(shard) ?? null
   }
@@ -121,7 +121,7 @@ export class ShardFeeds {
     return wanted
   }
 
-  /** The same one for as long as the collection is the same. */
+  /** Returns the same object until the collection changes. */
   #definitionOf(collection: Collection): ShardDefinition {
     const known = this.#definitions.get(collection)
     if (known !== undefined) return known

@@ -21,10 +21,10 @@ import type { ViewRequest } from './view-messages.ts'
 
 const SHARD = shardId({ collection: 7, number: 0 })
 const COUNT: ViewRequest = { kind: 'count', choice: { expression: '', values: new Map(), partitions: null } }
-/** What the group says comes next. */
+/** The shard's next sequence, as the group reports it. */
 const NEXT = 5
 
-test('a fresh read waits for all that was acknowledged, another one for nothing', async () => {
+test('a strong read waits for all acknowledged writes; a stale read does not wait', async () => {
   const { scheduler, nodes } = createWorld([{ reaches: 4, laterMs: 300 }])
   const [node] = nodes
   assert(node !== undefined)
@@ -35,14 +35,14 @@ test('a fresh read waits for all that was acknowledged, another one for nothing'
   assert.equal(scheduler.nowMs, 300)
 })
 
-test('where the rows are not here another node answers, as late as it must', async () => {
+test('without a local view, another node serves the read once it has caught up', async () => {
   const { scheduler, nodes } = createWorld([null, null, { reaches: 4, laterMs: 300 }])
   const reply = await driveUntilSettled(scheduler, async () => nodes[0]?.reader.ask(SHARD, COUNT, true))
   assert.deepEqual(reply, { kind: 'count', count: 2 })
   assert.equal(scheduler.nowMs, 300)
 })
 
-test('rows that were let go while somebody waited for them are asked elsewhere', async () => {
+test('a read moves to another node if the local view is closed while it waits', async () => {
   const { scheduler, nodes } = createWorld([
     { reaches: 4, laterMs: 300 },
     { reaches: NEXT, laterMs: 0 },
@@ -57,7 +57,7 @@ test('rows that were let go while somebody waited for them are asked elsewhere',
   assert.deepEqual(await reply, { kind: 'count', count: 1 })
 })
 
-test('while rows are being loaded here, a node that has them answers', async () => {
+test('while the local view is loading, a node that has finished loading serves the read', async () => {
   const { scheduler, nodes } = createWorld([
     { reaches: 0, laterMs: 9_000, isLoading: true },
     { reaches: 0, laterMs: 9_000, isLoading: true },
@@ -68,14 +68,14 @@ test('while rows are being loaded here, a node that has them answers', async () 
   assert.equal(scheduler.nowMs, 0)
 })
 
-test('a fault of another node is told at once, as a fault', async () => {
+test('an internal error on another node is reported at once, without a retry', async () => {
   const { scheduler, nodes } = createWorld([null, { reaches: NEXT, laterMs: 0, fails: 'out of luck' }])
   const reply = driveUntilSettled(scheduler, async () => nodes[0]?.reader.ask(SHARD, COUNT, true))
   await assert.rejects(reply, { name: 'Error', message: 'the read failed on another node: out of luck' })
   assert.equal(scheduler.nowMs, 0)
 })
 
-test('rows of a collection that was released are not waited for', async () => {
+test('a read stops waiting when its collection is released', async () => {
   const { scheduler, nodes } = createWorld([{ reaches: 4, laterMs: 300 }])
   const [node] = nodes
   assert(node !== undefined)
@@ -88,7 +88,7 @@ test('rows of a collection that was released are not waited for', async () => {
   assert.equal(scheduler.nowMs, 0)
 })
 
-test('rows that nobody has in memory are waited for, but not for ever', async () => {
+test('a read times out if no node has the shard in memory', async () => {
   const { scheduler, nodes } = createWorld([null, null])
   await assert.rejects(
     driveUntilSettled(scheduler, async () => nodes[0]?.reader.ask(SHARD, COUNT, true)),
@@ -116,7 +116,7 @@ test('a remote read stops when its client cancels it or its gateway disconnects'
   assert.deepEqual(aborted(), [true, true])
 })
 
-/** `reaches`: up to where its rows are in memory; all are, `laterMs` from the beginning. */
+/** `reaches` is the view's initial sequence. The view catches up `laterMs` after the start. */
 type Here = {
   readonly reaches: number
   readonly laterMs: number
@@ -125,7 +125,7 @@ type Here = {
   readonly isLoading?: boolean
 }
 
-/** Each node answers with its number. Null: it has no rows of the shard. */
+/** Each node replies with its own number. A null node has no view of the shard. */
 function createWorld(here: readonly (Here | null)[]) {
   const scheduler = createScheduler()
   const handlers = new Map<string, RequestHandler>()

@@ -18,10 +18,10 @@ import type { ShardRouter } from './shard-router.ts'
 import type { StoredCounts } from './stored-counts.ts'
 import type { ViewReply, ViewRequest } from './view-messages.ts'
 
-/** Rows that are being loaded are waited for; clients have their own deadlines. */
+/** How long a read waits for a shard to load. Clients have their own deadlines. */
 const LOAD_TIMEOUT_MS = 10_000
 const PAUSE_MS = 20
-/** For a replica that is behind, or still loads; then the others are asked. */
+/** How long to wait for a lagging or loading replica before trying the others. */
 const WAIT_MS = 500
 
 export type ShardReaderSources = RemoteReadSources & {
@@ -29,9 +29,9 @@ export type ShardReaderSources = RemoteReadSources & {
   readonly feeds: ShardFeeds
   readonly router: ShardRouter
   readonly storedCounts: Pick<StoredCounts, 'count'>
-  /** The collection is there, and its rows belong in memory. */
+  /** Whether the shard's collection exists and is marked as loaded. */
   readonly isLoaded: (shard: ByteString) => boolean
-  /** Nodes that have a replica of the shard's group, and can be reached. */
+  /** The reachable nodes that have a replica of the shard's group. */
   readonly holdersOf: (shard: ByteString) => readonly ReplicaId[]
 }
 
@@ -46,7 +46,7 @@ export class ShardReader {
     this.#remote = new RemoteReads(sources, async (read) => (this.#isHere(read) ? this.#askHere(read) : null))
   }
 
-  /** Whoever waits for rows is refused soon. */
+  /** Reads that are waiting for a view fail soon afterwards. */
   stop(): void {
     this.#isStopped = true
   }
@@ -66,12 +66,12 @@ export class ShardReader {
     return this.askAt(shard, request, next, signal)
   }
 
-  /** The sequence of the shard's next piece, by a linearizable read. */
+  /** The sequence of the shard's next record batch, by a linearizable read. */
   async nextSequence(shard: ByteString): Promise<number> {
     return parseHeadReply(await this.#sources.router.ask(shard, [ShardStep.head], false))?.next ?? 1
   }
 
-  /** Reads a view that has applied at least every piece below `next`. */
+  /** Reads a view that has applied at least every record batch below `next`. */
   async askAt(
     shard: ByteString,
     request: ViewRequest,
@@ -86,7 +86,7 @@ export class ShardReader {
       if (reply !== null) return reply
       const shortage = feeds.feedOf(shard)?.shortage ?? null
       if (shortage !== null) throw shortage
-      // Whoever asks again learns which of the two it was.
+      // A retry tells the client whether the collection was released or dropped.
       if (!isStoredCount(request) && !this.#sources.isLoaded(shard))
         throw storageError('groupUnavailable', {
           message: 'the collection was released or dropped while it was read',
@@ -100,7 +100,7 @@ export class ShardReader {
     })
   }
 
-  /** While the rows are loaded here, or the replica is far behind, others may have them. */
+  /** Prefers other replicas while the local view is loading or lagging. */
   async #askAnyReplica(read: ShardRead): Promise<ViewReply | null> {
     if (this.#isHere(read)) return (await this.#askHere(read)) ?? this.#askOthers(read)
     return (await this.#askOthers(read)) ?? this.#askHere(read)
@@ -110,14 +110,14 @@ export class ShardReader {
     return isStoredCount(request) || this.#sources.feeds.feedOf(shard)?.isCloseTo(next) === true
   }
 
-  /** Null: they are not here, or not all of them yet. */
+  /** Null if the local view is absent or has not reached `next`. */
   async #askHere({ shard, request, next, signal }: ShardRead): Promise<ViewReply | null> {
     const { clock, feeds, views, storedCounts } = this.#sources
     if (isStoredCount(request))
       return storedCounts.count({ shard, partitions: request.choice.partitions, next, signal })
     const feed = feeds.feedOf(shard)
     if (feed === null || !(await feed.reached(next, WAIT_MS))) return null
-    // It may have been closed, or begun anew, since it said so.
+    // The feed may have been closed or restarted during the wait.
     if (feeds.feedOf(shard) !== feed || !feed.isLoaded) return null
     const { lifeSeconds, expiryField } = feed.definition
     const nowMs = clock.wallMs()

@@ -17,7 +17,7 @@ const SESSION = { id: 1, number: 1 } as never
 type Sent = { readonly group: GroupId; readonly command: KvCommand; readonly isTagged: boolean }
 type Answer = { readonly reply: Reply; readonly isMarked?: boolean } | { readonly failure: OperationFailure }
 
-test('a write follows its slot to another group, under the mark of the first attempt', async () => {
+test('a write follows its slot to another group and keeps its first session tag', async () => {
   const elsewhere = error(`${SLOTS_ARE_ELSEWHERE.text}: group 9`)
   const world = createWorld([{ reply: elsewhere, isMarked: true }, { reply: 'done' }])
   assert.equal(await world.shards.ask(SHARD, ['write'], true), 'done')
@@ -32,18 +32,18 @@ test('a write follows its slot to another group, under the mark of the first att
   assert.deepEqual(world.givenUp, [])
 })
 
-test('a slot that nobody takes in time is told', async () => {
+test('a write fails with slotMoving if no group takes over its slot in time', async () => {
   const { shards } = createWorld([{ reply: SLOTS_ARE_ELSEWHERE }])
   await assert.rejects(shards.ask(SHARD, ['write'], true), isError('slotMoving'))
 })
 
-test('a write with a mark may have come before its slot was frozen; the mark is given back (seed 541336)', async () => {
+test('a tagged write to a frozen slot has an unknown outcome and releases its tag (seed 541336)', async () => {
   const world = createWorld([{ reply: SLOTS_ARE_ELSEWHERE, isMarked: true }])
   await assert.rejects(world.shards.ask(SHARD, ['write'], true), isError('outcomeUnknown'))
   assert.equal(world.givenUp.length, 1)
 })
 
-test('what became of a write is told as it is known', async () => {
+test('router failures map to errors that say whether the write may have been applied', async () => {
   const answers: readonly (readonly [Answer, string])[] = [
     [{ failure: { kind: 'unknown' } }, 'outcomeUnknown'],
     [{ failure: { kind: 'noLeader' } }, 'noLeader'],
@@ -59,7 +59,7 @@ function isError(name: string): (thrown: unknown) => boolean {
   return (thrown) => thrown instanceof StorageError && thrown.name === name
 }
 
-/** The last answer is given again and again. */
+/** The last answer repeats. */
 function createWorld(answers: readonly Answer[], hasCatalog = true) {
   const sent: Sent[] = []
   const givenUp: unknown[] = []
@@ -82,7 +82,7 @@ function createWorld(answers: readonly Answer[], hasCatalog = true) {
   return { shards, sent, givenUp }
 }
 
-/** Waits take no time. */
+/** A clock whose timers fire without delay. */
 function hastyClock(): Clock {
   let nowMs = 0
   return {

@@ -17,14 +17,14 @@ import { ShardStep } from '../../../vector/shard/execute-shard.ts'
 import { failureError } from '../../routing/failure-error.ts'
 import type { GroupRouter } from '../../routing/group-router.ts'
 
-/** While slots move nobody serves them for a few milliseconds. */
+/** The retry delay. A moving slot is unserved for a few milliseconds. */
 const PAUSE_MS = 5
 const PATIENCE_MS = 10_000
 const OVERHEAD_BYTES = 64
 
 export type ShardRouterWorld = {
   readonly clock: Clock
-  /** Null: the node does not serve yet. */
+  /** Null until the node is serving. */
   readonly router: () => GroupRouter<KvCommand, Reply> | null
   readonly catalog: () => Catalog | null
 }
@@ -38,13 +38,13 @@ export class ShardRouter {
     this.#world = world
   }
 
-  /** Null: nobody has the slot, or this node does not know who. */
+  /** Null if no group owns the slot, or this node does not know the owner. */
   groupOf(shard: ByteString): GroupId | null {
     const catalog = this.#world.catalog()
     return catalog === null ? null : groupOfSlot(catalog, slotOf(shard))
   }
 
-  /** What `executeShardStep` answers. A write takes effect once. */
+  /** Returns the reply of `executeShardStep`. A write is applied at most once. */
   async ask(shard: ByteString, args: readonly ByteString[], isWrite: boolean): Promise<ByteString> {
     const { clock } = this.#world
     const immediate = isWrite ? null : this.#readImmediately(shard, args)
@@ -63,7 +63,7 @@ export class ShardRouter {
         isTagged = true
       }
       if (clock.monotonicMs() >= untilMs) throw this.#giveUp(command, isTagged, 'slotMoving')
-      // Each names the other while the slots are between them.
+      // During the handover each group redirects to the other, so follow only one redirect in a row.
       named = named === null ? peerOfRefusal(reply) : null
       await sleep(clock, PAUSE_MS)
     }
@@ -77,7 +77,7 @@ export class ShardRouter {
     return typeof reply === 'string' ? reply : null
   }
 
-  /** Sent under a mark, it may have been carried out before its slot was frozen: only who gets the slot could tell. */
+  /** A tagged command may have been applied before its slot was frozen. Only the slot's new owner could tell. */
   #giveUp(command: KvCommand, isTagged: boolean, reason: 'slotNotServed' | 'slotMoving'): StorageError {
     if (!isTagged) return storageError(reason)
     this.#world.router()?.giveUp(command)
@@ -109,7 +109,7 @@ function bytesOf(reply: Reply): ByteString {
   throw refused(isError(reply) ? reply.text : JSON.stringify(reply))
 }
 
-/** By the session under which it was sent (kv/session.ts). */
+/** The group rejected the command's session tag (kv/session.ts). */
 function refused(text: string): StorageError {
   return storageError('outcomeUnknown', { message: `the group answered: ${text}` })
 }

@@ -50,7 +50,7 @@ export type StoredCountRequest = {
   readonly shard: ByteString
   /** Null: all. */
   readonly partitions: readonly number[] | null
-  /** The replica must have applied every piece below this sequence. */
+  /** The replica must have applied every record batch below this sequence. */
   readonly next: number
   readonly signal: AbortSignal | undefined
 }

@@ -55,14 +55,14 @@ const REQUESTS: readonly ViewRequest[] = [
 ]
 
 for (const [number, request] of REQUESTS.entries()) {
-  test(`a request arrives as it was sent: ${number}, ${request.kind}`, () => {
+  test(`request ${number} (${request.kind}) survives a round trip`, () => {
     const writer = new ByteWriter()
     writeRequest(request, writer)
     assert.partialDeepStrictEqual(readRequest(new ByteReader(writer.takeBytes())), request)
   })
 }
 
-test('a request for keys brings them as a column', () => {
+test('a keys request carries its keys as a column', () => {
   for (const [type, values] of [
     [DataType.int64, [1n, -(2n ** 63n)]],
     [DataType.varChar, ['', 'é']],
@@ -80,7 +80,7 @@ test('a request for keys brings them as a column', () => {
   }
 })
 
-test('answers arrive as they were sent', () => {
+test('replies survive a round trip', () => {
   fc.assert(
     fc.property(arbitraryRows(ALL_FIELDS, 6), (rows) => {
       const scores = Float32Array.from({ length: rows.count }, (_, at) => at / 3)
@@ -101,7 +101,7 @@ test('answers arrive as they were sent', () => {
     assert.deepEqual(sent(reply), reply)
 })
 
-test('an answer of an unknown kind is refused', () => {
+test('a reply of an unknown kind is malformed', () => {
   assert.throws(() => readReply(new ByteReader(Uint8Array.of(99))), MalformedBytes)
 })
 

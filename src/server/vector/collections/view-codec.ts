@@ -1,6 +1,6 @@
 /**
- * Requests about a shard and their answers between nodes (docs/internals/formats/peer-messages.md): JSON for what is small, bytes for
- * vectors and rows.
+ * Encodes the shard reads and replies that nodes exchange (docs/internals/formats/peer-messages.md): JSON for
+ * small values, binary for vectors and rows.
  */
 
 import { type ByteReader, MalformedBytes } from '../../../base/byte-reader.ts'

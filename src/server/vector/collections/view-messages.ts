@@ -1,6 +1,6 @@
 /**
- * What the state of a shard in memory is asked, and what it answers: plain data, so that it can go to another thread or
- * another node.
+ * The requests and replies of a shard's view. They are plain data, so that they can be sent to another thread
+ * or node.
  */
 
 import type { IndexMetric } from '../../../env/nearest-index.ts'
@@ -12,24 +12,24 @@ import type { TermStatistics } from '../../../vector/text/bm25.ts'
 import type { OrderKey } from '../../../vector/view/row-order.ts'
 import type { SparseSearch } from '../../../vector/view/search-segment.ts'
 
-/** What a shard holds, and where its searches may be approximate. */
+/** A shard's schema and the fields that have an approximate index. */
 export type ShardDefinition = {
   readonly schema: Schema
   readonly graphs: readonly Graph[]
-  /** After so long rows expire; null: never. */
+  /** The row TTL. Null if rows never expire. */
   readonly lifeSeconds: number | null
   /** Holds the expiry time of each row. */
   readonly expiryField?: Field
 }
 export type Graph = { readonly field: Field; readonly metric: IndexMetric }
 
-/** Which rows. */
+/** Selects rows. */
 export type RowChoice = {
-  /** In Milvus' expression language; empty: all. */
+  /** A Milvus filter expression. Empty matches all rows. */
   readonly expression: string
-  /** For the names in it. */
+  /** Values for the template variables in `expression`. */
   readonly values: FilterTemplates
-  /** Null: all. */
+  /** Null selects all partitions. */
   readonly partitions: readonly number[] | null
 }
 
@@ -56,9 +56,9 @@ type RowsQuestion =
     }
   /** `isStored`: the shard is not loaded, so its records are counted (stored-counts.ts). The choice has no expression. */
   | { readonly kind: 'count'; readonly choice: RowChoice; readonly isStored?: true }
-  /** Rows with these keys, as far as there are any. */
+  /** The rows with these keys. Missing keys are skipped. */
   | { readonly kind: 'keys'; readonly keys: Column; readonly fields: readonly number[] }
-  /** Which rows of consecutive records live, by their keys: `ShardView.livingRows`. */
+  /** Checks by key which rows of consecutive records are still live (`ShardView.livingRows`). */
   | { readonly kind: 'living'; readonly keys: Column; readonly last: number }
   /** The shard's BM25 statistics for the queries of a search. */
   | { readonly kind: 'termStatistics'; readonly queries: Uint8Array; readonly sparse: SparseSearch }
@@ -71,7 +71,7 @@ type RowsQuestion =
       readonly queryCount: number
       readonly sparse?: SparseSearch
       readonly limit: number
-      /** Candidates that an index looks at. */
+      /** The number of candidates that an index search examines. */
       readonly expansion: number
       readonly bounds: Bounds | null
       readonly groupBy: GroupBy | null
@@ -85,9 +85,9 @@ export type ViewReply =
   | { readonly kind: 'count'; readonly count: number }
   | ({ readonly kind: 'hits' } & Hits)
   | { readonly kind: 'termStatistics'; readonly statistics: TermStatistics }
-  /** A bit for each key that was asked about. */
+  /** One bit per requested key. */
   | { readonly kind: 'living'; readonly bits: Uint8Array }
-  /** The request is wrong; the message says how. */
+  /** The request is invalid. */
   | { readonly kind: 'refused'; readonly message: string }
-  /** Between nodes: whoever was asked has a fault, which it has logged. */
+  /** Remote reads only: the serving node had an internal error, which it has logged. */
   | { readonly kind: 'failed'; readonly message: string }

@@ -1,4 +1,4 @@
-/** What the methods of Milvus' service work with: one call, and the node's part for collections. */
+/** The context of a Milvus RPC handler: one call, and the node's collection services. */
 import type { Access, Origin, Principal } from '../../../auth/access.ts'
 import type { Clock } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
@@ -65,7 +65,7 @@ export type Call = Omit<CollectionParts, 'catalog'> &
     readonly access: Access
     readonly principal: Principal
     readonly origin: Origin
-    /** The database that a request without a name is about. */
+    /** The database to use if the request names none. */
     readonly database: string
     readonly metadata: Metadata
     readonly earlySequences: EarlySequences
@@ -73,7 +73,7 @@ export type Call = Omit<CollectionParts, 'catalog'> &
     readonly authorizedId?: number | null
   }
 
-/** Names are those of the protocol; a method reads those of its own request. */
+/** An RPC handler. Request fields keep their protocol names, and each handler declares those that it reads. */
 export type Method<Request> = (call: Call, request: Request) => Promise<object>
 
 export type OfDatabase = { readonly db_name: string }
@@ -91,8 +91,8 @@ export function databaseOf({ database }: Pick<Call, 'database'>, { db_name }: Of
 }
 
 /**
- * As the control group has it now. The name may have been given to another collection a moment ago, through another node: what
- * is written into the one that had it before is lost with that (docs/internals/design/0019-names-of-collections.md).
+ * Resolves the name by a linearizable read. Another node may just have reassigned the name, and rows written
+ * to its previous collection would be lost (docs/internals/design/0019-names-of-collections.md).
  */
 export async function describedCollection(call: Call, request: OfCollection): Promise<Collection> {
   return findCollection(await call.catalog.read(), call, request)
@@ -107,7 +107,7 @@ export function findCollection(
   const { collection_name: name } = request
   requireDatabase(collections, database)
   const found = collectionNamed(collections, database, name)
-  // Clients look for the beginning of this text.
+  // Clients match on the beginning of this message.
   if (found === null)
     throw new MilvusError(
       'collectionNotFound',
@@ -122,7 +122,7 @@ export function requireDatabase(collections: Collections, name: string): Databas
   return found
 }
 
-/** What clients are told of when a collection was changed, and send with the rows that they made for it. */
+/** The collection's last change, as reported to clients. They send it back with rows encoded for that schema. */
 export function schemaTimestamp({ updatedMs }: Collection): string {
   return String(hybridTime(updatedMs))
 }

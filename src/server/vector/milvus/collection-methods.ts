@@ -1,4 +1,4 @@
-/** Databases, collections, partitions and aliases: asked about, made and changed. */
+/** RPCs that describe, create and alter databases, collections, partitions and aliases. */
 
 import { Buffer } from 'node:buffer'
 import { sha256Hex } from '../../../base/checksum.ts'
@@ -83,7 +83,7 @@ export const createCollection: Method<
   return OK
 }
 
-/** 0 is what clients send when they leave it to the server. */
+/** Clients send 0 for the server's default. */
 function countOf(parts: string, given: number, usual: number, max: number): number {
   if (given === 0) return usual
   if (given > 0 && given <= max) return given
@@ -125,7 +125,7 @@ export const batchDescribeCollection: Method<
   return { status: OK, responses: await Promise.all(wanted.map((one) => describeCollection(call, one))) }
 }
 
-/** Milvus' name for where the writes of a shard go. */
+/** The Milvus channel name of a shard. */
 export function channelOf(collection: number, shard: number): string {
   return `holdfast_${collection}v${shard}`
 }
@@ -201,7 +201,7 @@ export const addCollectionField: Method<
   const zone = timeZoneOf((await describedCollection(call, request)).properties)
   if (request.schema.is_function_output)
     throw new MilvusError('unimplemented', 'a function output cannot be added to an existing collection')
-  // The collection gives it its number.
+  // The catalog assigns the field id.
   const field = request.schema.is_dynamic
     ? makeDynamicField(0)
     : storableField(call, decodeField(withDefaultInZone(request.schema, zone), 0))
@@ -218,7 +218,7 @@ export const addCollectionField: Method<
   return change(call, { kind: 'addField', ...nameOf(call, request), field })
 }
 
-/** Clients that read this answer add the field with AddCollectionField, which Milvus had before; they look for the words. */
+/** Clients match on this message and fall back to the older AddCollectionField. */
 export const alterCollectionSchema: Method<object> = async () => {
   throw new MilvusError(
     'parameterInvalid',
@@ -340,7 +340,7 @@ export function pairsOf(properties: Properties): readonly KeyValue[] {
   return Object.entries(properties).map(([key, value]) => ({ key, value }))
 }
 
-/** So that a repeat, by the client or on the way to the control group, is known for what it is. */
+/** Lets the control group deduplicate retries, whether by the client or by the router. */
 function requestId({ random, metadata }: Call, request: object): string {
   const [client, time] = [metadata('identifier'), metadata('client-request-unixmsec')]
   if (client !== undefined && time !== undefined)

@@ -1,6 +1,7 @@
 /**
- * Milvus' compaction: here each shard merges its records by itself (docs/internals/formats/collections.md, "Compaction"), and may be asked to go through all
- * of them now. The number of a compaction is that of its collection, so that every node knows how far it is.
+ * Milvus compaction RPCs. Shards compact automatically (docs/internals/formats/collections.md, "Compaction"),
+ * and a client can request a full compaction. The compaction id is the collection id, so any node can report
+ * its progress.
  */
 import { MilvusError } from '../../../milvus/status.ts'
 import { type Collection, collectionWithId } from '../../../vector/catalog/collections.ts'
@@ -40,7 +41,7 @@ export const getCompactionState: Method<CompactionRequest> = async (call, reques
   }
 }
 
-/** Shards are not made of segments that others could name: there is nothing to say of each. */
+/** Shards have no externally visible segments, so the reply has no details per segment. */
 export const getCompactionStateWithPlans: Method<
   CompactionRequest & Partial<OfCollection> & { readonly collection_id?: string }
 > = async (call, request) => {
@@ -53,7 +54,7 @@ export const getCompactionStateWithPlans: Method<
   return { status: OK, state: executing === 0 ? State.completed : State.executing, mergeInfos: [] }
 }
 
-/** One for each shard. */
+/** Each shard counts as one plan. */
 async function plansOf(
   call: Call,
   { compactionID }: CompactionRequest,

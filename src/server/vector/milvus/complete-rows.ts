@@ -105,7 +105,7 @@ function refuseIncomplete(open: readonly Field[], places: Uint32Array, positions
   )
 }
 
-/** Rows that are not there have what they would have without the field. */
+/** Rows that are not stored get the value of an omitted field. */
 function valuesAt(field: Field, column: Column, places: Uint32Array): Column {
   if (!places.includes(NO_ROW)) return gatherColumn(column, places)
   const values = new ColumnBuffer(field)

@@ -1,6 +1,6 @@
 /**
- * One list of hits from several searches of the same rows: by their ranks (RRF), by their weighted scores, or by their
- * scores and a decay curve, as Milvus' rankers do.
+ * Fuses the hits of several searches into one list, as Milvus' rankers do: by rank (RRF), by weighted scores,
+ * or by scores and a decay curve.
  */
 import assert from 'node:assert/strict'
 import type { DecayCurve, Ranker } from '../../../milvus/ranker.ts'
@@ -15,10 +15,10 @@ import type { Hits } from '../collections/view-messages.ts'
 import { combineScores } from './reorder-hits.ts'
 
 type Fused = { readonly row: number; readonly score: number }
-/** A row, and its worth in each list that has it. */
+/** A row, and its score in each list that contains it. */
 type Found = { readonly row: number; readonly worths: number[] }
 
-/** All have hits for the same queries, with the same fields. */
+/** All lists must have the same queries and fields. */
 export function fuse(
   schema: Schema,
   lists: readonly Hits[],
@@ -81,7 +81,7 @@ function decayAt({ shape, origin, scale, offset, decay }: DecayCurve, value: num
   return decay ** (shape === 'gauss' ? distance ** 2 : distance)
 }
 
-/** Moves `begins` on to the next query. */
+/** Advances `begins` to the next query. */
 function fuseQuery(
   lists: readonly Hits[],
   query: number,
@@ -124,7 +124,7 @@ function worth(
   return weight * (isChanged ? normalized(metric, score) : score)
 }
 
-/** 1 is best. */
+/** Maps a score to 0…1, where 1 is best. */
 function normalized(metric: Metric, score: number): number {
   if (metric === 'COSINE') return (1 + score) / 2
   const share = Math.atan(score) / Math.PI

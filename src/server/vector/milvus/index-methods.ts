@@ -1,4 +1,4 @@
-/** Indexes, as far as clients see them: they are made and kept by themselves. */
+/** Index RPCs. Nodes build and maintain the indexes automatically. */
 
 import { checkIndexParameters } from '../../../milvus/index-parameters.ts'
 import type { KeyValue } from '../../../milvus/messages.ts'
@@ -107,7 +107,7 @@ function totalRows(call: Call, collection: Collection): Promise<number> {
   return countRows(call, collection, undefined, collection.loaded !== null)
 }
 
-/** As far as this node has the rows in memory. Few rows are searched as fast without an index, and wait for none. */
+/** Counts only the shards loaded on this node. Rows too few to need an index do not count as pending. */
 async function pendingRows({ views }: Call, { id }: Collection, { field }: Index): Promise<number> {
   const shards = (await views.status()).filter(({ shard }) => parseShardId(shard).collection === id)
   const fields = shards.flatMap(({ pending }) => pending.filter((one) => one.field === field))

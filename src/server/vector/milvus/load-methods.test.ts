@@ -7,7 +7,7 @@ import { dropPartition, getLoadState } from './load-methods.ts'
 
 const SIDE = { id: 3, name: 'side' }
 
-test('a collection is not said to be gone while nobody can tell', async () => {
+test('an unavailable catalog is not reported as a missing collection', async () => {
   const ask = (read: () => Promise<Collections>): Promise<object> =>
     getLoadState({ database: 'default', catalog: { read } } as unknown as Call, {
       db_name: '',
@@ -21,12 +21,12 @@ test('a collection is not said to be gone while nobody can tell', async () => {
   )
 })
 
-test('a partition that is dropped is said to be, also when its shards refuse to remove the rows', async () => {
+test('DropPartition reports that the partition is dropped even if deleting its rows fails', async () => {
   const refuse = () => Promise.reject(storageError('noLeader'))
   await assert.rejects(dropSide([], refuse), /side is dropped, but its rows .*8002/)
 })
 
-test('a collection keeps its rows when its name went to another one just before a partition was dropped', async () => {
+test('DropPartition deletes no rows if the name has just passed to another collection', async () => {
   await dropSide([SIDE], () => assert.fail('its rows are removed'))
 })
 

@@ -1,4 +1,4 @@
-/** Partitions, and which of them are in memory to be searched. */
+/** RPCs for partitions, and for loading and releasing collections and partitions. */
 
 import type { ByteString } from '../../../base/bytes.ts'
 import { StorageError } from '../../../base/errors/errors.ts'
@@ -47,12 +47,12 @@ export const dropPartition: Method<OfPartition> = async (call, request) => {
     ...nameOf(call, request),
     partition: request.partition_name,
   })
-  // The name may have gone to another collection in between: then this one keeps its partition.
+  // The name may have passed to another collection in between, in which case this one keeps its partition.
   const left = collectionWithId(after, collection.id)?.partitions ?? []
   if (partition === undefined || left.some(({ id }) => id === partition.id)) return OK
   await call.writer.emptyPartitions(collection, [partition.id]).catch((error: unknown) => {
     if (!(error instanceof StorageError)) throw error
-    // Not a refusal, and no repeat would help: nobody can name the partition any more.
+    // Report a permanent error. A retry cannot help, because the partition's name no longer resolves.
     throw new MilvusError(
       'internal',
       `partition ${partition.name} is dropped, but its rows may not all be removed (error ${error.code}); no query or search finds them, and they go with the collection`,
@@ -124,7 +124,7 @@ export const getLoadingProgress: Method<OfPartitions> = async (call, request) =>
   const collection = await describedCollection(call, request)
   const shortage = shardsOf(collection).map((shard) => call.feeds.feedOf(shard)?.shortage ?? null)
   const found = shortage.find((one) => one !== null)
-  // Clients wait for the end of this, and would do so for ever.
+  // Report the error, or clients would poll the progress forever.
   if (found !== undefined && found !== null) throw found
   const wanted = request.partition_names.map((name) => partitionOf(collection, name).id)
   const progress = String(
@@ -135,7 +135,7 @@ export const getLoadingProgress: Method<OfPartitions> = async (call, request) =>
 
 export const getLoadState: Method<OfPartitions> = async (call, request) => {
   const known = await describedCollection(call, request).catch((error: unknown) => {
-    // Nobody may know at the moment: that is no answer.
+    // Only a Milvus error means that the collection is absent. Unavailability must be reported as such.
     if (error instanceof MilvusError) return null
     throw error
   })
@@ -149,7 +149,7 @@ export const getLoadState: Method<OfPartitions> = async (call, request) => {
   }
 }
 
-/** Of the shards that belong in the memory of this node, in percent; 0 for a collection that nobody loaded. */
+/** The percentage of this node's shards that have finished loading; 0 for a released collection. */
 export function loadedShare({ feeds }: Call, collection: Collection): number {
   if (collection.loaded === null) return 0
   const shards = shardsOf(collection)

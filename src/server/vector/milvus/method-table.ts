@@ -1,4 +1,4 @@
-/** Which methods of Milvus' service there are. All others are answered with a status that says so. */
+/** The implemented Milvus RPCs. All others return an "unimplemented" status. */
 
 import { runAnalyzer } from './analyzer-methods.ts'
 import type { Method } from './call.ts'

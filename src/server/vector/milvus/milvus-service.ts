@@ -1,9 +1,9 @@
 /**
- * Milvus' service: every method by its name, and what a client is told when one fails.
+ * The Milvus service: dispatches calls by method name and maps their errors.
  *
- * Failure model: an invalid request is reported in the reply, as Milvus' clients expect. If the cluster is unavailable and nothing
- * was written, the call itself fails, which makes clients retry. Clients retry nearly every failed call, so a write that may have
- * been applied always reports its error in the reply.
+ * Failure model: an invalid request is reported in the reply, as Milvus' clients expect. If the cluster is
+ * unavailable and nothing was written, the call itself fails, which makes clients retry. Clients retry nearly
+ * every failed call, so a write that may have been applied always reports its error in the reply.
  */
 import type { Access, Login, Origin, Principal } from '../../../auth/access.ts'
 import { AccessRefused } from '../../../auth/edits.ts'
@@ -41,7 +41,7 @@ export interface MilvusService {
   refuse(metadata: Metadata, address: string): object | null | Promise<object | null>
 }
 
-/** Is told of each call when it starts. */
+/** Called when each RPC starts. */
 export type CallObserver = (method: string, outcome: Promise<unknown>, signal?: AbortSignal) => void
 
 const NOT_AUTHENTICATED = new MilvusError(
@@ -189,7 +189,7 @@ function refusalOf(login: Login): object | null {
   return principal instanceof MilvusError ? failedReply(principal) : null
 }
 
-/** What this node may only have missed: another one may have answered the change a moment ago. Nothing was written yet. */
+/** Errors that a stale local catalog can cause just after a change through another node. Nothing was written yet. */
 const MISSED: ReadonlySet<FailureKind> = new Set([
   'collectionNotLoaded',
   'partitionNotFound',

@@ -1,4 +1,7 @@
-/** The connection, the node's health, and what Milvus' clients do to make sure that rows are stored: here they are already. */
+/**
+ * RPCs for connecting, health checks and flushing. A flush does nothing, because acknowledged rows are
+ * already durable.
+ */
 import { Buffer } from 'node:buffer'
 import { HOLDFAST_VERSION } from '../../../base/version.ts'
 import { packLongs } from '../../../milvus/packed.ts'
@@ -6,7 +9,7 @@ import { hybridTime } from '../../../vector/hybrid-time.ts'
 import { type Call, describedCollection, type Method, type OfCollection, OK, partitionOf } from './call.ts'
 import { countRows } from './row-counts.ts'
 
-/** The version of Milvus whose protocol this is: clients choose by it what they may ask. */
+/** The Milvus version reported to clients, which use it to select features. */
 const PROTOCOL_VERSION = 'v2.6.0'
 
 export const connect: Method<object> = async ({ random }) => ({

@@ -10,7 +10,7 @@ import { partitionIdsOf } from './read-rows.ts'
 const rows = { database: 'default', collection: 'rows' } as const
 const old = { ...rows, partition: 'old' } as const
 
-test('rows of a dropped partition are never seen again, whether they were removed yet or not', () => {
+test('rows of a dropped partition stay hidden, whether or not they have been deleted yet', () => {
   const made = after([
     {
       kind: 'createCollection',

@@ -102,7 +102,7 @@ export async function askForRows(
   )
 }
 
-/** A strong read of one shard for a read-modify-write. It sees at least every piece below `readSequence`. */
+/** A strong read of one shard for a read-modify-write. It sees at least every batch below `readSequence`. */
 export async function readForUpdate(
   { reader, signal }: Call,
   { id }: Collection,
@@ -117,7 +117,7 @@ export async function readForUpdate(
   return { rows: reply.rows, readSequence }
 }
 
-/** Of each of `keys` the row among `rows`; `NO_ROW`: there is none. */
+/** Maps each key to its position in `rows`, or to `NO_ROW` if it is absent. */
 export function placesOfKeys({ schema }: Collection, rows: Rows, keys: Column): Uint32Array {
   const index = createKeyIndex(keys.kind)
   const own = rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('rows come with their keys')
@@ -173,7 +173,7 @@ export function requireLoaded({ name, loaded }: Collection): void {
     )
 }
 
-/** Null: all rows there are, which are found fastest. Otherwise those of partitions that are named, or loaded. */
+/** The ids of the named partitions, or else of the loaded ones. Null means no partition filter, which is the fastest. */
 export function partitionIdsOf(collection: Collection, names: readonly string[]): readonly number[] | null {
   const { loaded, partitions, hasDroppedPartitions = false } = collection
   if (names.length === 0)
@@ -190,8 +190,8 @@ export function partitionIdsOf(collection: Collection, names: readonly string[])
 }
 
 /**
- * Whether a read must see all that was acknowledged before it. Clients that promise themselves to see their own writes, or a
- * moment, get that too.
+ * Whether a read must see every previously acknowledged write. The Session and Customized levels are served
+ * as Strong.
  */
 export function mustBeFresh({ consistencyLevel }: Collection, asked: ConsistencyLevel | null): boolean {
   const wanted = asked ?? consistencyLevel

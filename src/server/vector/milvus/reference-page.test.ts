@@ -1,4 +1,4 @@
-/** docs/reference/milvus.md says what there is, no more and no less. */
+/** Checks that docs/reference/milvus.md lists exactly what is implemented. */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
@@ -8,7 +8,7 @@ import { METHODS } from './method-table.ts'
 
 const page = readFileSync(new URL('../../../../docs/reference/milvus.md', import.meta.url), 'utf8')
 
-/** Words in code type in the tables of a section. */
+/** The code spans in the tables of a section. */
 function namesIn(section: string): readonly string[] {
   const [, text = ''] = page.split(`\n## ${section}\n`)
   const rows = text.split('\n## ')[0]?.split('\n') ?? []

@@ -47,7 +47,7 @@ import { nextPage } from './search-pages.ts'
 import { encodeQueries } from './sparse-search.ts'
 
 const ALL = Number.MAX_SAFE_INTEGER
-/** Finds about 99 of the 100 nearest ones. */
+/** The default `ef`, which gives a recall@100 of about 0.99. */
 const EXPANSION_DEFAULT = 64
 const EXPANSION_MAX = 32_768
 
@@ -217,7 +217,7 @@ function sliceQueries(wanted: VectorSearch, from: number, length: number): Vecto
   return { ...wanted, queries: { kind, column: gatherColumn(column, positions) } }
 }
 
-/** Those of all shards, the first `offset` included. */
+/** The merged hits of all shards, including the first `offset`. */
 async function hitsOf(
   call: Call,
   collection: Collection,
@@ -254,7 +254,7 @@ async function hitsOf(
   return boosts === null ? hits : boostHits(hits, boosts, isLargerCloser(metric), call.random.u32())
 }
 
-/** Nothing is in a range whose ends are the wrong way round, and which way is right depends on the metric. Iterators may end in one. */
+/** Rejects a range whose bounds are reversed for the metric, which would be empty. Iterators may end on such a range. */
 function checkRange(metric: Metric, { radius, rangeFilter, iterator, isLegacyPage }: VectorSearch): void {
   if (iterator !== null || isLegacyPage) return
   if (radius === null || rangeFilter === null || !isCloser(metric, radius, rangeFilter)) return
@@ -271,7 +271,7 @@ function expansionOf({ expansion }: VectorSearch): number {
     : EXPANSION_DEFAULT
 }
 
-/** Given with the request, or those of the rows that it names. */
+/** The request's query vectors, or the stored vectors of the ids that it names. */
 async function vectorsOf(
   call: Call,
   collection: Collection,
@@ -282,7 +282,7 @@ async function vectorsOf(
   const keys = queries.column
   const source = field.bm25?.input ?? field.id
   const found = await askForRows(call, collection, { kind: 'keys', keys, fields: [source] }, isFresh)
-  // Shards answer each for itself; hits come in the order of the request.
+  // Each shard returns its own rows, but the hits must follow the order of the request.
   const places = placesOfKeys(collection, found, keys)
   const absent = places.filter((place) => place === NO_ROW).length
   if (absent > 0)
@@ -300,7 +300,7 @@ async function vectorsOf(
   return vectors
 }
 
-/** That of the request must be that of the index: scores of another one would surprise whoever made it. */
+/** The request's metric must match the index's, so that scores always mean what the index's creator expects. */
 function metricFor(collection: Collection, { field, metric }: VectorSearch): Metric {
   const index = collection.indexes.find((one) => one.field === field.id) ?? null
   const own = metricOf(field, index?.parameters ?? null)

@@ -12,7 +12,7 @@ const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
 const PAGES_MAX = 200
 
 for (const metric of ['L2', 'IP'] as const) {
-  test(`all pages together are all hits, each once, nearest first (${metric})`, async () => {
+  test(`the pages contain every hit exactly once, nearest first (${metric})`, async () => {
     const score = fc.oneof(
       fc.integer({ min: metric === 'L2' ? 0 : -3, max: 3 }),
       fc.float({ min: metric === 'L2' ? 0 : -1, max: 1, noNaN: true }),
@@ -41,7 +41,7 @@ for (const metric of ['L2', 'IP'] as const) {
   })
 }
 
-test('a page is as long as asked for, unless more hits have one score', async () => {
+test('a page has the requested size, unless a tie spans its end', async () => {
   const page = async (scores: readonly number[]): Promise<number> => {
     const { hits } = await nextPage(searchOf(2, null), 'L2', (search) =>
       Promise.resolve(exactHits(scores, 'L2', search)),
@@ -64,7 +64,7 @@ function searchOf(batchSize: number, lastBound: number | null): VectorSearch {
   } as unknown as VectorSearch
 }
 
-/** As a collection would answer: bounds as vector/distance/metric.ts has them. */
+/** Models a collection's exact search, with the bounds of vector/distance/metric.ts. */
 function exactHits(
   scores: readonly number[],
   metric: Metric,

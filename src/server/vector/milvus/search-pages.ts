@@ -1,7 +1,7 @@
 /**
- * Search iterators: page after page of the hits of one query. A page begins behind the score at which the one before ended, and
- * never ends between equal scores, so nothing is left out and nothing comes twice. However many there are of these: clients send back no more
- * than the score. All pages are exact: a row that an index overlooks on one would be nearer than all that the next may have.
+ * Search iterators page through the hits of one query. Clients send back only the last score, so a page
+ * starts after that score and never splits a tie, however large: no hit is skipped or repeated. Every page is
+ * an exact search, because a row that an index missed on one page would be too near for all later pages.
  */
 import type { SearchIterator, VectorSearch } from '../../../milvus/search-request.ts'
 import { MilvusError } from '../../../milvus/status.ts'
@@ -9,7 +9,7 @@ import { isLargerCloser, type Metric } from '../../../vector/distance/metric.ts'
 import { gatherRows } from '../../../vector/gather-rows.ts'
 import type { Hits } from '../collections/view-messages.ts'
 
-/** All state is in the score; clients only want some name. */
+/** The last score is the iterator's whole state, but clients require a token. */
 const TOKEN = 'holdfast'
 
 export type Page = {
@@ -36,13 +36,13 @@ export async function nextPage(
   }
 }
 
-/** Null: more hits with the same score may follow. */
+/** Null if more hits with the same score may follow. */
 function endOfPage(scores: Float32Array, batchSize: number, limit: number): number | null {
   if (scores.length <= batchSize) return scores.length
   let end = batchSize
   while (end > 0 && scores[end - 1] === scores[end]) end -= 1
   if (end > 0) return end
-  // All of the page are equal: they come together.
+  // The whole page is one tie, so extend the page to the end of the tie.
   end = batchSize
   while (end < scores.length && scores[end] === scores[0]) end += 1
   return end < scores.length || scores.length < limit ? end : null
@@ -52,7 +52,7 @@ const bits = new Int32Array(1)
 const score = new Float32Array(bits.buffer)
 const SMALLEST_NEGATIVE = -0x7fff_ffff
 
-/** The next f32 on the far side. Those of one sign are in the order of their bits. */
+/** The next f32 in the direction of worse scores. Floats of one sign are ordered like their bit patterns. */
 function nextScore(from: number, isDescending: boolean): number {
   score[0] = from
   if (from === 0) bits[0] = isDescending ? SMALLEST_NEGATIVE : 1

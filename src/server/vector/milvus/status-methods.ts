@@ -1,6 +1,6 @@
 /**
- * What dashboards and scripts ask about a running Milvus, answered with what there is here in its place. Milvus numbers its
- * nodes; the one that a client is connected to has number 1.
+ * The status RPCs that Milvus dashboards and scripts call, mapped to Holdfast's equivalents. The node that a
+ * client is connected to reports itself as node 1.
  */
 
 import { HOLDFAST_VERSION } from '../../../base/version.ts'
@@ -20,7 +20,7 @@ const SEGMENTS_MAX = 2 ** 16
 
 type OfSegments = { readonly dbName: string; readonly collectionName: string }
 
-/** JSON in, JSON out, as Milvus has it. */
+/** As in Milvus, the request and the response are JSON strings. */
 export const getMetrics: Method<{ readonly request: string }> = async ({ views }, { request }) => {
   if (!/"metric_type"\s*:\s*"system_info"/.test(request))
     throw new MilvusError('parameterInvalid', 'the only metric_type is system_info; /metrics has all others')
@@ -42,13 +42,13 @@ export const getMetrics: Method<{ readonly request: string }> = async ({ views }
   return { status: OK, response: JSON.stringify(response), component_name: infos.name }
 }
 
-/** A node that answers is healthy; what it lacks to serve is in CheckHealth. */
+/** Always healthy. CheckHealth reports why a node cannot serve. */
 export const getComponentStates: Method<object> = async () => {
   const state = { nodeID: THIS_NODE, role: 'holdfast', state_code: HEALTHY, extra_info: [] }
   return { status: OK, state, subcomponent_states: [state] }
 }
 
-/** Rows in the log of the cluster: those of a shard are one segment, with all that were ever inserted. */
+/** Reports each shard as one segment, with the number of rows ever inserted. */
 export const getPersistentSegmentInfo: Method<OfSegments & { readonly states?: readonly number[] }> = async (
   call,
   request,
@@ -67,7 +67,7 @@ export const getPersistentSegmentInfo: Method<OfSegments & { readonly states?: r
   return { status: OK, infos: infos.filter(({ num_rows }) => num_rows !== '0') }
 }
 
-/** Rows in the memory of this node. */
+/** Reports the segments in this node's memory. */
 export const getQuerySegmentInfo: Method<OfSegments> = async (call, request) => {
   const collection = await describedCollection(call, nameOf(request))
   const index = collection.indexes.find((one) => {
@@ -125,7 +125,7 @@ function segment({ collection, number }: ShardName, at: number): object {
   return { segmentID: String(id), collectionID: String(collection), partitionID: '0', level: 2 }
 }
 
-/** These two requests have their own spelling. */
+/** The two segment requests use camel case field names. */
 function nameOf({ dbName, collectionName }: OfSegments): OfCollection {
   return { db_name: dbName, collection_name: collectionName }
 }

@@ -1,6 +1,7 @@
 /**
- * Groups of several hits over several shards: each shard answers with the groups that are nearest there, and may have members of others that
- * belong to the answer. So once it is known which groups those are, all shards are asked for just them.
+ * The second pass of a grouped search over several shards. Each shard first returns its own nearest groups,
+ * and may omit members of groups that win overall. Once the winning groups are known, all shards are searched
+ * for just those.
  */
 import { Buffer } from 'node:buffer'
 import { type Column, hasValue, type Rows } from '../../../vector/column.ts'
@@ -9,10 +10,10 @@ import type { RowChoice, ViewRequest } from '../collections/view-messages.ts'
 
 type SearchRequest = Extract<ViewRequest, { readonly kind: 'search' }>
 
-/** No name that a client may give to a value. */
+/** A template variable name that clients cannot use. */
 const GROUPS = '$groups'
 
-/** `found`: hits of all groups that are wanted. */
+/** `found` has hits from every winning group. */
 export function withinGroups(request: SearchRequest, { id, name }: Field, found: Rows): SearchRequest {
   const column = found.columns.get(id) as Column
   const values = new Set<ScalarValue>()

@@ -40,7 +40,7 @@ type WriteRequest = OfCollection & {
   readonly partition_name: string
   readonly fields_data: readonly FieldDataMessage[]
   readonly num_rows: number
-  /** What the client was told when it asked for the schema; '0': it did not. */
+  /** The schema timestamp from the client's DescribeCollection, or '0' if it sent none. */
   readonly schema_timestamp: string
 }
 
@@ -163,7 +163,7 @@ function deletion(time: HybridTime | null, count: number): object {
   return { ...mutation(time, null), delete_cnt: String(count) }
 }
 
-/** Null: only the rows tell which are meant. */
+/** Null if the filter is not a plain list of keys, so the rows must be read. */
 function namedKeys({ schema }: Collection, expression: string, values: FilterTemplates): Column | null {
   try {
     const keys = keysNamedBy(expression, schema, values)
@@ -182,8 +182,9 @@ export const truncateCollection: Method<OfCollection> = async (call, request) =>
 }
 
 /**
- * A client that made its rows for an older schema is told so: it asks for the new one and sends them again by itself. They may
- * fit by chance, as when a field was added whose values an older client takes for dynamic ones.
+ * Rejects rows that were encoded for an older schema; the client then fetches the schema and retries. Such
+ * rows could pass validation by accident, for example if the client sends a newly added field as a dynamic
+ * value.
  */
 async function writtenCollection(call: Call, request: WriteRequest): Promise<Collection> {
   const { schema_timestamp: seen } = request
@@ -206,7 +207,7 @@ function writtenPartition(collection: Collection, partitionName: string): number
     : partitionOf(collection, partitionName === '' ? DEFAULT_PARTITION : partitionName).id
 }
 
-/** Keys that the collection makes count up, and are never used again. */
+/** Generated keys ascend and are never reused. */
 function withGeneratedKeys(key: Field, rows: Rows, first: number): Rows {
   const numbers = Array.from({ length: rows.count }, (_, row) => first + row)
   const columns = new Map(rows.columns)
@@ -224,7 +225,7 @@ function keysOf({ schema }: Collection, rows: Rows): Column {
   return rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('rows have their keys')
 }
 
-/** `keys`: of the rows that were written, in the order of the request. */
+/** `keys` are those of the written rows, in request order. */
 function mutation(time: HybridTime | null, keys: Column | null): object {
   if (time === null)
     throw new MilvusError('collectionNotFound', 'the collection was dropped while it was written to')

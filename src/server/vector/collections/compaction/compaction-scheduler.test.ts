@@ -11,14 +11,14 @@ import { NO_MERGES, shardId } from '../../../../vector/shard/shard-records.ts'
 import type { RunningNode } from '../../../node-options.ts'
 import { CompactionScheduler, type CompactionSchedulerSources } from './compaction-scheduler.ts'
 
-/** Records of shards in the engine of the first group with keys. */
+/** Counts the shard records in the engine of the first data group. */
 async function countPieces(node: SimNode): Promise<number> {
   const engine = await node.engines.open('group-1')
   const records = await engine.range({ from: '', to: '\xff\xff', limit: 100_000 })
   return records.filter(({ key }) => /\0w.{12}p/s.test(key)).length
 }
 
-test('a shard of many single writes has few records, and every node the same rows, also after a start', async () => {
+test('single-row writes are merged into few records, and all nodes agree, also after a restart', async () => {
   const story = await beginStory({ seed: 7, nodes: 3 })
   const { cluster } = story
   const client = new CollectionClient(story)
@@ -53,7 +53,7 @@ test('a shard of many single writes has few records, and every node the same row
   for (const node of cluster.nodes) assert.equal(await countPieces(node), 1)
 })
 
-test('rows expire at their age on every node, leave the records, and stay away after a start', async () => {
+test('expired rows vanish on every node, are compacted away, and stay gone after a restart', async () => {
   const story = await beginStory({ seed: 8, nodes: 3 })
   const { cluster } = story
   const client = new CollectionClient(story)
@@ -81,7 +81,7 @@ test('rows expire at their age on every node, leave the records, and stay away a
   for (const node of cluster.nodes) assert.equal(await countPieces(node), 0)
 })
 
-test('rows die by the age that the cluster has now, not by the one that this node remembers', async () => {
+test("rows expire by the cluster's current TTL, not by the TTL in the local catalog", async () => {
   const startSeconds = WALL_START_MS / 1_000
   const shard = shardId({ collection: 7, number: 0 })
   const feed = {
@@ -119,7 +119,7 @@ test('rows die by the age that the cluster has now, not by the one that this nod
   }
 })
 
-test('a node that stops in the pause after a merge leaves no timer behind', async () => {
+test('stopping a node during the pause after a merge leaves no timer behind', async () => {
   let syncMs = 0
   const story = await beginStory({
     seed: 9,
@@ -132,7 +132,7 @@ test('a node that stops in the pause after a merge leaves no timer behind', asyn
   await client.create(running)
   for (const serial of [1, 2, 3]) await client.upsert(running, [1], serial)
   await client.call(running, 'ManualCompaction', { db_name: '', collection_name: 'rows' })
-  // The merge begins within a second and takes a sync; its pause is three times as long.
+  // The merge starts within a second and takes one fsync. The pause after it is three times as long.
   syncMs = 600
   await story.cluster.run(2_300)
   syncMs = 0
@@ -141,7 +141,7 @@ test('a node that stops in the pause after a merge leaves no timer behind', asyn
   assert.equal(await countPieces(node), 1)
 })
 
-test('a collection that is released and loaded again amid a merge loses no row (seed 550089)', async () => {
+test('releasing and reloading a collection during a merge loses no row (seed 550089)', async () => {
   let syncMs = 0
   let engineMs = 0
   const story = await beginStory({
@@ -162,7 +162,7 @@ test('a collection that is released and loaded again amid a merge loses no row (
   await story.cluster.run(2_000)
   syncMs = 0
   await call('ReleaseCollection')
-  // When the pause is over, most rows are not in memory yet.
+  // Slow down the reload, so that most rows are not yet in memory when the pause ends.
   engineMs = 400
   await call('LoadCollection')
   await story.cluster.run(10_000)

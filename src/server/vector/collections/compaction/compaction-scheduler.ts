@@ -23,9 +23,9 @@ import { ReleasedShards } from './released-shards.ts'
 import { type CompactionWorld, ShardCompaction } from './shard-compaction.ts'
 
 const POLL_MS = 1_000
-/** Small records that are worth merging. */
+/** The number of small records that triggers a merge. */
 const LOOSE_RECORDS_MIN = 256
-/** Rows that have died, and deletions: so many at least, and as many as there are rows. */
+/** A full compaction needs at least this many dead rows and tombstones, and at least as many as live rows. */
 const WASTE_MIN = 1_000
 
 export type CompactionSchedulerSources = Omit<CompactionWorld, 'isStopped' | 'pause'> & {
@@ -37,7 +37,7 @@ export type CompactionSchedulerSources = Omit<CompactionWorld, 'isStopped' | 'pa
 export class CompactionScheduler {
   readonly #sources: CompactionSchedulerSources
   readonly #world: CompactionWorld
-  /** What `wasteCount` was when the shard was gone through the last time. */
+  /** Each shard's `wasteCount` at its last full compaction. */
   readonly #swept = new WeakMap<ShardFeed, number>()
   readonly #released: ReleasedShards
   #task: Timer | null = null
@@ -93,12 +93,12 @@ export class CompactionScheduler {
     }
   }
 
-  /** Readers leave out by themselves what has expired; here it dies for all of them, so that merging drops it. */
+  /** Readers already filter out expired rows. This deletes them on every replica, so that compaction drops them. */
   async #expire({ shard, definition }: ShardFeed, { oldestSeconds }: ShardStatus): Promise<void> {
     const { catalog, clock, router } = this.#sources
     const nowMs = clock.wallMs()
     if (oldestSeconds >= expiredBefore(definition.lifeSeconds, nowMs)) return
-    // What this node knows may be old by any length of time, and rows may have been given longer to live since.
+    // The local catalog may be arbitrarily stale, and the TTL may have been raised since.
     const collection = collectionWithId(await catalog.read(), parseShardId(shard).collection)
     if (collection === null) return
     const beforeSeconds = expiredBefore(lifeSecondsOf(collection.properties), nowMs)

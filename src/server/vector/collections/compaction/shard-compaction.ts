@@ -37,7 +37,7 @@ import type { CollectionViews } from '../collection-views.ts'
 import { isServed, type ShardFeed } from '../shard-feed.ts'
 import type { ShardRouter } from '../shard-router.ts'
 
-/** Of one entry. */
+/** The maximum size of one run, which is one log entry. */
 const RUN_BYTES_MAX = 1024 * 1024
 const PAGE = { limit: 256, bytesMax: 16 * RUN_BYTES_MAX }
 /** The pause after a run, as a multiple of the time that it took. */
@@ -61,7 +61,7 @@ export type CompactionWorld = {
   readonly views: CollectionViews
   readonly router: ShardRouter
   readonly isStopped: () => boolean
-  /** Others work meanwhile. Ends at once when all stops. */
+  /** Sleeps so that client requests can run. Resolves at once on shutdown. */
   readonly pause: (delayMs: number) => Promise<void>
 }
 
@@ -70,7 +70,7 @@ export class ShardCompaction {
   readonly #feed: ShardFeed
   readonly #prefix: ByteString
   readonly #keyField: number
-  /** From the first piece on: then deletions can go, since nothing before them is left that they are about. */
+  /** The compaction starts at the first record, so it can drop tombstones: no older row remains for them to delete. */
   readonly #isWhole: boolean
   #merges = 0
 
@@ -82,7 +82,7 @@ export class ShardCompaction {
     this.#isWhole = isWhole
   }
 
-  /** False: it was not finished, because something else has changed the records or the shard's place. */
+  /** False if the compaction was interrupted, because the records changed concurrently or the shard moved. */
   async run(first: number): Promise<boolean> {
     const { clock, router, pause, disk, isStopped } = this.#world
     const keys = [HEAD_KEY, MERGES_KEY].map((key) => this.#prefix + key)
@@ -116,14 +116,14 @@ export class ShardCompaction {
     }
   }
 
-  /** Nothing is proposed where nothing would be gained. */
+  /** Proposes nothing if the merge would gain nothing. */
   async #merge(run: readonly SequencedRecord[]): Promise<boolean> {
     const { views, router, isStopped } = this.#world
     const { shard, group } = this.#feed
     const [first, last] = [run[0], run.at(-1)]
     if (first === undefined || last === undefined) return true
     const { keys, deletions } = surveyRun(run, this.#keyField)
-    // Only then is all in memory that the run's rows are compared with; the question is answered in its turn.
+    // The liveness check needs a fully loaded view. The view serves it in order, after all batches applied so far.
     if (isStopped() || !group.isLeader || !this.#feed.isLoaded) return false
     let living = new Uint8Array()
     if (keys !== null) {

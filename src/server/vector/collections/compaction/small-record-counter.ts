@@ -1,6 +1,6 @@
 /**
- * Counts the small records of a shard as they pass by, those that took the place of others included: many are worth merging. An estimate: a
- * wrong number only means that they are merged later, or looked at in vain once.
+ * Counts a shard's small records as they are applied, including those that merges produce, to decide when to
+ * merge. The count is an estimate: an error only delays a merge or causes one needless scan.
  */
 const SMALL_BYTES = 64 * 1024
 
@@ -18,7 +18,10 @@ export class SmallRecordCounter {
     this.#first = Math.min(this.#first, sequence)
   }
 
-  /** The sequence of the first. Counts anew from here on, so that those that can't be merged are not tried for ever. */
+  /**
+   * Returns the sequence of the first small record and resets the count, so unmergeable records are not
+   * retried forever.
+   */
   take(): number {
     const first = this.#first
     this.#count = 0

@@ -1,4 +1,4 @@
-/** What the parts of the snapshot subsystem share. */
+/** The dependencies that the parts of the snapshot subsystem share. */
 import type { ByteString } from '../../../../base/bytes.ts'
 import type { Clock } from '../../../../env/clock.ts'
 import type { Logger } from '../../../../env/logger.ts'

@@ -1,6 +1,6 @@
 /**
- * What an index of a segment is made of: its living rows that have a vector, or those of them that an earlier index lacks.
- * They come in batches, read from the segment when they are asked for.
+ * The input of a segment's index build: the live rows that have a vector, or those of them that an earlier
+ * index lacks. They are read from the segment in batches, on demand.
  */
 import type { VectorBatch } from '../../../../env/nearest-index.ts'
 import { countBits, intersect, rowsOfBits, setBits } from '../../../../vector/bitmap.ts'
@@ -18,11 +18,11 @@ const DEAD_SHARE_MAX = 0.2
 const BASE_SAMPLE_ROWS_MAX = 500
 
 export type IndexContents = {
-  /** Vectors in the index when it is done. */
+  /** The number of vectors in the finished index. */
   readonly count: number
-  /** What it begins with. */
+  /** The index that this build extends. */
   readonly base: IndexFile | null
-  /** The next batch each time; null after the last. */
+  /** Returns the next batch, or null after the last. */
   readonly next: () => VectorBatch | null
 }
 
@@ -71,7 +71,7 @@ function* batchesOf(
   const batchRows = batchRowsOf(field)
   yield { rows: sample, vectors: vectorsOf(sample), isSample: true }
   for (let from = 0; from < rows.length; from += batchRows) {
-    // A copy: the batch goes to another thread with its buffers.
+    // Copy, because the batch's buffers are transferred to another thread.
     const batch = rows.slice(from, from + batchRows)
     yield { rows: batch, vectors: vectorsOf(batch) }
   }
@@ -84,7 +84,7 @@ function sampleOf(rows: Uint32Array, lengthMax: number): Uint32Array {
   return Uint32Array.from({ length }, (_, at) => rows[Math.floor((at * rows.length) / length)] as number)
 }
 
-/** Those that are alive and have a vector, as a copy: rows may die while the index is built. */
+/** A bitmap of the live rows that have a vector. It is a copy, because rows may be deleted during the build. */
 function includedRows(segment: Segment, present: Uint8Array | null): Uint8Array {
   const all = new Uint8Array(Math.ceil(segment.count / 8))
   setBits(all, 0, segment.count)

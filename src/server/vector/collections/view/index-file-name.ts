@@ -1,4 +1,4 @@
-/** The name of an index's file says of which rows it was made: docs/internals/formats/collections.md, "Indexes". */
+/** An index file's name identifies the rows that it was built from: docs/internals/formats/collections.md, "Indexes". */
 import { Buffer } from 'node:buffer'
 import { type ByteString, bufferToBytes, bytesToBuffer } from '../../../../base/bytes.ts'
 import { INDEX_METRICS, type IndexMetric } from '../../../../env/nearest-index.ts'
@@ -10,13 +10,13 @@ export type IndexFile = {
   readonly segment: number
   readonly field: number
   readonly metric: IndexMetric
-  /** The first ones of the segment, dead ones too. */
+  /** The number of leading rows of the segment that the index covers, including dead ones. */
   readonly rows: number
-  /** Vectors in it. */
+  /** The number of vectors in the index. */
   readonly count: number
-  /** Of the last piece that was applied before. */
+  /** The time of the last batch applied before the build. */
   readonly time: HybridTime
-  /** Of the records that its rows came with (vector/view/row-origins.ts). */
+  /** Identifies the records that the rows came from (vector/view/row-origins.ts). */
   readonly fingerprint: string
 }
 
@@ -35,7 +35,7 @@ export function formatIndexFile({
   return `${[shard, segment, field, metric, rows, count, time, fingerprint].join('-')}.index`
 }
 
-/** Null: the file is none of these. */
+/** Null if the name is not that of an index file. */
 export function parseIndexFile(name: string): IndexFile | null {
   const found = NAME.exec(name)
   if (found === null) return null
@@ -54,13 +54,13 @@ export function parseIndexFile(name: string): IndexFile | null {
   }
 }
 
-/** Null: the file is no index. */
+/** Null if the name is not that of an index file. */
 export function shardOfIndexFile(name: string): ByteString | null {
   const file = parseIndexFile(name)
   return file === null ? null : bufferToBytes(Buffer.from(file.shard, 'hex'))
 }
 
-/** As it stands in names. */
+/** The form in which a shard id appears in file names. */
 export function hexOfShard(shard: ByteString): string {
   return bytesToBuffer(shard).toString('hex')
 }

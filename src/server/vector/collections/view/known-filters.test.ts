@@ -4,7 +4,7 @@ import { makeField } from '../../../../../test/support/vector/arbitrary-rows.ts'
 import { DataType } from '../../../../vector/schema.ts'
 import { KnownFilters } from './known-filters.ts'
 
-test('filters are read once, but for long ones, which would fill the memory', () => {
+test('compiled filters are cached, except long ones and those with template values', () => {
   const schema = { fields: [makeField(100, 'id', DataType.int64, { isPrimaryKey: true })] }
   const filters = new KnownFilters()
   const isKept = (expression: string, values = new Map<string, number>()): boolean =>

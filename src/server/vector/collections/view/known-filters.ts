@@ -1,14 +1,14 @@
-/** Plans of the filters that were used last: reading a filter costs more than a search among few rows. */
+/** Caches recently compiled filters, because parsing a filter costs more than a small search. */
 import { compileFilter, type FilterTemplates } from '../../../../vector/filter/parse-filter.ts'
 import type { Filter } from '../../../../vector/filter/plan.ts'
 import type { Schema } from '../../../../vector/schema.ts'
 
 const FILTERS_MAX = 64
-/** Longer ones list values, others each time, and their plans take as much memory as many rows. */
+/** Longer filters are value lists that rarely repeat, and their plans use as much memory as many rows. */
 const KEPT_CHARS_MAX = 1_024
 
 export class KnownFilters {
-  /** By their expressions, the oldest first. */
+  /** Keyed by expression, oldest first. */
   readonly #filters = new Map<string, Filter>()
 
   /** Throws a `FilterError`. */
@@ -24,7 +24,7 @@ export class KnownFilters {
     return filter
   }
 
-  /** The schema has changed. */
+  /** Call when the schema changes. */
   clear(): void {
     this.#filters.clear()
   }

@@ -26,7 +26,7 @@ export class RecallCheck {
   readonly #sample: Uint32Array
   /** Under IP, what the check subtracts from a vector to make its query. */
   readonly #offset: Float64Array | null
-  /** Those not yet ruled out, ascending. */
+  /** The expansion factors that are not yet ruled out, ascending. */
   readonly #factors: number[]
   #isSuspect: boolean
   #pending: number[]

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { RowPace } from './row-pace.ts'
 
-/** Answers what is expected within ten looks, after each look. */
+/** After each poll, the number of rows expected within the next ten polls. */
 function expectations(rowsSeen: readonly number[]): readonly number[] {
   const pace = new RowPace()
   return rowsSeen.map((rows) => {
@@ -11,28 +11,28 @@ function expectations(rowsSeen: readonly number[]): readonly number[] {
   })
 }
 
-test('rows that come at every look are over three looks after the last', () => {
+test('a load that adds rows at every poll counts as finished after three idle polls', () => {
   assert.deepEqual(expectations([100, 200, 300, 300, 300, 300]), [1_000, 1_000, 1_000, 1_000, 1_000, 0])
 })
 
-test('a pause between batches is not their end', () => {
+test('a pause between batches does not end the load', () => {
   const seen = [100, 100, 100, 100, 200, 200, 200, 200, 300]
-  // The first pause is longer than ever before.
+  // The first pause is longer than any seen before, so it counts as the end.
   assert.deepEqual(expectations(seen), [1_000, 1_000, 1_000, 0, 250, 250, 250, 250, 250])
 })
 
-test('a long pause is forgotten where batches come faster again', () => {
+test('a long pause is forgotten once batches arrive faster again', () => {
   const slow = [1, 1, 1, 1, 1, 1, 1, 1, 2]
   const fast = [3, 4, 5, 6]
   assert.equal(expectations([...slow, ...fast, 6, 6, 6]).at(-1), 0)
   assert.equal(expectations([...slow, 2, 2, 2]).at(-1), 1.25)
 })
 
-test('rows that go are no reason to wait', () => {
+test('deleted rows do not count as an ongoing load', () => {
   assert.deepEqual(expectations([100, 50, 50, 50]), [1_000, 1_000, 1_000, 0])
 })
 
-test('rows that come long after the others are waited for as a slow client’s, not as long as it was quiet', () => {
+test('rows that arrive after a long idle period cause only a bounded wait', () => {
   const quiet = Array.from({ length: 10_000 }, () => 100)
   const after = Array.from({ length: 81 }, () => 200)
   assert.equal(expectations([...quiet, ...after]).at(-1), 0.1)

@@ -1,24 +1,25 @@
 /**
- * Whether a shard is still being filled: batches of a slow client come seconds apart, and an index that is built in between is soon
- * built again. Told from the pauses between the last rows, in looks from time to time: who was never quiet for longer than
- * one look is done after three, and a client that sends a batch every two seconds is waited for a little longer than that.
+ * Estimates whether a shard is still being loaded. A slow client's batches arrive seconds apart, and an index
+ * built in between would soon be rebuilt. The estimate uses recent pauses, measured in polls: a client that
+ * never paused for more than one poll counts as finished after three, and one that sends a batch every two
+ * seconds gets a longer wait.
  *
- * Failure model: whoever pauses for longer than ever before has an index built that does not last.
+ * Failure model: an unusually long pause triggers an index build that is soon superseded.
  */
 
-/** How much longer than the last ones a pause is when it is the end. */
+/** A pause this many times longer than recent ones ends the load. */
 const PAUSE_FACTOR = 2
-/** Whoever was quiet for longer had stopped: what comes then is something new. */
+/** Rows that arrive after a longer pause start a new load. */
 const PAUSE_LOOKS_MAX = 40
 
 export class RowPace {
   #rows = 0
   #quietLooks = 0
-  /** The longest pause, older ones counting for less and less. */
+  /** The longest recent pause. Older pauses decay. */
   #pauseLooks = 1
   #rowsPerLook = 0
 
-  /** `rows`: all that there are now. */
+  /** `rows` is the current total. */
   look(rows: number): void {
     const came = rows - this.#rows
     this.#rows = rows
@@ -29,7 +30,7 @@ export class RowPace {
     this.#quietLooks = 0
   }
 
-  /** How many more there will be after as many looks; 0 once it is quiet. */
+  /** The number of new rows expected within `looks` polls; 0 once the load has ended. */
   expectedWithin(looks: number): number {
     return this.#quietLooks > this.#pauseLooks * PAUSE_FACTOR ? 0 : this.#rowsPerLook * looks
   }

@@ -14,15 +14,15 @@ import { type IndexFolder, type IndexThresholds, SegmentIndexes } from './segmen
 
 const SHARD = shardId({ collection: 7, number: 0 })
 const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
-/** So long that few are worth an index. */
+/** The vectors are large, so that a few rows justify an index. */
 const PLACE = makeField(101, 'place', DataType.binaryVector, { dimension: 32_768 })
 const SCHEMA: Schema = { fields: [KEY, PLACE] }
 const GRAPHS: readonly Graph[] = [{ field: PLACE, metric: 'HAMMING' }]
 const VECTOR = new Uint8Array(PLACE.dimension / 8)
-/** Worth an index, unless more are coming. */
+/** Enough rows for an index, once inserts stop. */
 const ROWS = 250
 
-test('rows that have settled get an index, which proposes the living among them', async () => {
+test('an index is built once inserts stop, and proposes only live rows', async () => {
   const world = createWorld()
   const { indexes, view } = world.begin([insertion(0, ROWS), deletion(0, 2)])
   indexes.look()
@@ -42,7 +42,7 @@ test('rows that have settled get an index, which proposes the living among them'
   view.free()
 })
 
-test('an index serves again after a start, if its rows came with the same records', async () => {
+test('an index is reused after a restart if its rows came from the same records', async () => {
   const world = createWorld()
   const pieces = [insertion(0, ROWS), deletion(0, 2)]
   await world.buildOnce(pieces)
@@ -54,7 +54,7 @@ test('an index serves again after a start, if its rows came with the same record
   assert.equal(world.files.size, 0)
 })
 
-test('an index whose rows never come after a start goes', async () => {
+test('an index is removed if its rows are never loaded after a restart', async () => {
   const world = createWorld()
   await world.buildOnce([insertion(0, ROWS)])
   const { indexes } = world.begin([insertion(0, 1)])
@@ -64,7 +64,7 @@ test('an index whose rows never come after a start goes', async () => {
   assert.equal(world.files.size, 0)
 })
 
-test('an index goes with its segment, and when the collection has it no more', async () => {
+test('an index is removed with its segment, or when the collection drops it', async () => {
   const world = createWorld()
   const { indexes, view } = await world.buildOnce([insertion(0, ROWS)])
   view.apply({ sequence: 2, time: 2n, piece: deletion(0, ROWS - 10) })
@@ -79,7 +79,7 @@ test('an index goes with its segment, and when the collection has it no more', a
   assert.equal(world.openCount, 0)
 })
 
-test('rows that come later are added to the index, unless too many of its own are dead', async () => {
+test('later rows extend the index, unless too many of its rows are dead', async () => {
   const world = createWorld()
   const { indexes, view } = await world.buildOnce([insertion(0, ROWS)])
   const more = ROWS / 10
@@ -100,7 +100,7 @@ test('rows that come later are added to the index, unless too many of its own ar
   assert.equal(world.added, ROWS - 100 + more * 2)
 })
 
-test('an index that can not be opened is built again', async () => {
+test('an index that cannot be opened is rebuilt', async () => {
   const world = createWorld()
   const pieces = [insertion(0, ROWS)]
   await world.buildOnce(pieces)
@@ -113,7 +113,7 @@ test('an index that can not be opened is built again', async () => {
   assert.notEqual(indexes.proposerOf(SHARD, 3), null)
 })
 
-test('an index that can not be built is tried again, after a longer pause each time', async () => {
+test('a failed index build is retried with backoff', async () => {
   const world = createWorld()
   const { indexes } = world.begin([insertion(0, ROWS)])
   world.isDiskFull = true
@@ -175,7 +175,7 @@ test('distorted codes are discarded: the quantiser is retrained, and then omitte
   }
 })
 
-/** Looks until a pause is the end of the rows: row-pace.ts. */
+/** Polls until the load counts as finished (row-pace.ts). */
 function settle(indexes: SegmentIndexes): void {
   for (let look = 0; look < 100; look++) indexes.look()
 }
@@ -214,7 +214,7 @@ function takeAll(next: () => VectorBatch | null): readonly number[] {
   return rows
 }
 
-/** A folder that outlives those who use it, with indexes that propose the first rows they have. */
+/** A folder that survives restarts, with fake indexes that propose their first rows. */
 function createWorld() {
   const world = {
     files: new Set<string>(),
@@ -223,11 +223,11 @@ function createWorld() {
     isDiskFull: false,
     isDistorting: false,
     builds: 0,
-    /** By the last build. */
+    /** Vectors added by the last build. */
     added: 0,
-    /** Whoever asked for an index has heard of it. */
+    /** Resolves once the pending build has been adopted. */
     built: () => new Promise((resolve) => setImmediate(resolve)),
-    /** As after a start. */
+    /** Simulates a restart. */
     begin(pieces: readonly PlainPiece[], thresholds: Partial<IndexThresholds> = {}) {
       const indexes = new SegmentIndexes(folder, createSimLog(createScheduler()).logger('node'), thresholds)
       const view = new ShardView(SCHEMA, new VectorArena(), ROWS / 2)

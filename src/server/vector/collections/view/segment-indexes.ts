@@ -62,14 +62,14 @@ const BUSY_LOOKS_MIN = 20
 /** It also waits for a minute's worth, or for this share of the indexed rows if that is less. */
 const BUSY_LOOKS_MAX = 240
 const BUSY_REST_SHARE = 1 / 16
-/** After the first failure, ten seconds; then twice as many each time, up to some twenty minutes. */
+/** The backoff after a failed build, in polls. It starts at ten seconds and doubles up to about twenty minutes. */
 const PAUSE_LOOKS = 40
 const PAUSE_LOOKS_MAX = 5_000
 
 export type IndexFolder = {
   readonly nearest: NearestIndexes
   readonly builder: IndexBuilder
-  /** Of a file in it. */
+  /** The path of a file in the folder. */
   readonly pathOf: (name: string) => string
   readonly names: () => readonly string[]
   readonly remove: (name: string) => void
@@ -79,7 +79,7 @@ type Ready = {
   readonly file: IndexFile
   readonly name: string
   readonly index: NearestIndex
-  /** Whose rows it numbers. */
+  /** The segment that the index's row numbers refer to. */
   readonly segment: Segment
   /** Null: the builder measured good recall. */
   readonly check: RecallCheck
@@ -89,7 +89,7 @@ type Tracked = {
   graphs: readonly Graph[]
   /** By segment and field. */
   readonly ready: Map<string, Ready>
-  /** Made before the last start: their rows are not all there yet. */
+  /** Index files from before the restart whose rows are not all loaded yet. */
   waiting: readonly IndexFile[]
   readonly pace: RowPace
   /** How to build next where 8-bit codes distorted the vectors, by segment and field: with a new quantiser, or without codes. */
@@ -102,7 +102,7 @@ export class SegmentIndexes {
   readonly #thresholds: IndexThresholds
   readonly #shards = new Map<ByteString, Tracked>()
   #isBuilding = false
-  /** Since the last index that was built. */
+  /** Failed builds since the last successful one. */
   #failures = 0
   #pauseLooks = 0
 
@@ -138,13 +138,13 @@ export class SegmentIndexes {
     this.#shards.delete(shard)
   }
 
-  /** Pieces were applied: an index of an earlier start may have all its rows now. */
+  /** Call after applying batches: an index file from before the restart may now have all its rows. */
   applied(shard: ByteString): void {
     const tracked = this.#shards.get(shard)
     if (tracked !== undefined) this.#takeWaiting(tracked, false)
   }
 
-  /** `isCalm`: no rows are on their way, so those that an index misses are gone. */
+  /** `isCalm`: no more rows are arriving, so a file whose rows are still missing is obsolete. */
   #takeWaiting(tracked: Tracked, isCalm: boolean): void {
     const { view } = tracked
     tracked.waiting = tracked.waiting.filter((file) => {
@@ -157,7 +157,7 @@ export class SegmentIndexes {
     })
   }
 
-  /** Of shards for which that is said. */
+  /** Removes the index files of the matching shards. */
   removeAbandoned(isAbandoned: (shard: ByteString) => boolean): void {
     for (const name of this.#folder.names()) {
       const shard = shardOfIndexFile(name)
@@ -165,7 +165,7 @@ export class SegmentIndexes {
     }
   }
 
-  /** Null: nothing of the shard has an index. */
+  /** Null if no segment of the shard has an index. */
   proposerOf(shard: ByteString, expansion: number): Proposer | null {
     const tracked = this.#shards.get(shard)
     if (tracked === undefined || tracked.ready.size === 0) return null
@@ -194,7 +194,7 @@ export class SegmentIndexes {
     }
   }
 
-  /** Rows of each field that an index is being made for, or soon will be. */
+  /** Per field, the number of rows that are being indexed or soon will be. */
   pendingRows(shard: ByteString): readonly { readonly field: number; readonly rows: number }[] {
     const tracked = this.#shards.get(shard)
     if (tracked === undefined) return []
@@ -207,7 +207,7 @@ export class SegmentIndexes {
     })
   }
 
-  /** To be called from time to time: begins to build what is worth it. */
+  /** Call periodically. Starts an index build if one is due. */
   look(): void {
     this.#pauseLooks = Math.max(0, this.#pauseLooks - 1)
     this.#checkRecall()
@@ -244,7 +244,7 @@ export class SegmentIndexes {
     this.#logger.warning(`a vector index has poor recall; searches ${remedy}`, { index, expansionFactor })
   }
 
-  /** Of indexes whose segment is gone, or that the collection does not have any more. */
+  /** Removes the indexes whose segment is gone, or that the collection no longer defines. */
   #letGo(tracked: Tracked): void {
     for (const { file } of tracked.ready.values()) {
       const ready = this.#readyOf(tracked, file.segment, file.field)
@@ -264,7 +264,7 @@ export class SegmentIndexes {
     return ready?.file.metric === metric ? ready.file.rows : 0
   }
 
-  /** An index goes with its segment: in another one in the same place the rows have other numbers. */
+  /** Removes the index if its segment was replaced, because the replacement numbers its rows differently. */
   #readyOf(tracked: Tracked, segment: number, field: number): Ready | null {
     const ready = tracked.ready.get(placeOf(segment, field))
     if (ready === undefined) return null
@@ -346,7 +346,7 @@ export class SegmentIndexes {
           error,
           failures: this.#failures,
         })
-        // The next one begins with nothing.
+        // The base is corrupt, so the next build starts from scratch.
         if (base !== null && earlier !== null && isCorruption(error)) this.#remove(tracked, earlier)
       })
       .finally(() => {
@@ -380,7 +380,7 @@ export class SegmentIndexes {
   }
 }
 
-/** Null: the collection has no such index any more. */
+/** Null if the collection no longer defines this index. */
 function graphOf({ graphs }: Tracked, file: IndexFile): Graph | null {
   return graphs.find(({ field, metric }) => field.id === file.field && metric === file.metric) ?? null
 }

@@ -60,9 +60,9 @@ export type ShardStatus = {
   readonly wasteCount: number
   /** `ShardView.oldestSeconds`. */
   readonly oldestSeconds: number
-  /** Rows of each field that an index is being made for, or soon will be. */
+  /** Per field, the number of rows that are being indexed or soon will be. */
   readonly pending: readonly { readonly field: number; readonly rows: number }[]
-  /** Rows of each segment, also those that were deleted. */
+  /** `rowCount` includes deleted rows. */
   readonly segments: readonly {
     readonly rowCount: number
     readonly aliveCount: number
@@ -75,13 +75,13 @@ export class ViewHost {
   readonly #shards = new Map<ByteString, Hosted>()
   readonly #indexes: SegmentIndexes | null
 
-  /** `indexes`: null: all searches are exact. */
+  /** With null `indexes`, all searches are exact. */
   constructor(indexes: SegmentIndexes | null = null, scanPool: ScanPool | null = null) {
     this.#arena = new VectorArena(scanPool)
     this.#indexes = indexes
   }
 
-  /** Empty; whatever was there under this name is gone. */
+  /** Opens an empty view, replacing any existing view of the shard. */
   open(shard: ByteString, { schema, graphs }: ShardDefinition): void {
     this.close(shard)
     const view = new ShardView(schema, this.#arena)
@@ -97,7 +97,7 @@ export class ViewHost {
     hosted.filters.clear()
   }
 
-  /** Stored pieces as `takeOutPiece` makes them, in their order. */
+  /** Applies record batches in order, in the form that `takeOutPiece` returns. */
   apply(shard: ByteString, pieces: readonly Uint8Array[]): void {
     const { view } = this.#hosted(shard)
     for (const piece of pieces) {
@@ -290,7 +290,7 @@ function choiceOf(hosted: Asked, { expression, values, partitions }: RowChoice):
   }
 }
 
-/** Those that are gone were dropped since the request was made. */
+/** Skips fields that were dropped after the request was made. */
 function fieldsOf({ schema }: Hosted, ids: readonly number[], withKey = true): readonly Field[] {
   const key = primaryKeyOf(schema)
   return schema.fields.filter((field) => ids.includes(field.id) || (withKey && field === key))
