@@ -1,6 +1,6 @@
 /**
- * Milvus' own client against a server that does no more than translate: what the client sends is decoded, kept, encoded and
- * handed back, so that both directions are what the client takes them for.
+ * Runs the Milvus SDK against a server that only decodes, stores and re-encodes what it receives, to check
+ * both codecs against the SDK.
  */
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
@@ -40,12 +40,12 @@ let listener: GrpcListener
 let client: MilvusClient
 let definition: CollectionDefinition
 let rows: Rows
-/** How many inserts are told to come again, and what the client sent beside each. */
+/** The number of inserts to fail with a retryable error, and the gRPC metadata of each attempt. */
 let failures = 0
 let origins: readonly string[] = []
 let autoId: 'refused' | 'allowed' = 'refused'
 let lastSearch: SearchRequest | HybridSearchRequest
-/** Clients remember what a collection of some name was. */
+/** The SDK caches schemas by collection name, so each test uses a new name. */
 let collectionCount = 0
 
 type Answer = (request: never) => Readonly<Record<string, unknown>>
@@ -68,7 +68,7 @@ const answers: Readonly<Record<string, Answer>> = {
   },
   Query: (request: QueryRequestMessage) => {
     const { output } = decodeQuery(definition.schema, request)
-    // More than there are, so that an iterator goes on.
+    // Report more rows than exist, so that an iterator continues.
     if (output === null) return { fields_data: [encodeCount(9n)] }
     return { fields_data: encodeRows(rows, output), output_fields: output.names }
   },
@@ -118,7 +118,7 @@ after(async () => {
   await listener.close()
 })
 
-/** Makes a collection and writes rows. */
+/** Creates a collection and inserts rows. */
 async function write(fields: object[], data: object[], more: object = {}): Promise<string> {
   const collection_name = `stories_${++collectionCount}`
   const request = { collection_name, fields, ...more } as unknown as CreateCollectionReq
@@ -138,7 +138,7 @@ async function roundTrip(fields: object[], data: object[], more: object = {}): P
 const KEY = { name: 'id', data_type: Type.Int64, is_primary_key: true }
 const VECTOR = { name: 'vector', data_type: Type.FloatVector, dim: 2 }
 
-test('scalars of all types come back as they were', async () => {
+test('scalars of all types survive a round trip', async () => {
   const fields = [
     KEY,
     VECTOR,
@@ -186,7 +186,7 @@ test('scalars of all types come back as they were', async () => {
   assert.deepEqual(await roundTrip(fields, data), data)
 })
 
-test('vectors of all types come back as they were', async () => {
+test('vectors of all types survive a round trip', async () => {
   const fields = [
     KEY,
     VECTOR,
@@ -234,7 +234,7 @@ test('sparse vectors in any order are sorted', async () => {
   assert.equal(column.values[0], 2)
 })
 
-test('arrays of all types come back as they were', async () => {
+test('arrays of all types survive a round trip', async () => {
   const array = { data_type: Type.Array, max_capacity: 5 }
   const fields = [
     KEY,
@@ -272,7 +272,7 @@ test('arrays of all types come back as they were', async () => {
   assert.deepEqual(await roundTrip(fields, data), data)
 })
 
-test('rows without a value come back without one, or with the default', async () => {
+test("missing values are returned as null or as the field's default", async () => {
   const nullable = { nullable: true }
   const fields = [
     KEY,
@@ -323,11 +323,11 @@ test('rows without a value come back without one, or with the default', async ()
     { id: '4', vector: [1, 2], ...empty },
   ]
   assert.deepEqual(await roundTrip(fields, data), expected)
-  // Only rows without a value.
+  // A batch in which the fields are null in every row.
   assert.deepEqual(await roundTrip(fields, [data[3] as object]), [expected[3]])
 })
 
-test('what a row has beyond the schema is in the dynamic field', async () => {
+test('values outside the schema are stored in the dynamic field', async () => {
   const data = [
     { id: '1', vector: [1, 2], color: 'red', tags: ['a'] },
     { id: '2', vector: [1, 2] },
@@ -345,7 +345,7 @@ test('what a row has beyond the schema is in the dynamic field', async () => {
   ])
 })
 
-test('keys that the collection makes are left to it', async () => {
+test('autoID keys are omitted from an insert, unless explicit keys are allowed', async () => {
   const key = { ...KEY, autoID: true }
   await write([key, VECTOR], [{ vector: [1, 2] }])
   assert.deepEqual([...rows.columns.keys()], [101])
@@ -355,7 +355,7 @@ test('keys that the collection makes are left to it', async () => {
   autoId = 'refused'
 })
 
-test('the client sends an insert again with the same number and time', async () => {
+test('the SDK retries an insert with the same client identifier and timestamp', async () => {
   failures = 2
   origins = []
   await write([{ ...KEY, autoID: true }, VECTOR], [{ vector: [1, 2] }])
@@ -374,7 +374,7 @@ test('a refusal reaches the client with both codes', async () => {
   assert.equal(dropped.error_code, 'Success')
 })
 
-test('searches ask for what the client was asked, and hits come back', async () => {
+test('search parameters are decoded as sent, and hits reach the client', async () => {
   const data = [
     { id: '1', vector: [1, 2], title: 'a', color: 'red' },
     { id: '2', vector: [3, 4], title: 'b' },
@@ -454,7 +454,7 @@ test('vectors of all types can be searched for', async () => {
   }
 })
 
-test('hybrid searches come as several searches and a ranker', async () => {
+test('a hybrid search is decoded into several searches and a ranker', async () => {
   const other = { ...VECTOR, name: 'other' }
   const row = { id: '1', vector: [1, 2], other: [3, 4] }
   const collection_name = await write([KEY, VECTOR, other], [row, row, row])
@@ -480,7 +480,7 @@ test('hybrid searches come as several searches and a ranker', async () => {
   )
 })
 
-test('search iterators hand back what the page before said', async () => {
+test('a search iterator sends back the token and bound of the previous page', async () => {
   const row = { id: '1', vector: [1, 2] }
   const collection_name = await write([KEY, VECTOR], [row, row, row])
   const pages = await client.searchIterator({

@@ -1,4 +1,4 @@
-/** How fresh a read must be. Clients name a level, or leave it to the collection. */
+/** Decodes a read's consistency level. Clients name a level or use the collection's default. */
 import { MilvusError } from './status.ts'
 
 export const ConsistencyLevel = { strong: 0, session: 1, bounded: 2, eventually: 3, customized: 4 } as const
@@ -11,7 +11,7 @@ export type ConsistencyMessage = {
 
 const LEVELS: readonly number[] = Object.values(ConsistencyLevel)
 
-/** Null: that of the collection. */
+/** Null means the collection's default. */
 export function decodeConsistency(message: ConsistencyMessage): ConsistencyLevel | null {
   const { consistency_level: level, use_default_consistency: isDefault } = message
   if (!LEVELS.includes(level))

@@ -1,4 +1,4 @@
-/** Names of data types as Milvus' users know them, and where the values of each travel. For messages and for both codecs. */
+/** Milvus' names for data types, and the message field that carries each. Used by error messages and both codecs. */
 import { DataType } from '../vector/schema.ts'
 import type { ScalarFieldMessage, VectorFieldMessage } from './messages.ts'
 
@@ -25,7 +25,7 @@ const NAMES: Readonly<Record<number, string>> = {
   [DataType.bfloat16Vector]: 'BFloat16Vector',
   [DataType.sparseFloatVector]: 'SparseFloatVector',
   [DataType.int8Vector]: 'Int8Vector',
-  // Not ours; for the message that says so.
+  // Unsupported types, named only for error messages.
   0: 'None',
   20: 'String',
   27: 'Mol',
@@ -76,7 +76,7 @@ export const SCALAR_KEYS = {
   [DataType.array]: 'array_data',
   [DataType.json]: 'json_data',
   [DataType.geometry]: 'geometry_wkt_data',
-  // Points in time are texts for clients, with a zone; the server's numbers have a place of their own.
+  // Clients exchange timestamps as strings with a zone. Milvus' numeric form uses a separate message field.
   [DataType.timestamptz]: 'string_data',
 } as const satisfies Record<number, ScalarKey>
 

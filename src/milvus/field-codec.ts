@@ -1,7 +1,7 @@
 /**
- * One field of a collection: Milvus' message ↔ ours, with Milvus' rules for what a field may be.
+ * Converts a field between Milvus' message and `Field`, and enforces Milvus' rules for fields.
  *
- * Failure model: a field that can't be is a `MilvusError` that names it and says what to change.
+ * Failure model: an invalid field is a `MilvusError` that names it and says what to change.
  */
 
 import { Buffer } from 'node:buffer'
@@ -48,7 +48,7 @@ const ELEMENT_TYPES: ReadonlySet<number> = new Set([
   DataType.varChar,
 ])
 
-/** Words of filter expressions. */
+/** The keywords of filter expressions. */
 const KEYWORDS: ReadonlySet<string> = new Set(
   ['like', 'exists', 'and', 'or', 'not', 'in', 'is', 'null', 'true', 'false'].flatMap((word) => [
     word,
@@ -153,14 +153,14 @@ export function encodeField(field: Field): FieldSchemaMessage {
   }
 }
 
-/** Gives a default timestamp without an offset that of the collection's zone. */
+/** Interprets a default timestamp without an offset in the collection's time zone. */
 export function withDefaultInZone(message: FieldSchemaMessage, zone: string): FieldSchemaMessage {
   const text = message.data_type === DataType.timestamptz ? message.default_value?.string_data : undefined
   const time = text === undefined ? null : parseTimestamp(text, zone)
   return time === null ? message : { ...message, default_value: { timestamptz_data: String(time) } }
 }
 
-/** Of a collection, an alias, a field. */
+/** Validates the name of a collection, alias or field. */
 export function checkName(what: string, name: string, kind: FailureKind): void {
   if (name === '') throw new MilvusError(kind, `a ${what} needs a name`)
   if (name.length > NAME_CHARS_MAX)
@@ -255,7 +255,7 @@ function plainDefault(type: DataType, message: ValueFieldMessage): ScalarValue |
   const value = message[key]
   if (typeof value === 'string' && key === 'long_data') return BigInt(value)
   const isNumber = key === 'int_data' || key === 'float_data' || key === 'double_data'
-  // Python's client sends whole numbers as those of 64 bits, whatever the field is.
+  // pymilvus sends every integer default as an int64, whatever the field's type.
   if (isNumber && message.long_data !== undefined) return Number(message.long_data)
   return value
 }

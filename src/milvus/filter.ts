@@ -1,7 +1,7 @@
 /**
- * A filter expression with the values for its `{names}`, as Delete, Query and Search send them.
+ * Decodes the filter expression and template values of a Delete, Query or Search request.
  *
- * Failure model: a value of a kind that filters can't compare with is a `MilvusError` that names it.
+ * Failure model: a value of a type that filters cannot compare is a `MilvusError` that names it.
  */
 import { Buffer } from 'node:buffer'
 import { TIME_ZONE_TEMPLATE } from '../vector/filter/parse-syntax.ts'
@@ -18,7 +18,7 @@ export type FilterValue =
   | { readonly [key: string]: FilterValue }
 
 export type Filter = {
-  /** Empty: all rows. */
+  /** An empty expression matches all rows. */
   readonly expression: string
   readonly values: ReadonlyMap<string, FilterValue>
 }

@@ -1,4 +1,4 @@
-/** Keys of rows as replies and some searches have them: numbers or texts. */
+/** Primary keys in the form of replies and searches by id: integers or strings. */
 import assert from 'node:assert/strict'
 import type { Column } from '../vector/column.ts'
 import { DataType, type Field } from '../vector/schema.ts'

@@ -1,11 +1,11 @@
-/** What a JSON field and the dynamic field take. */
+/** Validates the values of JSON fields and of the dynamic field. */
 import { Buffer } from 'node:buffer'
 import { DYNAMIC_FIELD_NAME, type Field } from '../vector/schema.ts'
 
 const JSON_BYTES_MAX = 65_536
 const EMPTY_OBJECT_BYTES = 2
 
-/** `fields`: names that a row can't use once more for what it has beyond the schema. */
+/** `fields` are the schema's field names, which a dynamic value may not use as keys. */
 export function checkJson(
   { isDynamic }: Field,
   bytes: Uint8Array,

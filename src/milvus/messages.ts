@@ -1,6 +1,7 @@
 /**
- * Milvus' messages as gRPC hands them over and takes them back (protocols/milvus_schema.proto): names of the protocol,
- * 64-bit numbers as texts, enumerations as numbers, bytes as they are. Of a `oneof`, only the member that was set is there.
+ * Milvus' messages in the form that the gRPC library uses (protocols/milvus_schema.proto): protocol field
+ * names, 64-bit integers as strings, enums as numbers, and raw bytes. A `oneof` has only the member that was
+ * set.
  */
 
 export type KeyValue = { readonly key: string; readonly value: string }
@@ -11,7 +12,7 @@ export type Packed = { readonly data: Uint8Array }
 /** UTF-8, or JSON in UTF-8. */
 export type ByteTexts = { readonly data: readonly Uint8Array[] }
 
-/** At most one of the arrays. */
+/** At most one member is set. */
 export type ScalarFieldMessage = {
   readonly bool_data?: Packed
   readonly int_data?: Packed
@@ -26,7 +27,7 @@ export type ScalarFieldMessage = {
   readonly valid_data?: Uint8Array
 }
 
-/** One of the arrays. */
+/** Exactly one of the arrays is set. */
 export type VectorFieldMessage = {
   readonly dim: string | number
   readonly float_vector?: Packed
@@ -38,7 +39,7 @@ export type VectorFieldMessage = {
   readonly valid_data?: Uint8Array
 }
 
-/** A column of rows. */
+/** One column of a batch of rows. */
 export type FieldDataMessage = {
   readonly type: number
   readonly field_name: string
@@ -46,7 +47,7 @@ export type FieldDataMessage = {
   readonly is_dynamic: boolean
   readonly scalars?: ScalarFieldMessage
   readonly vectors?: VectorFieldMessage
-  /** A byte a row, 1 where it has a value; empty: all have one. */
+  /** One byte per row: 1 if it has a value. Empty if all rows have one. */
   readonly valid_data: Uint8Array
 }
 

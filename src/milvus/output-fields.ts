@@ -1,8 +1,9 @@
 /**
- * Which fields a client asked for. `*` is all of them. In a collection with a dynamic field, any other name is a key of that
- * field: the reply then has the dynamic field with only such keys, from which clients take what they asked for.
+ * Resolves a request's output fields. `*` selects all. In a collection with a dynamic field, any other
+ * unknown name is a key of that field: the reply then contains the dynamic field with only those keys, and
+ * clients extract the values.
  *
- * Failure model: a name that is neither is a `MilvusError`.
+ * Failure model: a name that is neither a field nor a dynamic key is a `MilvusError`.
  */
 
 import { dynamicFieldOf, type Field, fieldNamed, type Schema, storedSchema } from '../vector/schema.ts'
@@ -12,9 +13,9 @@ import type { TimeFormat } from './time-format.ts'
 export type OutputFields = {
   /** In the order of the schema. */
   readonly fields: readonly Field[]
-  /** Of the dynamic field, only these keys; null: all. */
+  /** The keys to return from the dynamic field; null returns all. */
   readonly dynamicKeys: readonly string[] | null
-  /** What clients are told that they get. */
+  /** The output field names that the reply reports. */
   readonly names: readonly string[]
   /** Absent: timestamps are returned as texts in UTC. */
   readonly time?: TimeFormat
@@ -57,7 +58,7 @@ function withoutMeta(name: string): string {
   return /^\$meta\["(?<key>[^"]*)"\]$/.exec(name)?.groups?.['key'] ?? name
 }
 
-/** Queries return the key of a row, asked for or not. */
+/** Queries always return the primary key. */
 export function withPrimaryKey(schema: Schema, output: OutputFields): OutputFields {
   if (output.fields.some(({ isPrimaryKey }) => isPrimaryKey)) return output
   const fields = schema.fields.filter((field) => field.isPrimaryKey || output.fields.includes(field))

@@ -12,7 +12,7 @@ import {
   unpackLongs,
 } from './packed.ts'
 
-test('packed numbers come back, wherever they lie', () => {
+test('packed numbers survive a round trip at any byte offset', () => {
   const offset = fc.nat(8)
   fc.assert(
     fc.property(
@@ -36,13 +36,13 @@ test('packed numbers come back, wherever they lie', () => {
   )
 })
 
-test('varints are as protobuf writes them', () => {
+test('varints match the protobuf encoding', () => {
   assert.deepEqual([...packLongs(BigInt64Array.of(0n, 300n))], [0, 0xac, 2])
   assert.deepEqual([...packInts(Int32Array.of(-1))], [...Array.from({ length: 9 }, () => 0xff), 1])
   assert.deepEqual([...unpackBooleans(Uint8Array.of(0, 1, 0x80, 1))], [0, 1, 1])
 })
 
-test('garbled arrays are refused', () => {
+test('malformed arrays are rejected', () => {
   for (const unpack of [unpackFloats, unpackDoubles, unpackLongs, unpackInts])
     assert.throws(() => unpack(Uint8Array.of(1, 0x80)), /truncated or malformed/)
   assert.throws(() => unpackLongs(new Uint8Array(12).fill(0x80, 0, 11)), /truncated or malformed/)

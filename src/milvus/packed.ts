@@ -1,11 +1,12 @@
 /**
- * Protobuf's packed arrays ↔ typed arrays. gRPC hands them over as the bytes they are (protocols/milvus_schema.proto), so
- * that a thousand vectors are no million JavaScript numbers.
+ * Converts between protobuf's packed arrays and typed arrays. gRPC passes them as raw bytes
+ * (protocols/milvus_schema.proto), so that a thousand vectors do not become a million JavaScript numbers.
  *
- * Floats are little-endian and lie side by side: where they are aligned, they are read in place and share memory with the
- * message. Integers are varints: seven bits a byte, least first, negative ones as 64 bits.
+ * Floats are little-endian and contiguous. If aligned, they are read in place and share memory with the
+ * message. Integers are varints: seven bits per byte, least significant first, with negative values extended
+ * to 64 bits.
  *
- * Failure model: bytes that are no such array are the client's mistake, a `MilvusError`.
+ * Failure model: a malformed array is a `MilvusError`.
  */
 import { MilvusError } from './status.ts'
 
@@ -37,7 +38,7 @@ export function unpackLongs(bytes: Uint8Array): BigInt64Array {
   return values
 }
 
-/** Of the 64 bits of each, the lower 32, as protobuf has it. */
+/** Keeps the low 32 bits of each varint, as protobuf does. */
 export function unpackInts(bytes: Uint8Array): Int32Array {
   const values = new Int32Array(countVarints(bytes))
   const words = new Int32Array(2)
@@ -61,7 +62,7 @@ export function unpackBooleans(bytes: Uint8Array): Uint8Array {
   return Uint8Array.from(unpackLongs(bytes), (value) => (value === 0n ? 0 : 1))
 }
 
-/** How many numbers a packed array of integers or booleans has. */
+/** The number of values in a packed array of integers or booleans. */
 export function countVarints(bytes: Uint8Array): number {
   if (bytes.length > 0 && (bytes[bytes.length - 1] as number) >= 0x80) throw broken()
   let count = 0
@@ -100,7 +101,7 @@ function broken(): MilvusError {
   return new MilvusError('parameterInvalid', 'a numeric array in the request is truncated or malformed')
 }
 
-/** Into two words, the lower one first; returns where the next one begins. */
+/** Reads a varint into two words, low word first, and returns the offset of the next varint. */
 function readVarint(bytes: Uint8Array, start: number, words: Int32Array, word: number): number {
   let at = start
   let low = 0

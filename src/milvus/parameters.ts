@@ -1,21 +1,21 @@
 /**
- * Search and query parameters: texts by name, some of them in a JSON object named `params`. Clients differ in what they put
- * where, and some send a parameter twice; the outer one counts.
+ * Reads search and query parameters: named strings, some of them nested in a JSON object called `params`.
+ * Clients differ in where they put a parameter, and some send it in both places; the outer value wins.
  *
- * Failure model: a value that its parameter can't have is a `MilvusError` that names it and its range.
+ * Failure model: an invalid value is a `MilvusError` that names the parameter and its range.
  */
 import type { KeyValue } from './messages.ts'
 import { MilvusError } from './status.ts'
 
 export type Parameters = {
-  /** Null: not sent, or sent empty. */
+  /** Null if the parameter is absent or empty. */
   readonly text: (name: string) => string | null
   readonly integer: (name: string, min: number, max: number) => number | null
   readonly number: (name: string) => number | null
   readonly isSet: (name: string) => boolean
   /** One of `values`, in any case. */
   readonly choice: <Value extends string>(name: string, values: readonly Value[]) => Value | null
-  /** The JSON object: what indexes are told. */
+  /** The nested `params` object, which holds the index parameters. */
   readonly inner: Readonly<Record<string, unknown>>
 }
 
@@ -54,7 +54,7 @@ function parseInner(text: string): Readonly<Record<string, unknown>> {
     if (typeof value === 'object' && value !== null && !Array.isArray(value))
       return value as Readonly<Record<string, unknown>>
   } catch {
-    // Said below.
+    // Reported below.
   }
   throw invalid('params', text, 'a JSON object')
 }

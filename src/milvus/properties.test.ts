@@ -15,7 +15,7 @@ test('properties that would change what clients see are refused', () => {
     assert.throws(() => check(key, value), { message: new RegExp(`property ${key} is not supported: .`) })
 })
 
-test('those that ask for nothing, or only say how, are taken', () => {
+test('properties that are no-ops or only tuning hints are accepted', () => {
   for (const [key, value] of [
     ['collection.ttl.seconds', '60'],
     ['database.force.deny.writing', 'False'],

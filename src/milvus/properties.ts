@@ -9,7 +9,7 @@ import type { KeyValue } from './messages.ts'
 import { MilvusError } from './status.ts'
 import { checkTimeZone } from './time-format.ts'
 
-/** With these a property asks for nothing. */
+/** Values that leave a property disabled. */
 const NOTHING = new Set(['', '0', '-1', '__default_resource_group', 'false'])
 const FLAG =
   /^(mmap\.enabled|lazyload\.enabled|dynamicfield\.enabled|partitionkey\.isolation|allow_insert_auto_id|collection\.autocompaction\.enabled)$/

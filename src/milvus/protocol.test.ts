@@ -1,4 +1,4 @@
-/** Our protocol files against the descriptors that Milvus' own client carries. */
+/** Compares Holdfast's protocol files with the descriptors in the Milvus SDK. */
 import assert from 'node:assert/strict'
 import { createRequire } from 'node:module'
 import { test } from 'node:test'
@@ -21,7 +21,7 @@ type Shape = {
 const PACKAGE = 'milvus.proto.'
 const FILE = new URL('../../protocols/milvus.proto', import.meta.url).pathname
 
-/** Packed numbers that we read as the bytes they are. */
+/** Packed arrays that Holdfast declares as raw bytes. */
 const BYTES_FOR_PACKED = new Set([
   'schema.BoolArray.data',
   'schema.IntArray.data',
@@ -33,10 +33,10 @@ const BYTES_FOR_PACKED = new Set([
   'schema.SearchResultData.scores',
 ])
 
-/** Texts that we read as their UTF-8. */
+/** Strings that Holdfast declares as UTF-8 bytes. */
 const BYTES_FOR_TEXTS = new Set(['schema.StringArray.data', 'schema.GeometryWktArray.data'])
 
-/** Messages inside bytes, which we let gRPC read. */
+/** Serialized messages that Holdfast declares with their type, so that gRPC decodes them. */
 const MESSAGE_FOR_BYTES = new Set([
   'milvus.CreateCollectionRequest.schema',
   'milvus.AddCollectionFieldRequest.schema',
@@ -50,7 +50,7 @@ const NEWER =
 const theirs = packages()
 const ours = loadSync(FILE, { keepCase: true, longs: String, defaults: true })
 
-/** As protobufjs numbers them. */
+/** Maps descriptor type names to those of protobufjs. */
 const TYPE_NAMES: Readonly<Record<string, string>> = {
   TYPE_DOUBLE: 'double',
   TYPE_FLOAT: 'float',
@@ -71,7 +71,7 @@ type Declared = {
   readonly typeName: string
 }
 
-test('every field has the number and the type of Milvus', () => {
+test('every field has the same number and type as in Milvus', () => {
   let count = 0
   for (const [name, definition] of Object.entries(ours)) {
     if (!('format' in definition) || typeof definition.format !== 'string' || NEWER.test(name)) continue
@@ -124,7 +124,7 @@ test('every method is declared with its messages', () => {
   }
 })
 
-test('every method can say that it failed', () => {
+test("every method's reply can carry an error status", () => {
   const reply = failedReply(new MilvusError('unimplemented', 'not supported'))
   const service = ours[`${PACKAGE}milvus.MilvusService`] as unknown as Record<
     string,
@@ -137,7 +137,7 @@ test('every method can say that it failed', () => {
     if (status.code === 10 && status.reason === 'not supported') continue
     silent.push(name)
   }
-  // Their replies have no room for a status.
+  // These replies have no status field.
   assert.deepEqual(silent, ['Dummy', 'GetReplicateInfo', 'CreateReplicateStream'])
 })
 

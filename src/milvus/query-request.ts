@@ -1,7 +1,7 @@
 /**
- * Query → which rows to return.
+ * Decodes a Query request.
  *
- * Failure model: as of searches (search-request.ts).
+ * Failure model: the same as for searches (search-request.ts).
  */
 
 import { UTC } from '../vector/filter/time-zone.ts'
@@ -21,14 +21,14 @@ import { decodeTimeFormat } from './time-format.ts'
 export type QueryRequest = {
   readonly partitions: readonly string[]
   readonly filter: Filter
-  /** Null: only how many rows there are. */
+  /** Null for `count(*)`. */
   readonly output: OutputFields | null
   /** Rows are ordered by these, and then by ascending primary key. */
   readonly orderBy: readonly OrderKey[]
-  /** Counts rows after the first `offset`; null: all. */
+  /** The maximum number of rows after `offset`. Null means no limit. */
   readonly limit: number | null
   readonly offset: number
-  /** Null: that of the collection. */
+  /** Null means the collection's default. */
   readonly consistency: ConsistencyLevel | null
 }
 
@@ -60,7 +60,7 @@ export function decodeQuery(
   const isCount = message.output_fields.some((name) => COUNT.test(name))
   if (isCount && message.output_fields.length > 1)
     throw new MilvusError('parameterInvalid', 'count(*) cannot be returned together with fields')
-  // Iterators ask for -1: all.
+  // Iterators send -1 for no limit.
   const limit = parameters.text('limit') === '-1' ? null : parameters.integer('limit', 1, RESULTS_MAX)
   if (limit === null && filter.expression === '' && !isCount)
     throw new MilvusError('parameterInvalid', 'a query without a filter needs a limit')

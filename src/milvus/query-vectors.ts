@@ -1,7 +1,7 @@
 /**
- * The vectors that a search looks for → a column, checked against the field that is searched.
+ * Decodes a search's query vectors into a column, and validates them against the searched field.
  *
- * Failure model: vectors of another type or dimension are a `MilvusError` that says which the field has.
+ * Failure model: a wrong type or dimension is a `MilvusError` that states the expected one.
  */
 import { isUtf8 } from 'node:buffer'
 import type { Column } from '../vector/column.ts'
@@ -18,7 +18,7 @@ export type PlaceholderGroup = {
   readonly placeholders: readonly { readonly type: number; readonly values: readonly Uint8Array[] }[]
 }
 
-/** One row a query. */
+/** Returns one row per query. */
 export function decodeQueryVectors(field: Field, { placeholders }: PlaceholderGroup): Column {
   const [placeholder] = placeholders
   const vectors = placeholder?.values ?? []

@@ -1,4 +1,4 @@
-/** How a hybrid search makes one list of the hits of several searches. */
+/** Decodes the ranker, which fuses the hits of a hybrid search into one list. */
 import type { KeyValue } from './messages.ts'
 import type { Parameters } from './parameters.ts'
 import { MilvusError } from './status.ts'
@@ -27,9 +27,9 @@ export type Ranker =
       readonly scoreMode: ScoreMode
       readonly isNormalized: boolean
     }
-  /** Reciprocal rank fusion: 1 / (k + rank), summed up. */
+  /** Reciprocal rank fusion: the sum of 1 / (k + rank). */
   | { readonly kind: 'rrf'; readonly k: number }
-  /** Scores, brought to 0…1, times the weight of their search, summed up. */
+  /** The weighted sum of the scores, which are first mapped to 0…1 if `isNormalized`. */
   | { readonly kind: 'weighted'; readonly weights: readonly number[]; readonly isNormalized: boolean }
 
 type Wish = {
@@ -46,8 +46,8 @@ export function decodeRanker({ text, inner }: Parameters, searchCount: number): 
 }
 
 /**
- * The newer way to say the same: a function that is sent along, with parameters of its own. Scores are then normalized only
- * where it asks for that. Null: a function of another kind.
+ * Decodes the newer form of a ranker: a function with its own parameters. It normalizes scores only on
+ * request. Null for any other kind of function.
  */
 export function decodeRankFunction(params: readonly KeyValue[], searchCount: number): Ranker | null {
   const values = new Map(params.map(({ key, value }) => [key.toLowerCase(), value]))
@@ -57,7 +57,7 @@ export function decodeRankFunction(params: readonly KeyValue[], searchCount: num
   return makeRanker({ strategy, k, weights, isNormalized: isNormalized === true }, searchCount)
 }
 
-/** Python's client writes True. What can't be read is refused as what it stands for. */
+/** Ignores case, because pymilvus writes `True`. Validation of the parameter rejects an unparsable value. */
 function parse(text: string | undefined): unknown {
   if (text === undefined) return undefined
   try {

@@ -1,11 +1,11 @@
 /**
- * Rows as clients write them (Insert, Upsert) → our rows, with everything checked that a schema says.
+ * Decodes the rows of an Insert or Upsert, and validates them against the schema.
  *
- * A client sends a column for each field. Rows without a value are marked in `valid_data`; their values are then left out,
- * or sent as anything: which one it was shows in the number of values. A column without values is a field left out.
+ * A client sends one column per field, and marks null rows in `valid_data`. It either omits their values or
+ * sends placeholders; the number of values shows which. A column without values counts as an omitted field.
  *
- * Failure model: what can't be stored is a `MilvusError` that names the field, and the row where there is one. Dense vectors
- * share memory with the message.
+ * Failure model: invalid data is a `MilvusError` that names the field and, if possible, the row. Dense
+ * vectors share memory with the message.
  */
 import { Buffer } from 'node:buffer'
 import type { Column, Rows } from '../vector/column.ts'
@@ -28,16 +28,16 @@ import { MilvusError } from './status.ts'
 import { makeSource, type ValueSource, wrongType } from './value-source.ts'
 import { decodeVectors } from './vector-decoder.ts'
 
-/** A row without a vector takes as much room as one that has it: few bytes of a request may stand for many. */
+/** A null vector takes as much memory as a real one, so a small request can decode to many bytes. */
 const ROWS_BYTES_MAX = 256 * 1024 * 1024
-/** One entry of the log, and one message to each peer. */
+/** The rows must fit into one log entry, and one message to each peer. */
 const DECODED_BYTES_MAX = 128 * 1024 * 1024
 const SCALAR_BYTES = 8
 
 export type WriteRules = {
-  /** Whether a client may name the key of a row when the collection makes keys: it must to replace one. */
+  /** Whether a client may supply the key in an autoID collection. Replacing a row requires it. */
   readonly autoId: 'refused' | 'allowed' | 'required'
-  /** Fields that are missing keep their values; otherwise they take their default. */
+  /** If true, omitted fields keep their stored values instead of taking their defaults. */
   readonly isPartial: boolean
   /** The zone of timestamps without an offset; UTC if absent. */
   readonly timeZone?: string
@@ -47,7 +47,7 @@ export type WriteRules = {
 
 export type WriteRequest = { readonly fields_data: readonly FieldDataMessage[]; readonly num_rows: number }
 
-/** Has no column for a key that the collection is to make, for vectors that no row has, nor for what a partial update leaves as it is. */
+/** The result has no column for a generated key, an all-null vector field, or a field that a partial update omits. */
 export function decodeRows(schema: Schema, request: WriteRequest, rules: WriteRules): Rows {
   const { num_rows: count } = request
   if (count === 0) throw new MilvusError('parameterInvalid', 'the request has no rows (num_rows is 0)')
@@ -68,7 +68,7 @@ export function decodeRows(schema: Schema, request: WriteRequest, rules: WriteRu
     const complete = column ?? missingColumn(field, count, rules)
     if (complete !== null) columns.set(field.id, complete)
   }
-  // Defaults, and arrays of small numbers, take more than what was sent for them.
+  // Defaults and arrays of small numbers take more bytes decoded than on the wire.
   const bytes = rowsBytes({ count, columns })
   if (bytes > DECODED_BYTES_MAX)
     throw new MilvusError(
@@ -118,7 +118,7 @@ function withEmptyAsNull(field: Field, message: FieldDataMessage): FieldDataMess
   return { ...message, valid_data: valid, scalars: { json_data: { data } } }
 }
 
-/** Null when the message has neither values nor rows without one. */
+/** Null if the message has neither values nor null rows. */
 function decodeColumn(
   schema: Schema,
   field: Field,
@@ -159,7 +159,7 @@ function decodeValues(source: ValueSource, message: FieldDataMessage): Column {
   return makeEmptyColumn(field, 0)
 }
 
-/** Clients differ in where they say it; the two places must not contradict each other. */
+/** Clients send validity in either of two places. If both are set, they must agree. */
 function validDataOf(field: Field, { valid_data, scalars, vectors }: FieldDataMessage): Uint8Array {
   const newer = (scalars ?? vectors)?.valid_data ?? new Uint8Array(0)
   if (valid_data.length === 0) return unpackBooleans(newer)

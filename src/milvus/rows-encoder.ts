@@ -1,10 +1,10 @@
 /**
- * Our rows → the columns that clients get from queries and searches.
+ * Encodes rows as the columns of query and search replies.
  *
- * Nullable fields say in two places which rows have a value, for clients old and new. Scalars have a value for every row,
- * vectors only for those that have one: so Milvus does it, and clients count on it.
+ * A nullable field has its validity in two places, for old and new clients. As clients expect from Milvus,
+ * scalar columns have a value for every row, and vector columns only for non-null rows.
  *
- * Failure model: rows that don't fit their schema are a fault of ours, and an assertion fails.
+ * Failure model: rows that do not match their schema are a bug, and fail an assertion.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -151,7 +151,7 @@ function encodeLists(type: DataType, { length, offsets, items, validity }: Colum
   return { data, element_type: type }
 }
 
-/** Items of one array; there are no nulls among them. */
+/** The items of one array. Items are never null. */
 function sliceItems(items: Column, start: number, end: number): Column {
   const length = end - start
   switch (items.kind) {

@@ -1,4 +1,4 @@
-/** Rows through Milvus' messages and back, on the wire between them; and rows that are refused. */
+/** Round trips of rows through serialized Milvus messages, and the rejection of invalid rows. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { loadSync } from '@grpc/proto-loader'
@@ -50,7 +50,7 @@ const FIELDS: readonly Field[] = [
 
 const anyText = fc.string({ unit: 'binary' }).map((text) => Buffer.from(text.toWellFormed()))
 
-/** Finite numbers of any width: without the highest bit of the exponent. */
+/** Clears the top exponent bit, so the bytes are finite floats at any width. */
 const anyBytes = (length: number): Arbitrary<Uint8Array> =>
   fc.uint8Array({ minLength: length, maxLength: length }).map((bytes) => bytes.map((byte) => byte & 0xbf))
 
@@ -122,7 +122,7 @@ const anyRows: Arbitrary<Rows> = fc.integer({ min: 1, max: 20 }).chain((count) =
   return fc.tuple(...columns).map((entries) => ({ count, columns: new Map(entries) }))
 })
 
-/** Row by row; null: no value. */
+/** One value per row, or null. */
 function valuesOf(column: Column): unknown[] {
   return Array.from({ length: column.length }, (_, row) => {
     if (!hasValue(column.validity, row)) return null
@@ -136,7 +136,7 @@ function valuesOf(column: Column): unknown[] {
   })
 }
 
-test('rows of all types come back over the wire', () => {
+test('rows of all types survive a round trip over the wire', () => {
   const schema: Schema = { fields: FIELDS }
   const output = resolveOutputFields(schema, ['*'])
   fc.assert(
@@ -163,7 +163,7 @@ const floats = (...values: number[]) => ({ data: packNumbers(Float32Array.from(v
 const longs = (...values: bigint[]) => ({ data: packLongs(BigInt64Array.from(values)) })
 const ints = (...values: number[]) => ({ data: packInts(Int32Array.from(values)) })
 
-/** A field, what two rows have in it, and what the client is told. */
+/** A field, its values in two rows, and the expected error. */
 const REFUSED: readonly (readonly [Field, Partial<FieldDataMessage> | null, RegExp])[] = [
   [makeField(DataType.int64, 100), null, /'field_100' \(Int64\) has no values/],
   [makeField(DataType.int64, 100), scalars({ long_data: longs(1n) }), /has 1 values for 2 rows/],
@@ -253,7 +253,7 @@ const REFUSED: readonly (readonly [Field, Partial<FieldDataMessage> | null, RegE
   ],
 ]
 
-test('what a field can not hold is refused, with the field and the row', () => {
+test('an invalid value is rejected with an error that names the field and the row', () => {
   for (const [field, values, reason] of REFUSED) {
     const fields_data = values === null ? [] : [message(field.id, values)]
     const decode = () => decodeRows({ fields: [field] }, { fields_data, num_rows: 2 }, RULES)
@@ -261,7 +261,7 @@ test('what a field can not hold is refused, with the field and the row', () => {
   }
 })
 
-test('what a row has beyond the schema can not bear the name of a field', () => {
+test('a dynamic value cannot have the name of a schema field', () => {
   const schema: Schema = {
     fields: [makeField(DataType.int64, 100, { isNullable: true }), makeDynamicField(101)],
   }
@@ -273,7 +273,7 @@ test('what a row has beyond the schema can not bear the name of a field', () => 
   assert.throws(() => write('{"field_100": 1}'), /row 0: 'field_100' is a field of the schema/)
 })
 
-test('fields that do not belong are refused', () => {
+test('unknown, duplicate and generated fields are rejected', () => {
   const schema: Schema = { fields: [makeField(DataType.int64, 100, { isPrimaryKey: true, isAutoId: true })] }
   const given = message(100, scalars({ long_data: longs(1n) }))
   const write = (fields_data: readonly FieldDataMessage[], rules: Partial<WriteRules> = {}) =>
@@ -286,7 +286,7 @@ test('fields that do not belong are refused', () => {
   assert.equal(write([]).columns.size, 0)
 })
 
-test('a few bytes do not become rows that fill the memory', () => {
+test('a small request cannot decode into rows that exhaust memory', () => {
   const key = makeField(DataType.int64, 100, { isPrimaryKey: true, isAutoId: true })
   const place = makeField(DataType.floatVector, 101, { isNullable: true, dimension: 32_768 })
   const fields = [key, place]

@@ -1,7 +1,7 @@
 /**
- * Scalars as clients send them → a column, checked against their field.
+ * Decodes scalar values into a column, and validates them against their field.
  *
- * Failure model: values of another type, or that their field can't hold, are a `MilvusError` that names field and row.
+ * Failure model: a value of the wrong type or out of range is a `MilvusError` that names the field and row.
  */
 import { Buffer, isUtf8 } from 'node:buffer'
 import { type Column, makeNumbers } from '../vector/column.ts'
@@ -117,7 +117,7 @@ function decodeTexts(source: ValueSource, texts: readonly Uint8Array[]): Column 
   return { kind: 'texts', length: count, validity: null, ...joined }
 }
 
-/** Of a character that began in the text before: then both are broken, though together they look fine. */
+/** Detects a UTF-8 character split across two strings. Both are invalid, although their concatenation is valid. */
 function beginsInside(text: Uint8Array): boolean {
   return text.length > 0 && ((text[0] as number) & 0xc0) === 0x80
 }

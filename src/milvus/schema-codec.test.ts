@@ -50,7 +50,7 @@ function collection(
   }
 }
 
-test('a schema is read and written', () => {
+test('a schema survives decoding and encoding', () => {
   const size = field('size', DataType.int64, { default_value: { long_data: '-7' } })
   const message = collection([KEY, VECTOR, TITLE, size], { enable_dynamic_field: true })
   const definition = decodeSchema(message)
@@ -70,7 +70,7 @@ test('a schema is read and written', () => {
   assert.deepEqual(encodeSchema(definition), { ...message, fields: numbered })
 })
 
-test('a whole number is a default for numbers of all types', () => {
+test('an integer is a valid default for every numeric type', () => {
   for (const type of [DataType.int8, DataType.int32, DataType.float, DataType.double]) {
     const message = collection([KEY, VECTOR, field('a', type, { default_value: { long_data: '7' } })])
     assert.equal(decodeSchema(message).schema.fields[2]?.defaultValue, 7)
@@ -79,7 +79,7 @@ test('a whole number is a default for numbers of all types', () => {
 
 const dim = (value: string): Change => ({ parameters: { dim: value } })
 
-/** What is wrong, and what the client is told. */
+/** Invalid fields, and the expected error. */
 const REFUSED: readonly (readonly [readonly FieldSchemaMessage[], RegExp])[] = [
   [[VECTOR], /has 0 primary keys; it needs one/],
   [[KEY, { ...KEY, name: 'other' }, VECTOR], /has 2 primary keys/],
@@ -118,7 +118,7 @@ const REFUSED: readonly (readonly [readonly FieldSchemaMessage[], RegExp])[] = [
   [[KEY, VECTOR, field('a', DataType.json, { default_value: {} })], /JSON, which cannot have a default/],
 ]
 
-test('what can not be is refused with a reason', () => {
+test('an invalid schema is rejected with a reason', () => {
   for (const [fields, reason] of REFUSED) {
     assert.throws(
       () => decodeSchema(collection(fields)),

@@ -1,8 +1,8 @@
 /**
- * What a collection is: Milvus' `CollectionSchema` ↔ our `Schema`, with Milvus' rules for collections.
+ * Converts between Milvus' `CollectionSchema` and `Schema`, and enforces Milvus' rules for collections.
  *
- * Failure model: a collection that can't be is a `MilvusError` that says what to change. What isn't supported is refused
- * here rather than forgotten.
+ * Failure model: an invalid schema is a `MilvusError` that says what to change. Unsupported features are
+ * rejected, never ignored.
  */
 
 import { FIELDS_MAX } from '../vector/catalog/change-collections.ts'
@@ -24,7 +24,7 @@ const VECTOR_FIELDS_MAX = 10
 export type CollectionDefinition = {
   readonly name: string
   readonly description: string
-  /** With a dynamic field when rows may have more than the schema. */
+  /** Includes the dynamic field, if that is enabled. */
   readonly schema: Schema
 }
 

@@ -104,7 +104,7 @@ const REFUSED: readonly (readonly [SearchRequestMessage, RegExp])[] = [
   [search({}, { ids: { str_id: { data: [] } } }), /do not match the type of the primary key 'id'/],
 ]
 
-test('searches that can not be are refused with a reason', () => {
+test('invalid searches are rejected with a reason', () => {
   for (const [message, reason] of REFUSED)
     assert.throws(
       () => decodeSearch(schema, message),
@@ -113,7 +113,7 @@ test('searches that can not be are refused with a reason', () => {
     )
 })
 
-test('the outer parameter counts, and unknown ones are ignored', () => {
+test('an outer parameter overrides a nested one, and unknown ones are ignored', () => {
   const { search: decoded } = decodeSearch(
     schema,
     search({ params: '{"ef": 40, "radius": 1, "nested": {"a": 1}}', radius: 2, group_by_field: 'title' }),
@@ -123,7 +123,7 @@ test('the outer parameter counts, and unknown ones are ignored', () => {
   assert.deepEqual([decoded.groupBy?.field.name, decoded.groupBy?.size], ['title', 1])
 })
 
-test('rows can be searched for by their keys', () => {
+test('a search can name its query vectors by primary key', () => {
   const ids = { int_id: { data: packLongs(BigInt64Array.of(7n, 8n)) } }
   const { queries } = decodeSearch(schema, search({}, { ids })).search
   assert.equal(queries.kind, 'keys')
@@ -150,7 +150,7 @@ test('filters take values of all kinds', () => {
   )
 })
 
-test('hybrid searches need searches of the same number of vectors, and a ranker that fits', () => {
+test('a hybrid search needs equal query counts and a matching ranker', () => {
   const hybrid = (
     parameters: Readonly<Record<string, unknown>>,
     requests: readonly SearchRequestMessage[] = [search({}), search({})],
@@ -176,7 +176,7 @@ test('hybrid searches need searches of the same number of vectors, and a ranker 
     assert.throws(() => decodeHybridSearch(schema, message), { message: reason })
 })
 
-test('a ranker can be a function that is sent along', () => {
+test('a ranker can be given as a function', () => {
   const rankerOf = (params: Readonly<Record<string, unknown>>): unknown =>
     decodeHybridSearch(schema, {
       ...consistency,

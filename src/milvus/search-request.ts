@@ -1,8 +1,8 @@
 /**
- * Search and HybridSearch → what is to be searched, with all parameters read and checked that don't depend on the index.
+ * Decodes Search and HybridSearch requests, and validates every parameter that does not depend on the index.
  *
- * Failure model: what can't be searched is a `MilvusError` that says what to change. What isn't supported is refused, not
- * left out: a search that silently does less gives wrong results.
+ * Failure model: an invalid search is a `MilvusError` that says what to change. Unsupported features are
+ * rejected, because ignoring them would silently give wrong results.
  */
 
 import type { Column } from '../vector/column.ts'
@@ -36,20 +36,20 @@ const RESULT_PARAMETERS = [
   'time_fields',
 ]
 
-/** The nearest vectors of one field. */
+/** A nearest-neighbour search on one field. */
 export type VectorSearch = {
   readonly field: Field
-  /** One row a query: vectors, or keys of rows whose vectors are meant. */
+  /** One row per query: a vector, or the key of the row whose vector to use. */
   readonly queries: { readonly kind: 'vectors' | 'keys'; readonly column: Column }
   readonly filter: Filter
-  /** Hits a query, after `offset` of them. */
+  /** The maximum number of hits per query, after `offset`. */
   readonly limit: number
   readonly offset: number
-  /** In capitals; null: that of the index. */
+  /** In upper case. Null means the index's metric. */
   readonly metric: string | null
   /** HNSW's `ef`; null: the default. */
   readonly expansion: number | null
-  /** Only hits between the two; which is the near end depends on the metric. */
+  /** The bounds of a range search. The metric decides which is the near one. */
   readonly radius: number | null
   readonly rangeFilter: number | null
   readonly groupBy: { readonly field: Field; readonly size: number; readonly isStrict: boolean } | null
@@ -59,21 +59,21 @@ export type VectorSearch = {
   readonly boosts: Boosts | null
 }
 
-/** Page after page of one long list of hits. */
+/** The position of a search iterator, which pages through one list of hits. */
 export type SearchIterator = {
   readonly batchSize: number
-  /** Null: the first page. */
+  /** Null on the first page. */
   readonly token: string | null
-  /** The score where the page before ended. */
+  /** The last score of the previous page. */
   readonly lastBound: number | null
 }
 
 export type SearchPlan = {
   readonly partitions: readonly string[]
   readonly output: OutputFields
-  /** Null: that of the collection. */
+  /** Null means the collection's default. */
   readonly consistency: ConsistencyLevel | null
-  /** Digits of scores after the point; null: all. */
+  /** The number of decimal places in scores. Null means no rounding. */
   readonly roundDecimal: number | null
   /** Reorders the best `offset` plus `limit` hits. */
   readonly orderBy: readonly OrderKey[]
@@ -81,11 +81,11 @@ export type SearchPlan = {
 
 export type SearchRequest = SearchPlan & { readonly search: VectorSearch; readonly ranker: Ranker | null }
 
-/** Several searches, whose hits become one list. */
+/** Several searches whose hits are fused into one list. */
 export type HybridSearchRequest = SearchPlan & {
   readonly searches: readonly VectorSearch[]
   readonly ranker: Ranker
-  /** That of every search. */
+  /** The grouping, which all the searches share. */
   readonly groupBy: VectorSearch['groupBy']
   /** How the scores of a group's hits rank the group. */
   readonly groupScorer: ScoreMode
@@ -113,7 +113,7 @@ export type HybridSearchRequestMessage = ConsistencyMessage & {
   readonly function_score?: FunctionScoreMessage | null
 }
 
-/** `timeZone`: that of the collection. */
+/** `timeZone` is the collection's time zone. */
 export function decodeSearch(
   schema: Schema,
   message: SearchRequestMessage,

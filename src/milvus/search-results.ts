@@ -1,7 +1,8 @@
 /**
- * Hits → the reply to a search: all hits of the first query, then those of the second …, as columns.
+ * Encodes hits as a search reply: columns with the hits of the first query, then those of the second, and so
+ * on.
  *
- * Failure model: hits that don't add up are a fault of ours, and an assertion fails.
+ * Failure model: inconsistent hit counts are a bug, and fail an assertion.
  */
 import assert from 'node:assert/strict'
 import type { Rows } from '../vector/column.ts'
@@ -13,10 +14,10 @@ import { packNumbers } from './packed.ts'
 import { encodeColumn, encodeRows } from './rows-encoder.ts'
 
 export type Hits = {
-  /** Their fields that are to be returned, and their primary key. */
+  /** The output fields and the primary key of each hit. */
   readonly rows: Rows
   readonly scores: Float32Array
-  /** Hits of each query. */
+  /** The number of hits per query. */
   readonly counts: readonly number[]
 }
 
@@ -24,7 +25,7 @@ export type ResultOptions = {
   readonly output: OutputFields
   readonly roundDecimal: number | null
   readonly groupBy: Field | null
-  /** Where the next page begins; null: the search isn't iterated. */
+  /** Where the next page starts. Null unless the search is an iterator's. */
   readonly iterator: { readonly token: string; readonly lastBound: number } | null
 }
 
@@ -42,7 +43,7 @@ export type SearchResultDataMessage = {
   readonly search_iterator_v2_results?: { readonly token: string; readonly last_bound: number }
 }
 
-/** `results` of the reply. */
+/** Returns the `results` field of the reply. */
 export function encodeSearchResults(
   schema: Schema,
   hits: Hits,
@@ -77,7 +78,7 @@ export function encodeSearchResults(
   }
 }
 
-/** Clients cut off the digits behind: of the two f32 around 0.11, the lower one would become 0.1. */
+/** Rounds away from zero to an f32, because clients truncate: the f32 just below 0.11 would be shown as 0.1. */
 function roundScores(scores: Float32Array, digits: number): Float32Array {
   const scale = 10 ** digits
   const rounded = new Float32Array(scores.length)
@@ -85,7 +86,7 @@ function roundScores(scores: Float32Array, digits: number): Float32Array {
   for (const [at, score] of scores.entries()) {
     const wanted = Math.round(score * scale) / scale
     rounded[at] = wanted
-    // One more is the next number away from 0.
+    // Incrementing the bits gives the next float away from zero.
     if (Math.abs(rounded[at] as number) < Math.abs(wanted)) bits[at] = (bits[at] as number) + 1
   }
   return rounded

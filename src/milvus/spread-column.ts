@@ -1,7 +1,7 @@
 /**
- * Columns with rows that have no value: those take the default of their field, or stay without.
+ * Expands columns that have null rows, which take the field's default or stay null.
  *
- * Clients send such columns with all rows, or with only those that have a value; here both become one value a row.
+ * Clients send either a value for every row or only the non-null values. Both forms become one value per row.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -9,7 +9,7 @@ import { type Column, kindOf, makeNumbers, type Validity } from '../vector/colum
 import { type Field, vectorBytes } from '../vector/schema.ts'
 import { joinBytes } from './texts.ts'
 
-/** `valid` has a byte a row, 1 where it has a value; `column` has all rows, or only those. */
+/** `valid` has one byte per row: 1 if it has a value. `column` has either all rows or only the valid ones. */
 export function spreadColumn(field: Field, column: Column, valid: Uint8Array): Column {
   const length = valid.length
   const isCompact = column.length !== length
@@ -23,7 +23,7 @@ export function spreadColumn(field: Field, column: Column, valid: Uint8Array): C
   return { ...placeValues(field, column, places), length, validity: hasFiller ? null : packValidity(valid) }
 }
 
-/** Of rows that were sent without the field: its default, or nothing. */
+/** The column for an omitted field: its default, or null, in every row. */
 export function makeFiller(field: Field, length: number): Column {
   return spreadColumn(field, makeEmptyColumn(field, 0), new Uint8Array(length))
 }
@@ -33,7 +33,7 @@ export function isOptional({ isNullable, isDynamic, defaultValue }: Field): bool
   return isNullable || isDynamic || defaultValue !== null
 }
 
-/** Of `length` rows that have no value; 0: the beginning of one. */
+/** A column of `length` null rows, or an empty column if `length` is 0. */
 export function makeEmptyColumn(field: Field, length: number): Column {
   const base = { length, validity: length === 0 ? null : packValidity(new Uint8Array(length)) }
   const kind = kindOf(field.type)
@@ -58,7 +58,7 @@ export function makeEmptyColumn(field: Field, length: number): Column {
   }
 }
 
-/** A bit a row; null when all have a value. */
+/** One bit per row. Null if all rows have a value. */
 export function packValidity(valid: Uint8Array): Validity {
   if (valid.every((isValid) => isValid === 1)) return null
   const bits = new Uint8Array((valid.length + 7) >>> 3)
@@ -67,7 +67,7 @@ export function packValidity(valid: Uint8Array): Validity {
   return bits
 }
 
-/** Row i takes value `places[i]` of the column, -1: the default of the field. */
+/** Row i takes value `places[i]` of the column, or the field's default if that is -1. */
 function placeValues(field: Field, column: Column, places: Int32Array): Column {
   const { defaultValue } = field
   switch (column.kind) {
@@ -111,7 +111,7 @@ function placeValues(field: Field, column: Column, places: Int32Array): Column {
   }
 }
 
-/** Items stay where they are, as places ascend; rows without a list get an empty one. */
+/** The items need no reordering, because `places` ascend. A null row gets an empty list. */
 function placeOffsets(offsets: Int32Array, places: Int32Array): Int32Array {
   const placed = new Int32Array(places.length + 1)
   for (const [row, place] of places.entries())

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { MilvusError, statusOf } from './status.ts'
 
-test('clients get both codes, and know whose mistake it was', () => {
+test('a status has both codes, and marks input errors', () => {
   assert.deepEqual(statusOf(new MilvusError('collectionNotFound', 'there is no collection stories')), {
     error_code: 4,
     code: 100,
@@ -15,12 +15,12 @@ test('clients get both codes, and know whose mistake it was', () => {
   assert.deepEqual([code, error_code, retriable, extra_info], [1, 56, true, {}])
 })
 
-test('success is two zeros', () => {
+test('both codes are 0 on success', () => {
   const { code, error_code } = statusOf(null)
   assert.deepEqual([code, error_code], [0, 0])
 })
 
-test('faults of ours keep their details to themselves', () => {
+test('an internal error does not leak its details', () => {
   const { code, reason } = statusOf(new TypeError('secret'))
   assert.equal(code, 65_535)
   assert.doesNotMatch(reason, /secret/)

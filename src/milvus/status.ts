@@ -1,12 +1,12 @@
 /**
- * What went wrong, as Milvus' clients are told: a status inside an ordinary reply, with two codes. New clients read `code`,
- * old ones `error_code`, some both, so that both must be right.
+ * Errors as Milvus reports them: a status inside an ordinary reply, with two codes. New clients read `code`,
+ * old ones `error_code`, and some read both, so both must be correct.
  *
- * Failure model: a `MilvusError` is for the client that called; anything else that was thrown is a fault of ours, and the
- * client learns no more than that.
+ * Failure model: a `MilvusError` is reported to the client. Any other exception is a bug, and is reported
+ * without details.
  */
 
-/** code: Milvus' number; legacy: its older `error_code`. */
+/** `code` is Milvus' error code, and `legacy` its older `error_code`. */
 const FAILURES = {
   notReady: { code: 1, legacy: 56, detail: 'service not ready', isRetriable: true },
   memoryLimit: { code: 3, legacy: 1, detail: 'memory limit exceeded' },
@@ -77,7 +77,7 @@ type Failure = {
   readonly detail: string
   /** The same request may succeed later. */
   readonly isRetriable?: true
-  /** The request is wrong and stays wrong. */
+  /** The request is invalid, so a retry cannot succeed. */
   readonly isInputError?: true
 }
 
@@ -141,11 +141,11 @@ export function statusOf(error: unknown): Status {
 }
 
 /**
- * A failed reply of any method. Replies have their status in `status`, or `alter_status`, or are one; what a reply doesn't
- * have is left out when it is written.
+ * An error reply for any method. A reply carries its status in `status` or `alter_status`, or is itself a
+ * status. Serialization drops the fields that the reply type lacks.
  */
 export function failedReply(error: unknown): Readonly<Record<string, unknown>> {
   const status = statusOf(error)
-  // Milvus describes a collection that is not there with an empty schema, and its SDK looks into that before the status.
+  // Milvus describes a missing collection with an empty schema, and its SDK reads the schema before the status.
   return { ...status, status, alter_status: status, schema: {} }
 }

@@ -1,4 +1,4 @@
-/** Byte strings side by side, with an offset where each begins: how columns hold texts. */
+/** Concatenated byte strings with their start offsets, which is how columns store strings. */
 import { Buffer } from 'node:buffer'
 
 export type JoinedBytes = { readonly offsets: Int32Array; readonly values: Uint8Array }
@@ -11,7 +11,7 @@ export function joinBytes(rows: readonly Uint8Array[]): JoinedBytes {
   return { offsets, values }
 }
 
-/** Share memory with `values`. */
+/** The results share memory with `values`. */
 export function splitBytes({ offsets, values }: JoinedBytes): Uint8Array[] {
   return Array.from({ length: offsets.length - 1 }, (_, index) =>
     values.subarray(offsets[index], offsets[index + 1]),

@@ -3,12 +3,12 @@ import { test } from 'node:test'
 import fc from 'fast-check'
 import { formatTimestamp, parseTimestamp } from './timestamps.ts'
 
-test('points in time come back', () => {
+test('timestamps survive formatting and parsing', () => {
   const microseconds = fc.bigInt({ min: -62_135_596_800_000_000n, max: 253_402_300_799_999_999n })
   fc.assert(fc.property(microseconds, (value) => assert.equal(parseTimestamp(formatTimestamp(value)), value)))
 })
 
-test('zones and short forms are understood', () => {
+test('time zone offsets and short forms are parsed', () => {
   const noon = parseTimestamp('2026-01-31T12:00:00Z')
   assert.notEqual(noon, null)
   for (const text of ['2026-01-31 12:00', '2026-01-31T14:30:00+02:30', '2026-01-31T04:00:00.000-0800'])
@@ -16,7 +16,7 @@ test('zones and short forms are understood', () => {
   assert.equal(parseTimestamp('1970-01-01'), 0n)
 })
 
-test('what is no point in time is none', () => {
+test('an invalid timestamp parses as null', () => {
   for (const text of ['', 'now', '2026-02-30', '2026-13-01', '2026-01-31T25:00', '0000-01-01', '1e3'])
     assert.equal(parseTimestamp(text), null, text)
 })

@@ -1,8 +1,8 @@
 /**
- * Points in time of Timestamptz fields: texts for clients, microseconds since 1970 for us. A text without an offset is a
- * wall-clock time in the given zone.
+ * Converts Timestamptz values between the strings that clients use and microseconds since 1970. A string
+ * without an offset is a wall-clock time in the given zone.
  *
- * Failure model: `parseTimestamp` returns null for what is no point in time between the years 1 and 9999.
+ * Failure model: `parseTimestamp` returns null unless the string is a valid time in the years 1 to 9999.
  */
 import { UTC, wallClockOffsetMs, zoneOffsetMs } from '../vector/filter/time-zone.ts'
 

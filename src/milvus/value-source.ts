@@ -1,7 +1,4 @@
-/**
- * Where values come from while a column is read: its field, and which row a value belongs to, so that a refusal can name
- * both.
- */
+/** The context for decoding a column: its field and the row of each value, so that an error can name both. */
 import type { Field, Schema } from '../vector/schema.ts'
 import { typeName } from './data-types.ts'
 import { MilvusError } from './status.ts'
@@ -9,11 +6,11 @@ import { MilvusError } from './status.ts'
 export type ValueSource = {
   readonly schema: Schema
   readonly field: Field
-  /** A byte a row, 0 where there is no value; empty: all have one. */
+  /** One byte per row: 0 if it is null. Empty if no row is null. */
   readonly valid: Uint8Array
   /** The zone of timestamps without an offset; UTC if absent. */
   readonly timeZone?: string | undefined
-  /** Names the place of value `index` of `count`. */
+  /** Describes the position of value `index` of `count`, for an error message. */
   readonly place: (index: number, count: number) => string
 }
 
@@ -32,12 +29,12 @@ export function wrongType({ field }: ValueSource, key: string): never {
   )
 }
 
-/** Whether a client that sends all rows has no value for this one. */
+/** Whether the value is a placeholder for a null row, from a client that sends a value for every row. */
 export function isMissing({ valid }: ValueSource, index: number, count: number): boolean {
   return valid.length === count && valid[index] === 0
 }
 
-/** Clients may leave out the rows without a value: then this is the row of the `index`th that has one. */
+/** Maps a value's index to its row. The two differ if the client omitted null rows. */
 function rowOf(valid: Uint8Array, index: number, count: number): number {
   if (valid.length === 0 || valid.length === count) return index
   let seen = -1

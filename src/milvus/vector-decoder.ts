@@ -1,8 +1,8 @@
 /**
- * Vectors as clients send them → a column. Dense ones stay where they are: the column shares memory with the message.
+ * Decodes vectors into a column. Dense vectors are not copied: the column shares memory with the message.
  *
- * Failure model: vectors of another type or dimension, and numbers no distance can be computed from (NaN, infinities), are a
- * `MilvusError` that names the field and the row.
+ * Failure model: a wrong type or dimension, or a NaN or infinite component, is a `MilvusError` that names the
+ * field and the row.
  */
 import { Buffer } from 'node:buffer'
 import type { Column } from '../vector/column.ts'
@@ -15,7 +15,7 @@ import { refuse, type ValueSource, wrongType } from './value-source.ts'
 
 const CHUNK_BYTES = 16_384
 const SPARSE_ITEM_BYTES = 8
-/** Also Milvus' end of indexes. */
+/** The same limit as in Milvus. */
 const SPARSE_INDEX_MAX = 0xffff_fffe
 
 export function decodeVectors(source: ValueSource, message: VectorFieldMessage): Column {
@@ -47,7 +47,7 @@ export function wrongDimension({ name, dimension }: Field, given: number): Milvu
   )
 }
 
-/** The exponents of the numbers in a word of 32 bits: one float, or two halves. */
+/** The exponent masks of a 32-bit word, which holds one float or two half-precision floats. */
 const EXPONENTS: Readonly<Record<number, readonly number[]>> = {
   [DataType.floatVector]: [0x7f80_0000],
   [DataType.float16Vector]: [0x7c00, 0x7c00_0000],
@@ -58,10 +58,10 @@ const words = new Int32Array(CHUNK_BYTES / 4)
 const chunk = new Uint8Array(words.buffer)
 
 /**
- * Where a number is NaN or infinite: all bits of its exponent are set. -1: none is.
+ * The position of a NaN or infinity (all exponent bits set), or -1.
  *
- * Bytes of a message are seldom aligned. Copied chunk by chunk they are, and a thousand vectors of 784 floats take 1.2 ms;
- * read byte by byte they take 1.9 ms.
+ * Message bytes are rarely aligned, so they are copied to an aligned buffer in chunks. That takes 1.2 ms for
+ * a thousand vectors of 784 floats, against 1.9 ms for reading byte by byte.
  */
 export function findNotFinite(type: DataType, bytes: Uint8Array): number {
   const exponents = EXPONENTS[type]
@@ -79,7 +79,7 @@ export function findNotFinite(type: DataType, bytes: Uint8Array): number {
   return -1
 }
 
-/** Among the first `end` words, a multiple of four: four at a time halve the time. */
+/** Searches the first `end` words. `end` is a multiple of four, because unrolling by four halves the time. */
 function indexOfFull(end: number, exponent: number): number {
   for (let index = 0; index < end; index += 4) {
     const isFinite =
@@ -100,7 +100,7 @@ function decodeSparse(source: ValueSource, contents: readonly Uint8Array[]): Col
   return { kind: 'texts', length: rows.length, validity: null, ...joinBytes(rows) }
 }
 
-/** Ascending by index; shares memory with `row` when it is that already. */
+/** Sorts by index. Shares memory with `row` if that is already sorted. */
 export function sortSparse(row: Uint8Array, fail: (what: string) => never): Uint8Array {
   if (row.length % SPARSE_ITEM_BYTES !== 0) fail('a sparse vector is truncated')
   const view = Buffer.from(row.buffer, row.byteOffset, row.length)
