@@ -1,11 +1,11 @@
-/** One Redis command to a node, for the commands that need one: connects, authenticates, asks, closes. */
+/** Sends one Redis command to a node: connects, authenticates, sends the command and closes. */
 import { isErrorName } from '../base/errors/error-catalogue.ts'
 import { storageError } from '../base/errors/errors.ts'
 import type { Address } from '../env/network.ts'
 import { describeFailure, findTlsAdvice, openSocket, type TlsSettings } from '../env-node/tls-client.ts'
 import { showAddress } from '../runtime/options/value-kinds.ts'
 
-/** Longer than a node looks for a leader: it then says why there is no other answer. */
+/** Longer than a node's own wait for a leader, so that its error arrives before this timeout. */
 const ANSWER_TIMEOUT_MS = 15_000
 const ANSWER_BYTES_MAX = 16 * 1024 * 1024
 const TLS_REQUIRED = '-ERR this port requires TLS'
@@ -29,7 +29,7 @@ export function milvusTokenOf({ user = 'root', password }: Login): string | null
   return password === null ? null : `${user}:${password}`
 }
 
-/** The text of the answer, whatever its type. An error of the node is thrown as it says it. */
+/** Returns the reply as text, whatever its type. Throws an error reply with the node's message. */
 export async function askNode(
   target: NodeTarget,
   words: readonly string[],
@@ -98,7 +98,7 @@ export function encodeCommand(words: readonly string[]): string {
   return `*${words.length}\r\n${parts.join('')}`
 }
 
-/** Null: not all of them are there. Knows the answers of the commands that are asked: lines and bulk strings. */
+/** Null if replies are still incomplete. Parses only single-line replies and bulk strings. */
 function decode(bytes: Buffer, count: number): readonly Answer[] | null {
   const answers: Answer[] = []
   let at = 0

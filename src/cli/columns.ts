@@ -1,4 +1,4 @@
-/** Text in columns, for people: two spaces between, numbers to the right. */
+/** Formats a text table: two spaces between columns, numbers right-aligned. */
 import assert from 'node:assert/strict'
 
 export type Cell = string | number

@@ -1,4 +1,4 @@
-/** What a command may use of its process, so that tests can run commands without one. */
+/** The process facilities that a command may use, so that tests can run commands in-process. */
 
 export type CommandContext = {
   readonly environment: Readonly<Record<string, string | undefined>>
@@ -9,7 +9,7 @@ export type CommandContext = {
   writeError(text: string): void
   /** Standard error is a terminal. */
   readonly isTerminal?: boolean
-  /** Ends the process without waiting for anything. */
+  /** Exits the process immediately. */
   exit(code: number): never
 }
 

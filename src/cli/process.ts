@@ -1,4 +1,4 @@
-/** The process of every `holdfast` command: hands its arguments over, and ends with the exit code. */
+/** The process wrapper of every `holdfast` command: runs the program with its arguments and exits with its code. */
 import { EXIT_FAILED, EXIT_OK } from './command-context.ts'
 import { runProgram } from './program.ts'
 
@@ -27,7 +27,7 @@ try {
   reportError(context, 'the command failed', thrown)
   code = EXIT_FAILED
 }
-// Pipes are written asynchronously: an exit before they are empty would cut the last lines off.
+// Writes to pipes are asynchronous, so exiting before a flush would truncate the output.
 const flush = (stream: NodeJS.WriteStream): Promise<void> =>
   new Promise((resolve) => stream.write('', () => resolve()))
 await Promise.all([flush(process.stdout), flush(process.stderr)])

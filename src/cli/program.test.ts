@@ -34,7 +34,7 @@ async function temporaryFile(t: TestContext, text: string): Promise<string> {
   return path
 }
 
-test('--version and --help answer on standard output and succeed', async () => {
+test('--version and --help print to standard output and succeed', async () => {
   assert.deepEqual(await run('--version'), { code: 0, out: `${HOLDFAST_VERSION}\n`, err: '' })
   const help = await run('--help')
   assert.deepEqual([help.code, help.err], [0, ''])
@@ -51,7 +51,7 @@ test('help, -h and --help are the same at every level', async () => {
   }
 })
 
-test('the help of start has every option of the table, with its default', async () => {
+test('the help of start lists every option with its default', async () => {
   const { out, code } = await run('start', '--help')
   assert.equal(code, 0)
   const text = out.replaceAll(/\s+/g, ' ')
@@ -75,7 +75,7 @@ test('no command, an unknown command and an unknown flag fail with a hint', asyn
   assert.match(flag.err, /holdfast: .*unknown option '--redis-prot'[^]*--redis-port/)
 })
 
-test('flags reach the option table under its own names', () => {
+test('flags are mapped back to the names in the option table', () => {
   const program = makeProgram({} as CommandContext, () => undefined)
   const start = program.commands.find((command) => command.name() === 'start')
   assert.ok(start)
@@ -97,7 +97,7 @@ test('every error can be explained by code and by name', async () => {
   assert.match(full.out, /^2002 diskFull \(resourceExhausted\)\n[^]*recovery +automatic/)
 })
 
-test('an unknown code fails and suggests', async () => {
+test('explain fails on an unknown code and suggests a close match', async () => {
   const near = await run('explain', 'diskful')
   assert.deepEqual([near.code, near.out], [1, ''])
   assert.match(near.err, /did you mean diskFull\?/)
@@ -105,7 +105,7 @@ test('an unknown code fails and suggests', async () => {
   assert.equal((await run('explain', '-1')).code, 1)
 })
 
-test('config check says that a good file is good', async (t) => {
+test('config check accepts a valid file', async (t) => {
   const path = await temporaryFile(t, 'redis-port: 1234\nhost: 127.0.0.1\n')
   assert.deepEqual(await run('config', 'check', path), {
     code: 0,
@@ -145,7 +145,7 @@ test('config check reads the files that options name, and counts warnings', asyn
   assert.match(err, /SECRET.*\n.*backup-to/)
 })
 
-test('config check says why a file can not be read', async () => {
+test('config check says why a file cannot be read', async () => {
   const { code, err } = await run('config', 'check', '/nonexistent/holdfast.yaml')
   assert.equal(code, 1)
   assert.match(
@@ -154,7 +154,7 @@ test('config check says why a file can not be read', async () => {
   )
 })
 
-test('status says that nobody serves, and where it looked', async () => {
+test('status reports that no node is running, and where it looked', async () => {
   const { code, out, err } = await run('status', '--data-dir', '/nonexistent')
   assert.deepEqual([code, out], [1, ''])
   assert.match(err, /3002 connectionFailed: no node is running in \/nonexistent/)
@@ -162,7 +162,7 @@ test('status says that nobody serves, and where it looked', async () => {
   assert.match(wrong.err, /--http: "no where" is not an address/)
 })
 
-test('demo refuses a number of nodes that is none', async () => {
+test('demo rejects an invalid node count', async () => {
   for (const nodes of ['0', '33', 'x']) {
     const { code, err } = await run('demo', '--nodes', nodes)
     assert.equal(code, 1)

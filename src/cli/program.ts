@@ -35,7 +35,7 @@ export async function runProgram(words: readonly string[], context: CommandConte
     await program.parseAsync(withHelpAsFlag(words, program), { from: 'user' })
     return code
   } catch (error) {
-    // Commander has said what is wrong, or printed the help that was asked for.
+    // Commander has already printed the error or the requested help.
     if (error instanceof CommanderError) return error.exitCode
     throw error
   }

@@ -1,6 +1,6 @@
 /**
- * How a command says why it failed: one line with code and name, one with what to do. Nothing
- * else of the program prints errors for people.
+ * Formats a command's failure: one line with the code and name, and one with the hint. All errors for users
+ * are printed through this module.
  */
 import { type StorageError, toStorageError } from '../base/errors/errors.ts'
 import type { CommandContext } from './command-context.ts'

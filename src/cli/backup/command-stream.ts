@@ -1,4 +1,4 @@
-/** Many commands to one node, a batch at a time: each must be answered, and none with an error. */
+/** Pipelines commands to one node, one batch at a time. Any error reply fails the batch. */
 import type { Socket } from 'node:net'
 import { storageError } from '../../base/errors/errors.ts'
 import { openSocket } from '../../env-node/tls-client.ts'
@@ -25,7 +25,7 @@ export class CommandStream {
     this.#socket.on('data', (chunk) => this.#receive(chunk as Buffer))
   }
 
-  /** Resolves when all are answered. */
+  /** Resolves when every command has a reply. */
   send(commands: readonly (readonly string[])[]): Promise<void> {
     return new Promise((resolve, reject) => {
       if (this.#failure !== null) return reject(this.#failure)

@@ -1,4 +1,4 @@
-/** Asks a running node for a backup and tells how it goes on, until it has ended. */
+/** Starts a backup on a running node and reports its progress until it ends. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { errorNameOfCode } from '../../base/errors/error-catalogue.ts'
 import { storageError } from '../../base/errors/errors.ts'
@@ -14,7 +14,7 @@ import { prepareDestination } from '../target/store-location.ts'
 import type { CreateFlags } from './backup-flags.ts'
 
 const POLL_MS = 250
-/** A line of progress, where nobody would see it change in place. */
+/** The interval between progress lines when the output is not a terminal. */
 const LINE_MS = 10_000
 
 export async function createOnNode(flags: CreateFlags, context: CommandContext): Promise<number> {

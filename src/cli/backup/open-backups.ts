@@ -1,4 +1,4 @@
-/** Where the backups are and with which key, for the commands that work on the object store itself. */
+/** Resolves the backup location and encryption key, for commands that access the object store directly. */
 import { storageError } from '../../base/errors/errors.ts'
 import { createNodeClock } from '../../env-node/node-clock.ts'
 import { createNodeCompression } from '../../env-node/node-compression.ts'
@@ -14,7 +14,7 @@ import { loadSettings } from '../target/settings.ts'
 import { storeUrl } from '../target/store-location.ts'
 import type { StoreFlags } from './backup-flags.ts'
 
-/** Runs `work` on the store and closes it, whatever comes of it. */
+/** Runs `work` on the store, and always closes it afterwards. */
 export async function withBackups<Result>(
   flags: StoreFlags,
   context: CommandContext,
@@ -42,7 +42,7 @@ export async function withBackups<Result>(
   }
 }
 
-/** The newest, or the newest that was made at `atMs` or before, if all there are one cluster's. */
+/** The newest backup taken at or before `atMs`. Throws if the store has backups of several clusters. */
 export async function newestBackup(source: RunSource, atMs: number): Promise<string> {
   const [newest, ...others] = await newestBackups(source, atMs)
   if (newest !== undefined && others.length === 0) return newest
@@ -52,7 +52,7 @@ export async function newestBackup(source: RunSource, atMs: number): Promise<str
   })
 }
 
-/** Of each cluster that has any. Fails when there is none at all. */
+/** The newest backup of each cluster. Throws if there is none. */
 export async function newestBackups(
   { store }: RunSource,
   atMs = Number.POSITIVE_INFINITY,
@@ -65,7 +65,7 @@ export async function newestBackups(
   })
 }
 
-/** With its key checked: nothing of it can look damaged because the key is another. */
+/** Checks the encryption key first, so that a wrong key is not reported as corruption. */
 export async function openBackup({ store, codec }: RunSource, name: string): Promise<Manifest> {
   const { manifest, bytes } = await readManifest(store, name)
   checkKey(manifest, bytes, codec.key)

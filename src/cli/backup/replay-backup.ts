@@ -1,4 +1,4 @@
-/** The keys of a backup as ordinary commands to a node that runs, under other names. */
+/** Replays the keys of a backup into a running node as ordinary commands, under new names. */
 import { utf8ToBytes } from '../../base/bytes.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { RecordReplay } from '../../kv/replay-records.ts'
@@ -9,7 +9,7 @@ import { type RunSource, readState } from '../../storage/objects/run-reader.ts'
 import { authCommandOf, isPasswordRequired, type NodeTarget } from '../ask-node.ts'
 import { CommandStream } from './command-stream.ts'
 
-/** How many keys were written. */
+/** Returns the number of keys written. */
 export async function replayBackup(
   source: RunSource,
   manifest: Manifest,

@@ -17,7 +17,7 @@ import { isSet, loadSettings, startAdvice } from '../target/settings.ts'
 import type { RestoreFlags } from './backup-flags.ts'
 import { newestBackup, openBackup, withBackups } from './open-backups.ts'
 
-/** A line of progress, while it takes long. */
+/** The interval between progress lines. */
 const LINE_MS = 10_000
 
 export async function restoreBackup(flags: RestoreFlags, context: CommandContext): Promise<number> {

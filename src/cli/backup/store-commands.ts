@@ -1,4 +1,4 @@
-/** `holdfast backup list`, `describe`, `verify` and `delete`: on the object store, without a node. */
+/** `holdfast backup list`, `describe`, `verify` and `delete`, which access the object store without a node. */
 import { randomBytes } from 'node:crypto'
 import type { ByteString } from '../../base/bytes.ts'
 import { storageError, toStorageError } from '../../base/errors/errors.ts'
@@ -98,7 +98,7 @@ function renderCollections(collections: readonly SavedCollection[]): string {
     : renderColumns(['DATABASE', 'COLLECTION', 'SHARDS', 'PARTITIONS'], rows)
 }
 
-/** Reads every object that the backups need, puts the state together and compares its hash. */
+/** Reads every object that the backups reference, rebuilds the state and verifies its hash. */
 export async function verifyBackups(
   names: readonly string[],
   flags: StoreFlags,
@@ -107,7 +107,7 @@ export async function verifyBackups(
   return attempt('verification failed', context, () =>
     withBackups(flags, context, async (source) => {
       const chosen = names.length === 0 ? await newestBackups(source) : names.map(checkName)
-      // One that is bad, or another cluster's, says nothing about the others.
+      // A backup that is corrupt or belongs to another cluster does not stop the verification of the others.
       let isGood = true
       for (const name of chosen) {
         try {
@@ -213,7 +213,7 @@ function row({ name, madeMs, manifest }: StoredBackup): readonly string[] {
   return [name, clusterId, made, kind, String(records), showBytes(bytesOf(manifest)), isVerified]
 }
 
-/** All that a restore reads. */
+/** The number of bytes that a restore reads. */
 function bytesOf({ groups }: Manifest): number {
   return groups.flatMap((group) => group.runs).reduce((sum, run) => sum + run.storedBytes, 0)
 }

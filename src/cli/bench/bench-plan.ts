@@ -1,4 +1,4 @@
-/** What the flags of `holdfast bench` ask for. All that is wrong is reported at once. */
+/** Validates the flags of `holdfast bench`, and reports all errors at once. */
 import type { OptionProblem } from '../../runtime/options/option-problem.ts'
 import { choicesKind, hostKind, integerKind, type ValueKind } from '../../runtime/options/value-kinds.ts'
 import { LOAD_TESTS, type LoadTest } from './resp-requests.ts'

@@ -24,7 +24,7 @@ const reply: fc.Arbitrary<[text: string, counts: Counts]> = fc.oneof(
 )
 
 describe('counting replies', () => {
-  it('finds each reply, wherever the stream is cut', () => {
+  it('counts every reply, however the stream is split', () => {
     fc.assert(
       fc.property(fc.array(reply), fc.array(fc.integer({ min: 1, max: 12 })), (replies, cuts) => {
         const stream = Buffer.from(replies.map(([text]) => text).join(''), 'latin1')
@@ -48,7 +48,7 @@ describe('counting replies', () => {
     )
   })
 
-  it('counts a reply when its last byte is there, and not before', () => {
+  it('counts a reply only once its last byte has arrived', () => {
     const counter = new ReplyCounter()
     const stream = Buffer.from('$3\r\nabc\r\n')
     assert.equal(counter.receive(stream, stream.length - 1), 0)
@@ -63,7 +63,7 @@ describe('counting replies', () => {
     assert.equal(counter.lastInteger, -12)
   })
 
-  it('refuses what is not RESP', () => {
+  it('rejects input that is not RESP', () => {
     const stream = Buffer.from('HTTP/1.1 400 Bad Request\r\n')
     assert.throws(() => new ReplyCounter().receive(stream, stream.length), /not RESP/)
   })

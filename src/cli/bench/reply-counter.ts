@@ -1,9 +1,8 @@
 /**
- * Counts the replies in a stream of RESP 2 without making any of them: a load loop shares the
- * machine with what it measures, and must cost little.
+ * Counts the replies in a RESP2 stream without allocating them. The load generator shares a host with the
+ * server that it measures, so it must be cheap.
  *
- * Any cut of the stream into chunks gives the same counts. Bytes that are no RESP end the run: they
- * can't be counted.
+ * The counts do not depend on how the stream is split into chunks. Invalid RESP ends the run.
  */
 import assert from 'node:assert/strict'
 
@@ -23,11 +22,11 @@ export class ReplyCounter {
   #nulls = 0
   #firstError: string | null = null
   #lastInteger = 0
-  /** Elements that the reply under way still lacks; 0 between replies. */
+  /** Elements still missing from the current reply; 0 between replies. */
   #missing = 0
-  /** Bytes of a bulk string that are still to come, its line end included. */
+  /** Remaining bytes of the current bulk string, including its CRLF. */
   #skip = 0
-  /** First byte of the line under way; 0 between lines. */
+  /** The first byte of the current line; 0 between lines. */
   #kind = 0
   #number = 0
   #isNegative = false
@@ -88,7 +87,7 @@ export class ReplyCounter {
     else if (byte >= ZERO && byte <= ZERO + 9) this.#number = this.#number * 10 + (byte - ZERO)
   }
 
-  /** 1 when the line ends a whole reply. */
+  /** Returns 1 if the line completes a reply. */
   #endLine(): number {
     const kind = this.#kind
     this.#kind = 0

@@ -1,25 +1,25 @@
-/** What the load loop asks of a protocol: bytes to send, and how many requests the answer completed. */
+/** The load generator's interface to a protocol: it produces request bytes and counts the completed requests. */
 
 /** The requests of one connection. */
 export interface Requests {
-  /** Sent once, before anything else; null when the protocol has no such thing. */
+  /** Sent once when the connection opens. Null if the protocol has no preface. */
   readonly preface: Uint8Array | null
   /** Errors and absent values among the replies so far. */
   readonly errors: number
   readonly absent: number
   readonly firstError: string | null
-  /** The next requests. The bytes are written over for the batch after: it may be asked for only when all are answered. */
+  /** The next batch. Its buffer is reused, so call this only once the previous batch has been answered. */
   next(count: number): Uint8Array
-  /** Takes the first `length` bytes of `chunk`; answers how many requests they completed. */
+  /** Consumes the first `length` bytes of `chunk`, and returns the number of requests that they complete. */
   receive(chunk: Buffer, length: number): number
-  /** What the protocol itself must send at once (acknowledgements); null when there is nothing. */
+  /** Protocol frames that must be sent at once, such as acknowledgements. Null if there are none. */
   takeUrgent(): Uint8Array | null
 }
 
-/** Which key a request is about, as a number below the count of keys. */
+/** Returns the key number of the next request, which is less than the key count. */
 export type KeyOrder = () => number
 
-/** The same sequence for the same seed; any of `count` keys at each step. */
+/** Picks one of `count` keys at random. The same seed gives the same sequence. */
 export function randomKeys(count: number, seed: number): KeyOrder {
   let state = (seed * 2_654_435_761) >>> 0 || 1
   return () => {
@@ -30,7 +30,7 @@ export function randomKeys(count: number, seed: number): KeyOrder {
   }
 }
 
-/** Each key once, then from the beginning; several connections may share one. */
+/** Cycles through the keys in order. Several connections may share one instance. */
 export function keysInTurn(count: number): KeyOrder {
   let next = 0
   return () => {
@@ -42,17 +42,17 @@ export function keysInTurn(count: number): KeyOrder {
 
 const VALUE_CHARACTERS = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz'
 
-/** Text that compresses little: a store that compresses must not win by it. */
+/** Barely compressible text, so that compression gives a store no advantage. */
 export function randomText(bytes: number, seed: number): string {
   const next = randomKeys(VALUE_CHARACTERS.length, seed + 1)
   return Array.from({ length: bytes }, () => VALUE_CHARACTERS[next()]).join('')
 }
 
-/** Stands for the digits of the key in a request that is formatted once and sent many times. */
+/** The placeholder for the key number in a request that is formatted once and sent many times. */
 export const KEY_DIGITS = '000000000000'
 const DIGIT_ZERO = 0x30
 
-/** Writes the number over the zeros that begin at `at`. */
+/** Overwrites the placeholder at offset `at` with the key number. */
 export function writeKeyDigits(bytes: Uint8Array, at: number, key: number): void {
   let rest = key
   for (let digit = at + KEY_DIGITS.length - 1; digit >= at; digit--) {

@@ -1,12 +1,12 @@
 /**
- * Redis requests for the load loop: a batch is formatted once, and before each sending only the
- * digits of its keys are written over.
+ * Redis requests for the load generator. A batch is formatted once, and only its key digits are overwritten
+ * before each send.
  */
 import assert from 'node:assert/strict'
 import { ReplyCounter } from './reply-counter.ts'
 import { KEY_DIGITS, type KeyOrder, type Requests, randomText, writeKeyDigits } from './requests.ts'
 
-/** The words of one request; KEY_DIGITS in them becomes the number of a key. */
+/** The arguments of one request. KEY_DIGITS in them is replaced by a key number. */
 export type RequestWords = (value: string) => readonly string[]
 
 export const LOAD_TESTS = {
@@ -19,7 +19,7 @@ export const LOAD_TESTS = {
 
 export type LoadTest = keyof typeof LOAD_TESTS
 
-/** A command after each batch whose integer reply must be at least `atLeast`: until then nothing of the batch counts as answered. */
+/** A command sent after each batch. The batch counts as complete only once its integer reply is at least `atLeast`. */
 export type Fence = { readonly words: readonly string[]; readonly atLeast: number }
 
 export type RespRequestsOptions = {
@@ -40,9 +40,9 @@ class RespRequests implements Requests {
   readonly #counter = new ReplyCounter()
   readonly #keys: KeyOrder
   readonly #batch: Buffer
-  /** End of each request of the batch. */
+  /** The end offset of each request in the batch. */
   readonly #ends: readonly number[]
-  /** Where digits stand, request by request. */
+  /** The offsets of the key digits in each request. */
   readonly #digits: readonly (readonly number[])[]
   readonly #fence: Fence | null
   readonly #fenceBytes: Buffer

@@ -1,8 +1,8 @@
 /**
- * Runs the tests of `holdfast bench` one after the other; progress goes to standard error while
- * they run, the table to standard output.
+ * Runs the tests of `holdfast bench` in order. Progress goes to standard error, and the table to standard
+ * output.
  *
- * Error replies are counted and the first is shown: a rate of errors is not a rate.
+ * Error replies are counted and the first is shown, because they make the measured rate meaningless.
  */
 import type { TlsSettings } from '../../env-node/tls-client.ts'
 import type { Login } from '../ask-node.ts'
@@ -15,7 +15,7 @@ import { type LoadOutcome, startLoad } from './run-load.ts'
 
 const PROGRESS_MS = 1_000
 const FILL_PIPELINE = 64
-/** Above it the loop, and not the server, may be what limits the rate. */
+/** Above this CPU share, the load generator may be the bottleneck rather than the server. */
 const OWN_LOAD_HIGH = 0.9
 const HEADINGS = ['TEST', 'REQUESTS/S', 'P50 MS', 'P99 MS', 'P99.9 MS', 'MAX MS', 'ERRORS', 'LOOP']
 

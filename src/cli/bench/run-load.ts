@@ -1,11 +1,10 @@
 /**
- * The load loop: so many connections, each of which sends a batch of requests, waits for all its
- * replies, and sends the next (a closed loop). Latency is the time from the sending of its batch to
- * the arrival of a request's reply.
+ * A closed-loop load generator: each connection sends a batch of requests, waits for all replies, and sends
+ * the next. A request's latency runs from the sending of its batch to the arrival of its reply.
  *
- * A closed loop asks less of a server that is slow: rates are comparable, and latencies are those
- * at the rate that was reached. A connection that ends, bytes that are no reply, or a server that is
- * silent for STALL_MS end the run with an error; error replies are counted.
+ * A closed loop offers less load to a slow server, so rates are comparable, but latencies apply only at the
+ * rate reached. A closed connection, an invalid reply, or STALL_MS without a reply fails the run. Error
+ * replies are counted.
  */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
@@ -29,9 +28,9 @@ export type LoadPlan = {
   readonly clients: number
   readonly pipeline: number
   readonly makeRequests: (client: number) => Requests
-  /** So many requests, or as many as fit: those answered after the warm-up are counted. */
+  /** A fixed number of requests, or a fixed duration. Replies during the warm-up are not counted. */
   readonly extent: { readonly requests: number } | { readonly warmUpMs: number; readonly measureMs: number }
-  /** When counting begins and ends: the moment to read what else was spent. */
+  /** Called when the measurement begins and ends, so that the caller can sample other resource usage. */
   readonly atEdge?: (edge: 'begin' | 'end') => void
 }
 
@@ -42,9 +41,9 @@ export type LoadOutcome = {
   readonly latency: Histogram
   readonly errors: number
   readonly firstError: string | null
-  /** Replies that say that a value is not there. */
+  /** The number of null replies. */
   readonly absent: number
-  /** Part of one processor that the loop itself used, 0 to 1: near 1 it measures itself. */
+  /** The load generator's own share of one CPU, from 0 to 1. Near 1, it is the bottleneck. */
   readonly ownLoad: number
 }
 
@@ -181,7 +180,7 @@ class LoadLoop {
       if (urgent !== null) connection.socket.write(urgent)
       if (completed === 0) return
       this.answered += completed
-      // Also after the end of the counting: those who waited then had been sent before it.
+      // Record latencies after the measurement has ended too: these requests were sent before the end.
       const latencyUs = Math.max(1, Math.round((performance.now() - connection.sentMs) * MICROSECONDS_PER_MS))
       for (let reply = 0; reply < completed; reply++) this.#latency.record(latencyUs)
       connection.unanswered -= completed
@@ -235,7 +234,7 @@ class Connection {
 
   async open({ host, port, user, password = null, tls }: LoadPlan): Promise<void> {
     let receive = this.#receive
-    // One buffer for all reads of the connection: nothing is made for a reply.
+    // All reads of a connection share one buffer, so replies allocate nothing.
     const socket = openSocket(
       {
         host,

@@ -1,4 +1,4 @@
-/** Asks a node about groups and slots, or for a change of them, and shows what it answers. */
+/** Shows or changes the placement of groups and slots, and prints the result. */
 import { setTimeout } from 'node:timers/promises'
 import type { GroupRecord, NodeRecord, SlotMove } from '../../cluster/catalog.ts'
 import { askNode, type NodeTarget } from '../ask-node.ts'
@@ -15,7 +15,7 @@ export type PlacementFlags = NodeFlags & {
   readonly force?: true
 }
 
-/** As HOLDFAST.PLACEMENT answers; an earlier configuration has groups and their slots only. */
+/** The reply of HOLDFAST.PLACEMENT. A past configuration has only groups and their slots. */
 type Placement = {
   readonly configuration: number
   readonly nodes?: readonly Pick<NodeRecord, 'nodeId' | 'redis'>[]
@@ -73,7 +73,7 @@ function describeOutcome(words: readonly string[], accepted: Placement, latest: 
   return kind === 'REBALANCE' ? 'nothing to move: the slots are already balanced\n' : ''
 }
 
-/** The result is a new configuration. Slots of groups that are gone stay where they are. */
+/** A rollback creates a new configuration. Slots whose former group no longer exists are not moved. */
 export async function rollBack(
   configuration: string,
   flags: PlacementFlags,
@@ -84,7 +84,7 @@ export async function rollBack(
     const ask = async (...words: readonly string[]): Promise<Placement> =>
       JSON.parse(await askNode(target, ['HOLDFAST.PLACEMENT', ...words])) as Placement
     const before = await ask('SHOW', configuration)
-    // What goes elsewhere at this moment would be refused.
+    // Cancel the running moves first, because a slot that is already moving cannot be moved.
     for (const { number } of (await ask('SHOW')).moves ?? [])
       await ask('CANCEL', String(number)).catch(() => null)
     if ((await untilSettled(target, JSON.stringify(await ask('SHOW')), movesOf, context)) === null)
@@ -137,7 +137,7 @@ export async function transferLeader(
   }
 }
 
-/** Who leads may change meanwhile: then the next one is asked. */
+/** Sends the command to the group's leader, and retries if leadership changes meanwhile. */
 async function askLeader(target: NodeTarget, group: string, words: readonly string[]): Promise<string> {
   let asked: string | null | undefined
   let refusal: unknown
@@ -158,13 +158,13 @@ async function askLeader(target: NodeTarget, group: string, words: readonly stri
   throw refusal
 }
 
-/** What is still to be done, in words. */
+/** Describes the work that is still pending. */
 type Pending = (placement: Placement) => readonly string[]
 
 const movesOf: Pending = ({ moves = [] }) =>
   moves.length === 0 ? [] : [`${counted(moves.length, 'slot range')} left to migrate`]
 
-/** Of what was asked for: a node that never comes back may keep other changes waiting. */
+/** Considers only the requested change, because a node that never returns can block other changes indefinitely. */
 function pendingOf([kind, name]: readonly string[]): Pending {
   const isOfIt = (change: string): boolean =>
     kind === 'REMOVENODE'
@@ -173,7 +173,7 @@ function pendingOf([kind, name]: readonly string[]): Pending {
   return (placement) => [...(placement.changes ?? []).filter(isOfIt), ...movesOf(placement)]
 }
 
-/** Null: nobody has answered for too long. */
+/** Null if no node has replied for `SILENCE_MS_MAX`. */
 async function untilSettled(
   target: NodeTarget,
   first: string,
@@ -193,14 +193,14 @@ async function untilSettled(
       context.writeError(`${left.join('; ')}\n`)
     }
     await setTimeout(POLL_MS)
-    // The one that was asked first may be the one that is removed.
+    // The original target may be the node that is being removed.
     const others = nodes.map(({ redis }) => ({ ...target, address: redis }))
     const next = await askAny([target, ...others])
     if (next !== null) {
       answer = next
       answeredMs = performance.now()
     }
-    // It was accepted, and goes on without these nodes too.
+    // The change was accepted, and continues even if these nodes are unreachable.
     else if (performance.now() - answeredMs >= SILENCE_MS_MAX) return null
   }
 }
@@ -210,13 +210,13 @@ async function askAny(targets: readonly NodeTarget[]): Promise<string | null> {
     try {
       return await askNode(target, ['HOLDFAST.PLACEMENT', 'SHOW'])
     } catch {
-      // The next one may answer.
+      // Try the next node.
     }
   }
   return null
 }
 
-/** Of `MOVE first last group`; of any other change there is nothing to compare. */
+/** Checks the result of `MOVE first last group`. Other changes have nothing to check. */
 function hasWhatWasAsked([kind, ...numbers]: readonly string[], placement: Placement): boolean {
   if (kind !== 'MOVE') return true
   const [first, last, to] = numbers.map(Number) as [number, number, number]

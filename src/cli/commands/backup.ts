@@ -1,6 +1,6 @@
 /**
- * `holdfast backup`: making one needs a running node; all else works on the object store itself, also when the
- * cluster is gone.
+ * `holdfast backup`. Creating a backup needs a running node. The other subcommands access the object store
+ * directly, and work even if the cluster is lost.
  */
 
 import type { Command } from 'commander'

@@ -1,4 +1,4 @@
-/** `holdfast bench`: how fast a server that speaks Redis' protocol answers, from here. */
+/** `holdfast bench`: measures the throughput and latency of a Redis-compatible server. */
 
 import type { Command } from 'commander'
 import type { Address } from '../../env/network.ts'

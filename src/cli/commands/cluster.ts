@@ -1,4 +1,4 @@
-/** `holdfast cluster …`: which nodes and groups there are, which group has which slots, and how to change it. */
+/** `holdfast cluster …`: shows and changes the nodes, groups and slot assignments. */
 
 import { type Command, InvalidArgumentError } from 'commander'
 import type { CanStopFlags } from '../cluster/can-stop.ts'

@@ -1,4 +1,4 @@
-/** `holdfast demo`: a cluster of real processes on this machine. */
+/** `holdfast demo`: a cluster of real processes on this host. */
 
 import type { Command } from 'commander'
 import { configurationError } from '../../runtime/options/option-problem.ts'

@@ -70,7 +70,7 @@ async function release(directory: string, name: string, context: CommandContext)
   return EXIT_OK
 }
 
-/** Only what is listed is ever touched. */
+/** Only entries in the quarantine listing may be accessed. */
 async function isThere(directory: string, name: string, context: CommandContext): Promise<boolean> {
   const { listEvidence } = await import('../quarantine/evidence.ts')
   if ((await listEvidence(directory)).some((one) => one.name === name)) return true

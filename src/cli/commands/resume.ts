@@ -1,4 +1,4 @@
-/** `holdfast resume`: storage that failed is tried again at once. */
+/** `holdfast resume`: retries failed storage immediately. */
 import type { Command } from 'commander'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import { type NodeFlags, withNodeFlags } from './node-flags.ts'

@@ -1,4 +1,4 @@
-/** `holdfast start`: a node, until it is told to stop. Its flags are the option table. */
+/** `holdfast start`: runs a node until it is stopped. The flags are generated from the option table. */
 import { type Command, Option } from 'commander'
 import { OPTION_NAMES, type OptionName, specOf } from '../../runtime/options/option-table.ts'
 import type { CommandContext } from '../command-context.ts'
@@ -32,7 +32,7 @@ function flagOf(name: OptionName): Option {
   )
 }
 
-/** Under the names of the table; commander turns them into camel case. */
+/** Maps the flags back to their option names, which commander converts to camel case. */
 export function collectFlags(
   flags: Readonly<Record<string, string | true>>,
 ): ReadonlyMap<OptionName, string> {

@@ -24,7 +24,7 @@ async function run(command: (context: CommandContext) => Promise<number>): Promi
   return { code: await command(context), out, err }
 }
 
-test('a folder that is in order passes, and holds no object afterwards', async (t) => {
+test('a healthy directory passes the check, which leaves no object behind', async (t) => {
   const directory = await mkdtemp(join(tmpdir(), 'holdfast-check-'))
   t.after(() => rm(directory, { recursive: true }))
   const { code, out, err } = await run((context) => checkStore(pathToFileURL(directory).href, context))
@@ -33,7 +33,7 @@ test('a folder that is in order passes, and holds no object afterwards', async (
   assert.deepEqual(await readdir(directory), ['~incoming'])
 })
 
-test('a store that ignores conditions fails, with what that means', async () => {
+test('a store that ignores conditional writes fails the check, with an explanation', async () => {
   const store = createSimObjectStore({ faults: () => ({ kind: 'ignoreCondition' }) }).connect()
   const abilities: ObjectStoreAbilities = await store.probe()
   const { code, out, err } = await run((context) => printAbilities(abilities, context))
@@ -43,7 +43,7 @@ test('a store that ignores conditions fails, with what that means', async () => 
   assert.match(err, /concurrent writers may overwrite each other/)
 })
 
-test('what can not be opened or reached is an error with a hint', async () => {
+test('a store that cannot be opened or reached is an error with a hint', async () => {
   const wrong = await run((context) => checkStore('ftp://host/a', context))
   assert.equal(wrong.code, 1)
   assert.match(

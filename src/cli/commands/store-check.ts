@@ -1,9 +1,9 @@
-/** `holdfast store check URL`: whether an object store can be used, and for what. */
+/** `holdfast store check URL`: checks that an object store is usable, and which features it supports. */
 import type { Command } from 'commander'
 import type { ObjectStoreAbilities } from '../../env/object-store.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 
-/** Of each of its calls: somebody sits and waits. */
+/** The deadline of each call. It is short because the command is interactive. */
 const DEADLINE_MS = 10_000
 
 type Ability = Exclude<keyof ObjectStoreAbilities, 'tookMs'>

@@ -1,7 +1,7 @@
 /**
- * One node of a demo: a real `holdfast start` process. It runs in a process group of its own, so
- * that Ctrl-C reaches only the demo, which then stops its nodes in order; and it stops by itself
- * when its standard input ends, so that a demo that was killed leaves nobody behind.
+ * One node of a demo: a real `holdfast start` process. It runs in its own process group, so that Ctrl-C
+ * reaches only the demo, which then stops the nodes gracefully. It exits when its standard input closes, so
+ * that a killed demo leaves no orphans.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
@@ -18,7 +18,7 @@ export type ChildExit = { readonly code: number | null; readonly signal: string 
 export type ChildNode = {
   readonly id: string
   readonly pid: number
-  /** Rejects when the process ended, or took too long, before it served. */
+  /** Rejects if the process exits or times out before it serves. */
   readonly serving: Promise<Endpoints>
   /** Never rejects. */
   readonly exited: Promise<ChildExit>
@@ -51,7 +51,7 @@ export function startChild({ id, directory, flags, onLine, environment }: ChildO
       resolve({ code: null, signal: null })
     })
   })
-  // Its end is told by `exited`; a broken pipe to it says nothing more.
+  // `exited` reports the exit, so a broken pipe can be ignored.
   child.stdin.on('error', () => undefined)
   const ready = new Promise<void>((resolve) => {
     forEachLine(child.stdout, (line) => {
@@ -69,7 +69,7 @@ export function startChild({ id, directory, flags, onLine, environment }: ChildO
   }
 }
 
-/** Without what would make the nodes of a demo join something else, or become one node. */
+/** Removes the variables that would make the demo's nodes join another cluster or share one identity. */
 function childEnvironment(environment: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   const {
     HOLDFAST_JOIN: _join,

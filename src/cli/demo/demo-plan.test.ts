@@ -42,7 +42,7 @@ function parse(flags: readonly string[]): ReadonlyMap<OptionName, string> {
   return parsed
 }
 
-test('ports are drawn at the first start and remembered after', async (t) => {
+test('ports are chosen at the first start and reused afterwards', async (t) => {
   const directory = await temporaryDirectory(t)
   const fresh = await planDemo(directory, 2)
   assert.deepEqual(
@@ -59,7 +59,7 @@ test('ports are drawn at the first start and remembered after', async (t) => {
   assert.deepEqual((await planDemo(directory, 2))[0], remembered)
 })
 
-test('the flags of every node are valid, and only the others join', async (t) => {
+test("every node's flags are valid, and all nodes but the first join", async (t) => {
   const [n1, n2] = await planDemo(await temporaryDirectory(t), 2)
   assert.ok(n1 && n2)
   const known: DemoNode = { ...n2, ports: { redis: 7000, http: 7001, peer: 7002 } }
@@ -82,7 +82,7 @@ test('the flags of every node are valid, and only the others join', async (t) =>
   }
 })
 
-test('what is remembered is not guessed when it was damaged', async (t) => {
+test('a corrupt port file is reported instead of being replaced by new ports', async (t) => {
   const directory = await temporaryDirectory(t)
   await mkdir(join(directory, 'n1'))
   for (const text of ['', '{}', '{"redis":0,"http":1,"peer":2}', '{"redis":"7000","http":1,"peer":2}']) {

@@ -1,6 +1,6 @@
 /**
- * Which nodes a demo starts and with which flags. Ports are drawn at the first start and
- * remembered in each node's directory, since the other nodes know it by its peer address.
+ * Plans the nodes of a demo and their flags. Ports are chosen at the first start and saved in each node's
+ * directory, because the other nodes know it by its peer address.
  */
 import { readdir, readFile, rename, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
@@ -18,11 +18,11 @@ export type DemoPorts = { readonly redis: number; readonly http: number; readonl
 export type DemoNode = {
   readonly id: string
   readonly directory: string
-  /** null until it has served once. */
+  /** Null until the node has served once. */
   readonly ports: DemoPorts | null
 }
 
-/** n1 … nN in `directory`, and what is remembered of them. */
+/** The nodes n1 … nN in `directory`, with their saved ports. */
 export async function planDemo(directory: string, count: number): Promise<readonly DemoNode[]> {
   const nodes: DemoNode[] = []
   for (let number = 1; number <= count; number++) {

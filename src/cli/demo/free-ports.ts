@@ -1,17 +1,16 @@
 /**
- * Ports for nodes that stop, or are killed, and must come back where they were.
+ * Finds ports for nodes that must restart on the same ports.
  *
- * A port that the system chose lies in the range from which it also gives outgoing connections
- * their ports: while the node is dead, anybody's connection may take it. These lie below that
- * range. Two processes may still find the same one free at the same time; the start then fails
- * with its reason.
+ * A port that the OS assigns lies in the ephemeral range, so any outgoing connection could take it while the
+ * node is down. These ports lie below that range. Two processes can still pick the same port at once; the
+ * start then fails with an error.
  */
 import assert from 'node:assert/strict'
 import { randomInt } from 'node:crypto'
 import { createServer } from 'node:net'
 
 const LOWEST = 15_000
-/** Where Linux begins by default (net.ipv4.ip_local_port_range). */
+/** Just below Linux's default ephemeral range (net.ipv4.ip_local_port_range). */
 const HIGHEST = 32_767
 const TRIES_MAX = 1_000
 

@@ -1,10 +1,9 @@
 /**
- * A cluster of real processes on this machine, for trying out what happens when one of them is
- * killed. The demo keeps nothing of its own: nodes that were there go on with their identity,
- * data and ports.
+ * A cluster of real processes on this host, for trying out what happens when one is killed. The demo has no
+ * state of its own: existing nodes keep their identity, data and ports.
  *
- * A node that dies is reported and stays dead, unless `--restart`: watching the others go on
- * without it is the point.
+ * A node that dies is reported, and is restarted only with `--restart`: the point is to watch the others
+ * continue without it.
  */
 import assert from 'node:assert/strict'
 import { storageError } from '../../base/errors/errors.ts'
@@ -20,10 +19,10 @@ import { type DemoNode, findLeftOut, planDemo, rememberPorts, startFlags } from 
 
 export type DemoOptions = { readonly nodes: number; readonly directory: string; readonly restarts: boolean }
 
-/** More than a node's own limit for stopping; then it is killed. */
+/** Longer than a node's own shutdown timeout. After it, the node is killed. */
 const STOP_TIMEOUT_MS = 10_000
 const RESTART_DELAY_MS = 1_000
-/** In a row, without serving in between. */
+/** Consecutive restarts without serving in between. */
 const RESTARTS_MAX = 10
 
 export async function runDemo(options: DemoOptions, context: CommandContext): Promise<number> {
@@ -63,7 +62,7 @@ class Demo {
     const serving = this.#startAll(nodes)
     const first = await Promise.race([serving, signals.requested])
     if (typeof first === 'string') {
-      // Nodes that are told to stop can't serve any more: that is no news.
+      // Nodes that are stopping will never serve, so this rejection is expected.
       serving.catch(() => undefined)
       return EXIT_OK
     }
@@ -73,7 +72,7 @@ class Demo {
     return ended === null ? EXIT_FAILED : EXIT_OK
   }
 
-  /** Every node that has served before is needed for a majority, so they start together. */
+  /** Existing nodes start in parallel, because none can serve without a majority. */
   async #startAll(nodes: readonly DemoNode[]): Promise<readonly Endpoints[]> {
     const [first, ...others] = nodes
     assert(first !== undefined)
@@ -88,7 +87,7 @@ class Demo {
 
   async #start(node: DemoNode, joinPort: number | null): Promise<Endpoints> {
     const flags = await startFlags(node, joinPort)
-    // Nobody would stop a node that is started after all were told to.
+    // A node started after shutdown has begun would never be stopped.
     if (this.#isStopping) throw storageError('cancelled', { message: 'the demo is stopping' })
     const child = this.#launch(node, flags)
     const endpoints = await child.serving
@@ -153,7 +152,7 @@ class Demo {
     this.#children.delete(id)
   }
 
-  /** On a second signal: nothing is waited for. */
+  /** On a second signal, kills the nodes and exits without waiting. */
   abandon(): never {
     for (const child of this.#children.values()) child.stop('SIGKILL')
     return this.#context.exit(EXIT_INTERRUPTED)

@@ -1,4 +1,4 @@
-/** Asks every node of a cluster how it is, and tries the ports that clients and peers use. */
+/** Collects the status of every node of a cluster, and probes its client and peer ports. */
 import { connect } from 'node:net'
 import { toStorageError } from '../../base/errors/errors.ts'
 import type { Address } from '../../env/network.ts'

@@ -12,7 +12,7 @@ import type { Rows } from '../../vector/column.ts'
 import { DataType } from '../../vector/schema.ts'
 import { encodeArrowFile } from './arrow-file.ts'
 
-test("rows of all types are read by Arrow's own library as they were", () => {
+test('rows of all types are read back unchanged by the Arrow library', () => {
   fc.assert(
     fc.property(fc.array(arbitraryRows(ALL_FIELDS), { maxLength: 3 }), (parts: readonly Rows[]) => {
       const table = tableFromIPC(encodeArrowFile({ fields: ALL_FIELDS }, parts))
@@ -35,12 +35,12 @@ test("rows of all types are read by Arrow's own library as they were", () => {
 })
 
 function floatBytes(value: unknown): Value {
-  // Number by number some that are none would change.
+  // Compare bytes, because reading the floats one by one could change NaN payloads.
   const { buffer, byteOffset, byteLength } = (value as Vector).toArray() as Float32Array
   return Buffer.from(buffer, byteOffset, byteLength).toString('latin1')
 }
 
-/** As `valuesOf` has it: lists as arrays, and bytes as a character each. */
+/** Converts to the form of `valuesOf`: lists become arrays, and bytes become latin1 strings. */
 function plain(value: unknown): Value {
   if (value instanceof Uint8Array) return Buffer.from(value).toString('latin1')
   if (typeof value === 'object' && value !== null) return Array.from(value as Iterable<unknown>, plain)

@@ -1,16 +1,16 @@
 /**
- * Rows of a collection as a file of Apache Arrow (its IPC format, "file" with random access), which any of Arrow's libraries opens. Our
- * columns lie as Arrow's do, so most are taken as they are.
+ * Encodes rows as an Apache Arrow IPC file (the random-access format), which any Arrow library can open.
+ * Holdfast's columns have Arrow's layout, so most are used without conversion.
  *
  *   Bool … Double, Int64       the types of the same name
  *   Timestamptz                timestamp in microseconds, UTC
  *   VarChar, Text, Geometry    utf8
  *   JSON, $meta                utf8: JSON
  *   Array                      list
- *   FloatVector, Int8Vector    list of fixed size, of float32 or int8
- *   all other vectors          their bytes: binary of fixed size; sparse ones binary (index:u32 value:f32 …, little-endian)
+ *   FloatVector, Int8Vector    fixed-size list of float32 or int8
+ *   all other vectors          fixed-size binary; sparse vectors are binary (index:u32 value:f32 …, little-endian)
  *
- * Each field says Milvus' name of its type in its metadata, as `milvus.type`.
+ * Each field's metadata has its Milvus type name under `milvus.type`.
  */
 import assert from 'node:assert/strict'
 import {
@@ -42,7 +42,7 @@ import { countBits, setBits } from '../../vector/bitmap.ts'
 import type { Column, Rows, Validity } from '../../vector/column.ts'
 import { DataType, type Field, type Schema, vectorBytes } from '../../vector/schema.ts'
 
-/** `parts`: each becomes a batch of the file. */
+/** Each of `parts` becomes one record batch of the file. */
 export function encodeArrowFile(schema: Schema, parts: readonly Rows[]): Uint8Array {
   const fields = schema.fields.map(arrowFieldOf)
   const arrowSchema = new ArrowSchema(fields)
@@ -128,13 +128,13 @@ function nullsOf(validity: Validity, length: number): { nullCount: number; nullB
 }
 
 function itemsOf({ valueType }: FixedSizeList, bytes: Uint8Array): Data {
-  // They may lie anywhere in the message that they came with.
+  // Copy, because the bytes may be unaligned in their message.
   const { buffer } = new Uint8Array(bytes)
   const data = valueType instanceof Float32 ? new Float32Array(buffer) : new Int8Array(buffer)
   return makeData({ type: valueType, length: data.length, nullCount: 0, data } as never)
 }
 
-/** Ours take a byte each. */
+/** Packs booleans, which Holdfast stores as one byte each, into bits. */
 function bitsOf(booleans: Uint8Array): Uint8Array {
   const bits = new Uint8Array(Math.ceil(booleans.length / 8))
   for (const [row, isTrue] of booleans.entries()) if (isTrue === 1) setBits(bits, row, row + 1)

@@ -1,7 +1,8 @@
 /**
- * Writes the rows of a collection into a folder: docs/internals/formats/collections.md, "Export".
+ * Exports the rows of a collection to a directory: docs/internals/formats/collections.md, "Export".
  *
- * Failure model: the manifest is written last, so a folder without one is not whole. Nothing is removed after a failure.
+ * Failure model: the manifest is written last, so a directory without one is incomplete. Nothing is removed
+ * after a failure.
  */
 import { createHash } from 'node:crypto'
 import { readdir, writeFile } from 'node:fs/promises'
@@ -35,7 +36,7 @@ const FILE_BYTES = 64 * 1024 * 1024
 export type ExportedFile = {
   readonly name: string
   readonly rowCount: number
-  /** Of its first and its last row; integers as texts. */
+  /** The keys of the file's first and last rows. Integers are given as strings. */
   readonly firstKey: string
   readonly lastKey: string
   readonly sizeBytes: number

@@ -1,8 +1,8 @@
 /**
- * Reads the rows of a collection from a running node, as any of Milvus' clients may: page by page, in the order of their keys. What is
- * written meanwhile may be in it or not; rows that stay as they are come exactly once.
+ * Reads a collection from a running node through the Milvus API, page by page in key order. Concurrent writes
+ * may or may not be included; unchanged rows are returned exactly once.
  *
- * Failure model: what the node refuses is thrown as it says it.
+ * Failure model: an error from the node is thrown with the node's message.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -38,7 +38,7 @@ export type RemoteOptions = {
 }
 
 export type Key = string | bigint
-/** Rows by ascending keys, the last of which is `lastKey`. */
+/** Rows in ascending key order. */
 export type Page = { readonly rows: Rows; readonly firstKey: Key; readonly lastKey: Key }
 
 export class RemoteCollection {
@@ -83,7 +83,7 @@ export class RemoteCollection {
     this.#client.close()
   }
 
-  /** Null: there are no more. */
+  /** Null after the last page. */
   async #page(schema: Schema, after: Key | null, limit: number): Promise<Rows | null> {
     const { name } = primaryKeyOf(schema)
     const value: TemplateValueMessage =

@@ -44,7 +44,7 @@ export type Batch = {
   readonly partition: string
   /** The position after this batch. */
   readonly next: Position
-  /** Of the whole source, from 0 to 1. */
+  /** Progress through the whole source, from 0 to 1. */
   readonly progress: number
   /** Names a row of the batch for an error message. */
   readonly locate: (row: number) => string

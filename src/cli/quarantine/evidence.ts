@@ -1,6 +1,7 @@
 /**
- * What a node quarantined because it was corrupt: `engines/evidence/NAME`, `log/evidence/NUMBER.segment`, and in
- * `evidence/NAME` all data that a backup or a rebuild replaced. The node depends on none of it, so it may be read and removed while the node runs.
+ * Lists and inspects quarantined data: corrupt files in `engines/evidence/NAME` and
+ * `log/evidence/NUMBER.segment`, and in `evidence/NAME` the data that a backup or a rebuild replaced. The
+ * node depends on none of it, so it may be read and removed while the node runs.
  */
 import { readdir, readFile, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -11,11 +12,11 @@ import { dumpLog } from '../../storage/log/log-dump.ts'
 
 const LOG_EVIDENCE = 'log/evidence'
 const ENGINE_EVIDENCE = 'engines/evidence'
-/** Beside the engine's own files: see `EngineStore.quarantine`. */
+/** The file with the reason, stored beside the engine's files: see `EngineStore.quarantine`. */
 const WHY = 'WHY'
 
 export type Evidence = {
-  /** From the data directory on. */
+  /** The path relative to the data directory. */
   readonly name: string
   readonly bytes: number
   readonly since: Date
@@ -28,7 +29,7 @@ export async function listEvidence(directory: string): Promise<readonly Evidence
     for (const entry of await namesIn(join(directory, folder))) {
       const name = `${folder}/${entry}`
       const path = join(directory, name)
-      // A change of the name counts as one of the file.
+      // A rename updates ctime, so this is the time of the quarantine.
       const { ctime } = await stat(path)
       found.push({ name, bytes: await sizeOf(path), since: ctime, why: await reasonOf(path) })
     }
@@ -36,7 +37,7 @@ export async function listEvidence(directory: string): Promise<readonly Evidence
   return found
 }
 
-/** Looks for the damage, which may take as long as reading all of it. */
+/** Locates the corruption, which may require reading all the data. */
 export async function inspectEvidence(directory: string, name: string): Promise<readonly string[]> {
   if (name.startsWith(DATA_EVIDENCE)) return [await reasonOf(join(directory, name))]
   if (name.startsWith(ENGINE_EVIDENCE)) return [await inspectEngine(join(directory, name), name)]

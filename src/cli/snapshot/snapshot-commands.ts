@@ -1,4 +1,4 @@
-/** What the subcommands of `holdfast snapshot` do. */
+/** The implementations of the `holdfast snapshot` subcommands. */
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import { parseDuration } from '../../runtime/options/quantities.ts'
 import type {

@@ -1,4 +1,4 @@
-/** Work on the data directory of a node that is not running, which is locked meanwhile. */
+/** Locks the data directory of a stopped node, and runs a function on it. */
 import { join, resolve } from 'node:path'
 import { createRocksEngineStore } from '../../env-node/engine/rocksdb-store.ts'
 import { createNodeClock } from '../../env-node/node-clock.ts'

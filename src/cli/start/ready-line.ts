@@ -1,4 +1,4 @@
-/** The one line that says that a node serves, and where. Scripts may wait for `is serving`. */
+/** The line that announces that a node is serving, and on which addresses. Scripts may wait for `is serving`. */
 import type { Endpoints } from '../../runtime/endpoints-file.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
 

@@ -12,7 +12,7 @@ import type { CommandContext } from '../command-context.ts'
 import { inDataDirectory } from './in-data-directory.ts'
 import { beginReplacement, commitReplacement, settleReplacement, writeReason } from './replace-data.ts'
 
-/** False: the directory has no record that condemns its data, and is unchanged. */
+/** False if the directory is not marked as stale, in which case nothing changes. */
 export function quarantineStaleData(path: string, context: CommandContext, logger: Logger): Promise<boolean> {
   const directory = resolve(path)
   return inDataDirectory(directory, context, async ({ disk, random }) => {

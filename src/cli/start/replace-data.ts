@@ -12,7 +12,7 @@ import { syncFolder } from '../../env-node/sync-folder.ts'
 import { DATA_EVIDENCE } from '../../server/discovery/rebuild-record.ts'
 import { IDENTITY_FILE } from '../../storage/identity.ts'
 
-/** Beside the old data: why it was quarantined. */
+/** The file beside the old data that says why it was quarantined. */
 const WHY = 'WHY'
 const WORK = 'fallback.tmp'
 /** Everything else stays: local snapshots, a version hold, and the operator's own files. */

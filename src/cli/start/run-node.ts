@@ -162,7 +162,7 @@ function exitCodeOf(failure: unknown): number {
   return toStorageError(failure).context['isRemoved'] === true ? EXIT_REMOVED : EXIT_FAILED
 }
 
-/** False when it took too long, or failed; then the process ends without an orderly end. */
+/** False if the shutdown failed or timed out; the process then exits uncleanly. */
 async function stopAll(
   runtime: Runtime,
   logger: NodeLogger,
@@ -194,7 +194,7 @@ function logsText({ values }: ResolvedOptions): boolean {
   return format === 'text' || (format === 'auto' && process.stderr.isTTY === true)
 }
 
-/** What nobody foresaw must end the process: it may have left anything half done. */
+/** An unhandled error must end the process, because it may have left any state inconsistent. */
 function endOnUncaught(logger: NodeLogger, context: CommandContext): void {
   process.on('uncaughtException', (thrown, origin) => {
     logger.error('exiting after an unhandled error', { error: thrown, origin })

@@ -4,7 +4,7 @@ import { PassThrough } from 'node:stream'
 import { test } from 'node:test'
 import { watchStopSignals } from './stop-signals.ts'
 
-test('the first signal asks for a stop, the second one for an end', async () => {
+test('the first signal requests a graceful shutdown, and the second an immediate exit', async () => {
   for (const [first, second] of [
     ['SIGTERM', 'SIGINT'],
     ['SIGINT', 'SIGINT'],
@@ -22,7 +22,7 @@ test('the first signal asks for a stop, the second one for an end', async () => 
   }
 })
 
-test('the end of standard input asks once, and is no second signal', async () => {
+test('the end of standard input requests a shutdown, and does not count as a second signal', async () => {
   const source = new EventEmitter()
   const input = new PassThrough()
   let seconds = 0

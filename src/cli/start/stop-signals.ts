@@ -8,7 +8,7 @@ import type { Readable } from 'node:stream'
 const SIGNALS = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const
 
 export type StopSignals = {
-  /** Resolves with what asked first; never rejects. */
+  /** Resolves with the cause of the first request. Never rejects. */
   readonly requested: Promise<string>
   dispose(): void
 }

@@ -46,7 +46,7 @@ function noAnswer(who: string, url: string, cause: unknown): StorageError {
   })
 }
 
-/** `fetch` only says that it failed; why is in the cause: no such name, refused, no route. */
+/** `fetch` reports only a generic failure. The reason, such as a DNS error or a refused connection, is in the cause. */
 function reasonOf(error: unknown): string {
   const cause = error instanceof Error ? error.cause : null
   return cause instanceof Error && cause.message !== '' ? ` (${cause.message})` : ''

@@ -1,4 +1,4 @@
-/** What `holdfast status` prints. Pure. */
+/** Renders the output of `holdfast status`. Pure. */
 
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
@@ -62,7 +62,7 @@ function renderAlerts({ alerts }: NodeStatus): string {
   return `${renderColumns(['ALERT', 'SINCE', 'LABELS', 'NAME', 'SUMMARY'], rows)}\n`
 }
 
-/** Nothing where none is made and none was asked for. */
+/** Empty if no backup is scheduled or has been requested. */
 function renderBackup({ backup }: NodeStatus): string {
   if (backup === null) return ''
   const { running, last, failure, schedule } = backup

@@ -124,7 +124,7 @@ async function failureOf(promise: Promise<unknown>): Promise<StorageError> {
   return error
 }
 
-test('tables show nodes, groups, lag and what is wrong', () => {
+test('the tables show nodes, groups, lag and problems', () => {
   assert.equal(
     renderStatus(STATUS),
     'cluster c0ffee, reported by n1 (version 0.1.0, up 1 h 2 min)\n' +
@@ -146,7 +146,7 @@ test('tables show nodes, groups, lag and what is wrong', () => {
   )
 })
 
-test('quantities for people', () => {
+test('sizes and durations are formatted for reading', () => {
   assert.deepEqual([0, 999, 1_000, 1_536, 123_456_789].map(showBytes), [
     '0 B',
     '999 B',
@@ -170,7 +170,7 @@ test('quantities for people', () => {
   assert.equal(showSlots([]), '-')
 })
 
-test('endpoints are read back as written; anything else there counts as none', async (t) => {
+test('endpoints are read back as written, and an invalid file counts as absent', async (t) => {
   const directory = await temporaryDirectory(t)
   assert.equal(await readEndpoints(directory), null)
   const written = endpoints({ host: '127.0.0.1', port: 9091 })
@@ -201,7 +201,7 @@ test('a node is found through its directory, and through the directory of a demo
   }
 })
 
-test('groups that the node has nothing of are told by those that have them', async (t) => {
+test('groups without a local replica are reported by the nodes that host them', async (t) => {
   const [group] = STATUS.groups as [NodeStatus['groups'][number]]
   const groups = [3, 2].map(makeGroupId).map((gid) => ({ ...group, gid }))
   const other = await serve(t, { status: 200, headers: {}, body: JSON.stringify({ ...STATUS, groups }) })
@@ -219,7 +219,7 @@ test('groups that the node has nothing of are told by those that have them', asy
   assert.match(renderStatus(whole), /\ngroups 4: no replica is responding\n$/)
 })
 
-test('a node that does not answer is passed over; when none answers, the error names it', async (t) => {
+test('an unresponsive node is skipped; if no node responds, the error names it', async (t) => {
   const dead = await listenHttp({ host: '127.0.0.1', port: 0 }, async () => assert.fail(), silent)
   await dead.close()
   const alive = await serve(t, { status: 200, headers: {}, body: JSON.stringify(STATUS) })
@@ -234,7 +234,7 @@ test('a node that does not answer is passed over; when none answers, the error n
   assert.match(error.message, /^node n1 .* is not responding at http:/)
 })
 
-test('a node that is starting, and something that is no node, are told apart', async (t) => {
+test('a starting node is distinguished from a server that is not a Holdfast node', async (t) => {
   const starting = await serve(t, { status: 503, headers: {}, body: '{"detail":"the node is starting"}' })
   const error = await failureOf(askStatus({ address: starting, who: 'node n1' }))
   assert.equal(error.name, 'replicaRecovering')

@@ -30,7 +30,7 @@ export type FileReader = {
   readonly values: 'cells' | 'json' | 'typed'
   /** The types that the file declares. */
   readonly types: ReadonlyMap<string, ColumnType>
-  /** Of a CSV file. Null: neither the user nor the file has settled it. */
+  /** The decimal mark of a CSV file. Null if it was neither given nor detected. */
   readonly decimalMark: DecimalMark | null
   /** Omits the first `skip` rows, bad ones included. */
   blocks(skip: number): AsyncIterable<RowBlock>
