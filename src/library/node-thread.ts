@@ -19,7 +19,7 @@ export class NodeThread {
   readonly #pending = new Map<number, PromiseWithResolvers<unknown>>()
   #lastId = 0
   #failure: ErrorFields | null = null
-  /** The thread has thrown. It answers nothing more, but exits only when the native calls below it have ended. */
+  /** The thread has thrown. It sends no more replies, but exits only once its pending native calls have finished. */
   #hasThrown = false
   #hasExited = false
   #closing: Promise<void> | null = null
