@@ -25,7 +25,7 @@ type ModelUser = {
 }
 type Model = ReadonlyMap<string, ModelUser>
 
-/** What a change does to the real state. */
+/** The edits that apply a change to the real state. */
 export function editsOf(state: AccessState, change: UserChange): readonly AccessEdit[] {
   const entry = { objectType: '', objectName: String(change.id), database: '', privilege: '', grantor: '' }
   const grants = [...(findNamed(state.roles, JOURNAL_ROLE)?.grants ?? []), entry]

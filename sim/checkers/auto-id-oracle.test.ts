@@ -15,14 +15,14 @@ const BOTH = [
   [12, 2],
 ] as const
 
-test('what was acknowledged is there, once, under its key', () => {
+test('an acknowledged row must be present exactly once, under its key', () => {
   withTwoRows().read()(BOTH)
   assert.throws(() => withTwoRows().read()([[11, 1]]), /row 2 was there and is gone/)
   assert.throws(() => withTwoRows().read()([...BOTH, [13, 1]]), /row 1 has two keys, 11 and 13/)
   assert.throws(() => withTwoRows().read()([...BOTH, [13, 3]]), /row 3 was never written/)
 })
 
-test('a key is given to one row only, also when that is gone', () => {
+test('a key is never reused, even after its row is deleted', () => {
   const oracle = withTwoRows()
   oracle.delete([11])
   oracle.deleted([11])
@@ -30,7 +30,7 @@ test('a key is given to one row only, also when that is gone', () => {
   assert.throws(() => oracle.written([3], [11]), /key 11 belongs to two rows, 1 and 3/)
 })
 
-test('a write without an answer comes as a whole, at any time or never, and stays', () => {
+test('an unanswered write appears atomically, at any time or never, and then stays', () => {
   const oracle = new AutoIdOracle()
   oracle.write([1, 2])
   oracle.read()([])
@@ -39,7 +39,7 @@ test('a write without an answer comes as a whole, at any time or never, and stay
   assert.throws(() => oracle.read()([]), /row 1 was there and is gone/)
 })
 
-test('a read may miss what is acknowledged while it is under way', () => {
+test('a read may miss a write that is acknowledged while the read is in flight', () => {
   const oracle = new AutoIdOracle()
   oracle.write([1])
   const answered = oracle.read()
@@ -48,7 +48,7 @@ test('a read may miss what is acknowledged while it is under way', () => {
   assert.throws(() => oracle.read()([]), /row 1 was there and is gone/)
 })
 
-test('what was deleted does not return, and what was refused is never there', () => {
+test('a deleted row never returns, and a refused row never appears', () => {
   const oracle = withTwoRows()
   oracle.delete([11])
   oracle.read()(BOTH)

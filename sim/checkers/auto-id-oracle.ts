@@ -1,23 +1,25 @@
 /**
- * Rows whose keys the store makes, checked while they are written, however many there are. Each row has a serial number of its
- * writer; every read is of all rows, or of some that can be told by their serials, and must be explained by what was told before it began and while it was under way.
+ * An online checker for autoID collections of any size. The writer gives each row a serial number. A read
+ * covers all rows, or a subset chosen by serial, and must be consistent with the outcomes reported before it
+ * began and while it ran.
  *
- * What was acknowledged is there until somebody wants it deleted, and then never again; the rows of one write are there together;
- * what was refused never is. A key belongs to one row for ever, and a row has one key: so it was written once.
+ * An acknowledged row is present until its deletion is requested, and never returns once it is gone. The rows
+ * of one write appear together, and refused rows never appear. A key belongs to one row forever and a row has
+ * one key, so each row was written once.
  *
- * Time is a count of the events that were told here.
+ * Time is the number of events reported to the oracle.
  */
 import assert from 'node:assert/strict'
 
 type KnownRow = {
-  /** Of the rows that were written with it. */
+  /** The serials of the rows in the same write. */
   readonly together: readonly number[]
   key: number | null
-  /** Each read that begins later sees it. */
+  /** Every read that begins after this time must see the row. */
   thereAt: number
-  /** Somebody wants it deleted. */
+  /** The row's deletion has been requested. */
   isUnwanted: boolean
-  /** No read that begins later sees it. */
+  /** No read that begins after this time may see the row. */
   goneAt: number
 }
 
@@ -36,7 +38,7 @@ export class AutoIdOracle {
     return [...this.#serials].flatMap(([key, serial]) => (this.#rowOf(serial).isUnwanted ? [] : [key]))
   }
 
-  /** It begins. */
+  /** Call when a write is sent. */
   write(serials: readonly number[]): void {
     for (const serial of serials) {
       assert(!this.#rows.has(serial), `${serial} is written again`)
@@ -50,7 +52,7 @@ export class AutoIdOracle {
     }
   }
 
-  /** `keys`: in the order of the rows. */
+  /** Call when a write is acknowledged. `keys` are in row order. */
   written(serials: readonly number[], keys: readonly number[]): void {
     assert.equal(keys.length, serials.length, 'a key for each row')
     const now = ++this.#time
@@ -62,7 +64,7 @@ export class AutoIdOracle {
     this.acknowledged += serials.length
   }
 
-  /** The store said that it did not happen. */
+  /** Call when the store reports that the write was not applied. */
   refused(serials: readonly number[]): void {
     for (const serial of serials) {
       const row = this.#rowOf(serial)
@@ -71,7 +73,7 @@ export class AutoIdOracle {
     }
   }
 
-  /** It begins; it may have happened from now on. */
+  /** Call when a delete is sent. It may take effect at any time from now on. */
   delete(keys: readonly number[]): void {
     for (const key of keys) this.#rowWithKey(key).isUnwanted = true
   }
@@ -84,7 +86,7 @@ export class AutoIdOracle {
     }
   }
 
-  /** Begins a read; call what it returns with all rows that were answered. `isAsked`: the others may be missing. */
+  /** Begins a read. Call the returned function with the rows found. Rows for which `isAsked` is false may be absent. */
   read(): (found: readonly StoredRow[], isAsked?: (serial: number) => boolean) => void {
     const began = ++this.#time
     return (found, isAsked = () => true) => {
@@ -114,7 +116,7 @@ export class AutoIdOracle {
   ): void {
     const { isUnwanted, thereAt, together } = row
     if (isUnwanted) {
-      // It was there before: only its deletion explains this, and that happens once.
+      // The row was present before, so it must have been deleted, and it may never return.
       if (thereAt < began) row.goneAt = Math.min(row.goneAt, now)
       return
     }

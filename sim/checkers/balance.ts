@@ -1,4 +1,4 @@
-/** What automatic balancing must have reached once the faults have ended, judged from the replicas themselves. */
+/** Checks from the replicas' own state that automatic balancing converges once the faults have ended. */
 import assert from 'node:assert/strict'
 import { CONTROL_GROUP } from '../../src/base/ids.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'

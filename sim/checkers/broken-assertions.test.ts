@@ -4,14 +4,14 @@ import { storageError } from '../../src/base/errors/errors.ts'
 import { createSimCluster, formCluster } from '../cluster/sim-cluster.ts'
 import { isBug } from './broken-assertions.ts'
 
-test('a bug is one also where it is the cause of an error of the catalogue', () => {
+test('a bug is detected even as the cause of a catalogued error', () => {
   const broken = new assert.AssertionError({ message: 'what must hold does not' })
   assert(isBug(broken))
   assert(isBug(new Error('outer', { cause: storageError('diskFault', { cause: new TypeError('inner') }) })))
   assert(!isBug(storageError('diskFault', { cause: new Error('EIO') })))
 })
 
-test('a broken assertion that a node only logs fails the run', async () => {
+test('a failed assertion that a node only logs still fails the run', async () => {
   const cluster = createSimCluster({ seed: 1, nodes: 1 })
   await formCluster(cluster)
   const broken = new assert.AssertionError({ message: 'what must hold does not' })

@@ -1,13 +1,13 @@
 /**
- * Nothing excuses a broken assertion, or a program that stumbles over its own `undefined`. Much of the product catches
- * whatever is thrown, logs it and tries again: there a bug would cost an attempt, and nobody would hear of it.
+ * Detects failed assertions and programming errors, such as a TypeError, which no fault excuses. Much of the
+ * product catches errors, logs them and retries, so such a bug would otherwise go unnoticed.
  */
 import type { LogFields, Logger } from '../../src/env/logger.ts'
 
 const BROKEN = /^(Assertion|Type|Range|Reference)Error/
 const CAUSES_MAX = 10
 
-/** The error and what caused it, outermost first. Only the last may be something else than an error. */
+/** The error and its causes, outermost first. Only the last may be a non-error value. */
 export function causesOf(error: unknown): readonly unknown[] {
   const causes: unknown[] = []
   for (let at = error; at !== undefined && at !== null && causes.length < CAUSES_MAX; ) {
@@ -17,12 +17,12 @@ export function causesOf(error: unknown): readonly unknown[] {
   return causes
 }
 
-/** It, or what has caused it. */
+/** Whether the error or any of its causes is a bug. */
 export function isBug(error: unknown): boolean {
   return causesOf(error).some((cause) => cause instanceof Error && BROKEN.test(cause.name))
 }
 
-/** Logs as `logger` does; `onError` hears of every error that is logged, at any level and under any name. */
+/** Wraps `logger`, and calls `onError` for every error that is logged, at any level and in any field. */
 export function watchLogger(logger: Logger, onError: (error: Error) => void): Logger {
   const at = (level: 'debug' | 'info' | 'warning' | 'error') => (message: string, fields?: LogFields) => {
     logger[level](message, fields)

@@ -1,6 +1,6 @@
 /**
- * What nodes have in memory of the rows of collections, compared with each other while they run, and with the records in their
- * engines after they have stopped. What the records amount to is computed here once more.
+ * Compares the nodes' in-memory views with each other while they run, and with the records in their engines
+ * after they stop. The rows are recomputed from the records independently of the product.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../src/base/bytes.ts'
@@ -26,10 +26,10 @@ const ALL_ROWS: ViewRequest = {
 const SHARD_ID_BYTES = 10
 const SHARD_HEAD_BYTES = shardPrefix('\0'.repeat(SHARD_ID_BYTES)).length
 
-/** By shard: its rows, as text. */
+/** The rows of each shard, as text. */
 export type ShardRows = ReadonlyMap<ByteString, string>
 
-/** A difference in words, if there is one; it may pass, as long as rows are being loaded. */
+/** Returns a description if the views differ. A difference may be transient while rows are loading. */
 export async function compareViews(nodes: readonly SimNode[]): Promise<ShardRows | string> {
   const found = new Map<ByteString, string>()
   for (const { host, views } of nodes) {
@@ -45,7 +45,7 @@ export async function compareViews(nodes: readonly SimNode[]): Promise<ShardRows
   return found
 }
 
-/** Of nodes that have stopped. `groups`: what the newest replica of each holds; `views`: what they had in memory then. */
+/** Call after the nodes have stopped. `groups` holds each group's newest replica, and `views` the nodes' last views. */
 export function compareRecords(
   nodes: readonly Pick<SimNode, 'host' | 'indexes'>[],
   groups: ReadonlyMap<string, Held>,
@@ -74,7 +74,7 @@ export function compareRecords(
   }
 }
 
-/** What was dropped was dropped long ago. */
+/** Also checks that every dropped collection has been cleaned up by now. */
 function existingCollections(groups: readonly Held[]): ReadonlySet<number> {
   const record = groups
     .map(({ records }) => records.get(COLLECTIONS_KEY))
@@ -102,7 +102,7 @@ function piecesOf(records: ReadonlyMap<string, string>): ReadonlyMap<ByteString,
   return new Map([...shards].map(([shard, pieces]) => [shard, inOrder(pieces)]))
 }
 
-/** No two rows that were ever written have the same serial number, and merging leaves each once at most. */
+/** Serial numbers are unique among all rows ever written, and a merge keeps each row at most once. */
 function foldPieces(shard: ByteString, pieces: readonly PlainPiece[]): string {
   const rows = new Map<bigint, { readonly serial: bigint; readonly partition: number }>()
   const written = new Set<bigint>()

@@ -40,7 +40,7 @@ async function replica(): Promise<{
   return { engine: await store.open('group-1'), digests, reopen: () => store.open('group-1') }
 }
 
-test('equal states have equal digests, however they came about', async () => {
+test('equal states have equal digests, whatever their history', async () => {
   const [left, right] = [await replica(), await replica()]
   await left.engine.write([put('x', '1'), put('y', '2'), appliedAt(2)])
   await right.engine.write([put('x', '0'), appliedAt(1)])
@@ -51,7 +51,7 @@ test('equal states have equal digests, however they came about', async () => {
   assert.equal(left.digests.get(2), right.digests.get(2))
 })
 
-test('a value, a key or a missing record makes another digest', async () => {
+test('a different value, a different key or a missing record changes the digest', async () => {
   const digestOf = async (...operations: EngineOperation[]): Promise<number | undefined> => {
     const { engine, digests } = await replica()
     await engine.write([...operations, appliedAt(1)])
@@ -67,7 +67,7 @@ test('a value, a key or a missing record makes another digest', async () => {
   assert.equal(new Set(states).size, states.length)
 })
 
-test('only the present epochs count', async () => {
+test('only records of the current epochs count', async () => {
   const [left, right] = [await replica(), await replica()]
   await left.engine.write([put('x', '1'), appliedAt(3)])
   await right.engine.write([put('old', '9'), appliedAt(1)])

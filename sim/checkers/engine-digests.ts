@@ -1,10 +1,10 @@
 /**
- * A digest of the applied state of each replica, computed from the batches that reach its engine,
- * independently of the product's own state hash: replicas whose engines stand at the same applied index
- * must hold the same records, at every moment of a run and not only at its end.
+ * A digest of each replica's applied state, computed from the batches that reach its engine, independently of
+ * the product's state hash. Replicas at the same applied index must hold the same records, throughout a run
+ * and not only at its end.
  *
- * The digest is a sum over the records, so it follows each batch; it is made anew from what is there
- * when an engine is opened.
+ * The digest is a sum over the records, so each batch updates it incrementally. It is recomputed when an
+ * engine is opened.
  */
 import { crc32 } from 'node:zlib'
 import type { Engine, EngineOperation, EngineStore } from '../../src/env/engine.ts'
@@ -17,7 +17,7 @@ import {
 
 const PAGE_RECORDS = 1_000
 
-/** The engine `name` stands at `index` now. */
+/** Reports that the engine `name` has reached the applied index `index`. */
 export type OnState = (name: string, index: number, digest: number) => void
 
 export function digestingStore(store: EngineStore, onState: OnState): EngineStore {
@@ -61,7 +61,7 @@ function digesting(
       }
       if (applied === null) return
       const { position, commandsAhead, epochs } = decodeApplied(applied)
-      // In the middle of an entry: others may have stopped elsewhere in it.
+      // The entry is partly applied, and other replicas may have stopped at another point in it.
       if (commandsAhead > 0) return
       const keys = makeEngineKeys(epochs)
       onState(position.index, records.digest(['\x00', 'x'].map((key) => keys.of(key).slice(0, -1))))
@@ -79,7 +79,7 @@ async function readAll(engine: Engine, records: RecordSums): Promise<void> {
   }
 }
 
-/** Space and epoch: what comes before the machine's own key. */
+/** The key space and epoch that precede the state machine's own key. */
 const PREFIX_LENGTH = 5
 
 /** Two lanes of 32 bits. */
@@ -88,7 +88,7 @@ type Summand = Sum & { readonly keyHash: number; readonly space: Sum }
 
 class RecordSums {
   readonly #spaces = new Map<string, Sum>()
-  /** By the engine's key. */
+  /** By engine key. */
   readonly #records = new Map<string, Summand>()
 
   apply(operation: EngineOperation): void {
@@ -123,7 +123,7 @@ class RecordSums {
     change(record, hash | 0, Math.imul(hash ^ (hash >>> 15), record.keyHash | 1))
   }
 
-  /** A record that counts for nothing yet. */
+  /** Adds a record that does not yet contribute to the digest. */
   #add(engineKey: string): Summand {
     const prefix = engineKey.slice(0, PREFIX_LENGTH)
     const space = this.#spaces.get(prefix) ?? { a: 0, b: 0 }

@@ -1,7 +1,6 @@
 /**
- * Compares what the replicas of a group have in their engines after a clean stop, record by record.
- * Independent of the product's own state hash. Only replicas that stand at the same applied index
- * can be compared.
+ * Compares the engines of a group's replicas record by record after a clean shutdown, independently of the
+ * product's state hash. Only replicas at the same applied index can be compared.
  */
 import type { Engine, EngineStore } from '../../src/env/engine.ts'
 import {
@@ -23,7 +22,7 @@ export type Held = {
 
 type StoppedNode = { readonly host: string; readonly engines: EngineStore }
 
-/** What the newest replica holds, for each engine's name. */
+/** Returns the contents of the newest replica, by engine name. */
 export async function compareEngines(cluster: {
   readonly nodes: readonly StoppedNode[]
 }): Promise<ReadonlyMap<string, Held>> {

@@ -1,6 +1,6 @@
 /**
- * What a process leaves behind when it stops, and what is left in the data directory: nothing that
- * waits, nothing that nobody knows, nothing that will never be removed.
+ * Checks that a stopped process leaks no pending calls, timers or connections, and that its data directory
+ * has no unknown files or orphaned records.
  */
 import type { Engine } from '../../src/env/engine.ts'
 import {
@@ -25,7 +25,7 @@ const EXPECTED_FILES = [
   /^log\/evidence\/[^/]+$/,
 ] as const
 
-/** Of nodes that have stopped and whose processes still exist. */
+/** Call after the nodes have stopped, but before their processes are killed. */
 export function checkProcesses(cluster: SimCluster): void {
   for (const node of cluster.nodes) {
     const { pending, timers, latest } = node.calls
@@ -64,7 +64,7 @@ async function checkEngines(node: SimNode): Promise<void> {
   }
 }
 
-/** A record of a snapshot that was given up, or of a state that was replaced. */
+/** Finds a record of an abandoned snapshot, or of a state that was replaced. */
 async function firstOrphan(engine: Engine): Promise<string | null> {
   const [applied] = await engine.getMany([APPLIED_KEY])
   const ranges =

@@ -22,7 +22,7 @@ function read(client: string, value: string, from: number, to: number): Call<Inp
   return { client, input: { kind: 'read' }, invokedAt: from, answer: { at: to, output: value } }
 }
 
-test('operations one after the other', () => {
+test('sequential operations are linearizable', () => {
   assert.equal(checkLinearizability([write('a', '1', 0, 1), read('b', '1', 2, 3)], register), 'linearizable')
 })
 
@@ -40,7 +40,7 @@ test('overlapping operations may take effect in either order', () => {
   )
 })
 
-test('values never go back', () => {
+test('a read of an older value after a newer one is a violation', () => {
   const calls = [write('a', '1', 0, 1), write('a', '2', 2, 3), read('b', '2', 4, 5), read('c', '1', 6, 7)]
   assert.equal(checkLinearizability(calls, register), 'violated')
 })
@@ -56,7 +56,7 @@ test('an unanswered write may take effect late, or never, but only once', () => 
   assert.equal(checkLinearizability(overwritten, register), 'violated')
 })
 
-test('a stale read on a second client is found behind many good operations', () => {
+test('a stale read by a second client is found after many valid operations', () => {
   const calls: Call<Input, string>[] = []
   for (let at = 0; at < 200; at++) {
     calls.push(write('a', String(at), at * 10, at * 10 + 4), read('b', String(at), at * 10 + 5, at * 10 + 9))

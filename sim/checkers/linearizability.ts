@@ -1,14 +1,15 @@
 /**
- * Is there an order of the operations that explains every answer, in which no operation takes
- * effect before it was asked or after it was answered (Herlihy and Wing, 1990)?
+ * A linearizability checker (Herlihy and Wing, 1990): is there an order of the operations that explains every
+ * response, in which each takes effect between its invocation and its response?
  *
- * The search of Wing and Gong with Lowe's memory of visited states: take any operation that may
- * come next, undo it when nothing fits behind it. Operations without an answer may take effect at
- * any later time, or never: they are tried only where no answered one fits, as late as possible
- * (an order in which one could as well come behind its successor, or be left out, is not followed),
- * first only those that mend what is wrong for the next answer, then few of them in a row. Deterministic;
- * `stepsMax` bounds each search, since the problem is NP-complete: a history that needs more is `undecided`,
- * which is not a pass.
+ * It uses the Wing and Gong search with Lowe's memoization: take any operation that may come next, and
+ * backtrack when nothing can follow it. Unanswered operations may take effect at any later time, or never.
+ * They are tried only where no answered operation fits, and as late as possible: an order is pruned if such
+ * an operation could equally follow its successor or be omitted. Early passes try only those that fix a
+ * mismatch for the next response, and then only a few in a row.
+ *
+ * The search is deterministic. The problem is NP-complete, so `stepsMax` bounds each pass; a history that
+ * needs more is `undecided`, which is not a pass.
  */
 import assert from 'node:assert/strict'
 
@@ -16,38 +17,44 @@ export type Call<Input, Output> = {
   readonly client: string
   readonly input: Input
   readonly invokedAt: number
-  /** null: no answer ever came, or one that says that the outcome is unknown. */
+  /** Null if no response arrived, or the response said that the outcome is unknown. */
   readonly answer: { readonly at: number; readonly output: Output } | null
 }
 
 export type Model<State, Input, Output> = {
   readonly initial: State
-  /** The state after the operation, or null when it can't have answered `output` (undefined: any answer). */
+  /** The state after the operation, or null if it cannot have returned `output`. An undefined output matches any. */
   readonly step: (state: State, input: Input, output: Output | undefined) => State | null
   /** Equal states have equal keys. */
   readonly keyOf: (state: State) => string
-  /** Operations with equal names do the same; null: nothing is known. */
+  /** Operations with equal names have the same effect. Null if unknown. */
   readonly nameOf?: (input: Input) => string | null
-  /** What the operation touches, as bits: operations without a common bit do not see each other. */
+  /** A bit mask of the state that the operation touches. Operations with disjoint masks are independent. */
   readonly touches?: (input: Input) => number
-  /** What of the state contradicts the answer, as bits; 0: `step` takes it. */
+  /** A bit mask of the state that contradicts the output; 0 if `step` accepts it. */
   readonly wrongFor?: (state: State, input: Input, output: Output) => number
-  /** Made for the very calls that are checked. It only takes orders away: a mistake in it can't make a history pass. */
+  /**
+   * A pruning test built for the calls being checked. It only removes orders, so a bug in it cannot make a
+   * history pass.
+   */
   readonly isDeadEnd?: DeadEndTest
 }
 
-/** Whether no order that begins with the calls taken, of which `latest` is the last, explains the rest. Calls by their indexes. */
+/**
+ * True if no order that starts with the calls taken so far, ending in `latest`, explains the rest. Calls are
+ * given by index.
+ */
 export type DeadEndTest = (latest: number, isTaken: (call: number) => boolean) => boolean
 
 export type Verdict = 'linearizable' | 'violated' | 'undecided'
 
-/** Operations taken, those taken back included. */
+/** The limit on operations taken, including those undone by backtracking. */
 const STEPS_MAX = 200_000
-/** How freely a search takes unanswered operations; the last one leaves none out. */
+/** Which unanswered operations a search pass may take. The last pass is unrestricted. */
 type Freedom = {
-  /** In a row. */
+  /** The maximum number of consecutive unanswered operations. */
   readonly runMax: number
-  /** Only what makes something right that is wrong for the answer that comes next. */
+  /** Take only operations that fix a mismatch between the state and the next response. */
   readonly onlyMending: boolean
 }
 const FREEDOMS: readonly Freedom[] = [
@@ -71,12 +78,12 @@ export function checkLinearizability<State, Input, Output>(
   return verdict
 }
 
-/** An invocation or an answer in the doubly linked list of what is not yet explained. */
+/** An invocation or response in the doubly linked list of events that are not yet linearized. */
 type Event = {
   readonly at: number
-  /** -1: an answer. */
+  /** The call that this event invokes; -1 for a response. */
   readonly call: number
-  /** The call that it invokes or answers; -1: none. */
+  /** The call that this event invokes or answers; -1 if none. */
   readonly owner: number
   readonly answer: Event | null
   previous: Event | null
@@ -86,7 +93,7 @@ type Event = {
 const ALL_BITS = -1
 const NO_CALLS: readonly number[] = []
 
-/** What may be tried next: an event of the list, or, when that is an answer, an unanswered call. */
+/** The next candidate: an event of the list or, if that event is a response, an unanswered call. */
 type Cursor = { readonly event: Event; readonly unanswered: number }
 /** The unanswered calls taken since the last answered one, and the state before them. */
 type Run<State> = { readonly before: State; readonly calls: readonly number[] }
@@ -99,21 +106,21 @@ class Search<State, Input, Output> {
   readonly #runMax: number
   readonly #onlyMending: boolean
   readonly #head: Event
-  /** Calls without an answer, by invocation, and which of them are taken. */
+  /** The unanswered calls, in order of invocation. */
   readonly #unanswered: readonly number[]
-  /** By call: the unanswered call that does the same and was asked just before; -1: none. */
+  /** For each call, the latest earlier unanswered call with the same effect; -1 if none. */
   readonly #twinBefore: Int32Array
   readonly #isTaken: Uint8Array
-  /** By state, and the answered calls taken: the sets of unanswered ones with which it led nowhere. */
+  /** Keyed by state and answered calls taken: the sets of unanswered calls with which the search has already failed. */
   readonly #visited = new Map<string, bigint[]>()
   #unansweredTaken = 0n
   readonly #bitOf: ReadonlyMap<number, bigint>
   #answersLeft = 0
-  /** What unanswered calls must touch to be tried at the present answer. */
+  /** The mask that an unanswered call must touch to be tried at the current response. */
   #wanted = ALL_BITS
-  /** null: something was taken, or taken back, since. */
+  /** The response for which `#wanted` was computed. Null if a call was taken or undone since. */
   #wantedFor: Event | null = null
-  /** Of the set of answered calls that are taken. */
+  /** Hashes of the set of answered calls that are taken. */
   #hashA = 0
   #hashB = 0
 
@@ -178,8 +185,8 @@ class Search<State, Input, Output> {
   }
 
   /**
-   * What may help the operation whose answer comes next: what touches the same, or the same as an
-   * operation that does and may come before it. The last search takes everything.
+   * The mask of calls that could help the operation whose response is next: those that overlap it, or overlap
+   * an operation that overlaps it and may precede it. The last pass considers all calls.
    */
   #wantedAt(answer: Event): number {
     if (!Number.isFinite(this.#runMax)) return ALL_BITS
@@ -205,7 +212,7 @@ class Search<State, Input, Output> {
     return event.next === null ? null : { event: event.next, unanswered: 0 }
   }
 
-  /** False when the unanswered calls that may come before this answer are all tried. */
+  /** False once every unanswered call that may precede this response has been tried. */
   #mayTakeUnanswered({ event, unanswered }: Cursor, run: number): boolean {
     if (this.#wantedFor !== event) {
       this.#wanted = this.#wantedAt(event)
@@ -215,13 +222,13 @@ class Search<State, Input, Output> {
     return run < this.#runMax && index !== undefined && this.#call(index).invokedAt < event.at
   }
 
-  /** The state after it, if it fits and leads somewhere new. */
+  /** The state after the candidate, or null if it does not fit or leads to a visited state. */
   #tryTake(cursor: Cursor, state: State, run: Run<State>): State | null {
     const { event } = cursor
     const index = this.#indexAt(cursor)
     if (this.#isTaken[index] === 1) return null
     if (event.call < 0 && (this.#touched(index) & this.#wanted) === 0) return null
-    // Of two that do the same, the one that was asked first does as well.
+    // Of two calls with the same effect, it suffices to try the earlier one.
     const twin = event.call >= 0 ? -1 : (this.#twinBefore[index] as number)
     if (twin >= 0 && this.#isTaken[twin] === 0) return null
     const call = this.#call(index)
@@ -229,7 +236,7 @@ class Search<State, Input, Output> {
     if (next === null) return null
     if (event.call < 0 && this.#onlyMending && !this.#mends(state, next, event.owner)) return null
     const key = this.#model.keyOf(next)
-    // Nothing would change, and it may still be of use later.
+    // The call would change nothing now, and may be needed later.
     if (call.answer === null && key === this.#model.keyOf(state)) return null
     if (run.calls.some((_, at) => this.#isTooEarly(run, at, index, key))) return null
     this.#flip(index)
@@ -248,7 +255,7 @@ class Search<State, Input, Output> {
     return next
   }
 
-  /** Whether something that is wrong for the answer of this call is right in the next state. */
+  /** Whether `next` fixes part of the mismatch between `state` and this call's response. */
   #mends(state: State, next: State, call: number): boolean {
     const { input, answer } = this.#call(call)
     assert(answer !== null && this.#model.wrongFor !== undefined)
@@ -256,7 +263,7 @@ class Search<State, Input, Output> {
     return (wrong & ~this.#model.wrongFor(next, input, answer.output)) !== 0
   }
 
-  /** False when it was here before with the same left to take, or with more. */
+  /** False if this state was already visited with the same unanswered calls left, or more. */
   #visit(mark: string): boolean {
     const taken = this.#unansweredTaken
     const before = this.#visited.get(mark) ?? []
@@ -266,8 +273,8 @@ class Search<State, Input, Output> {
   }
 
   /**
-   * True when call `at` of the run need not come before `next`, which leads to the state `key`: the
-   * same is reached without it, or with it behind `next`.
+   * True if call `at` of the run need not precede `next`, which leads to the state `key`: omitting the call,
+   * or moving it after `next`, reaches the same state.
    */
   #isTooEarly(run: Run<State>, at: number, next: number, key: string): boolean {
     const moved = run.calls[at] as number
@@ -279,7 +286,7 @@ class Search<State, Input, Output> {
     state = state === null ? null : this.#step(state, next)
     if (state === null) return false
     if (this.#model.keyOf(state) === key) return true
-    // Of two unanswered calls in either order, the order of their invocation is followed.
+    // If two unanswered calls commute, only their order of invocation is explored.
     const isOrdered = at !== run.calls.length - 1 || this.#call(moved).invokedAt < this.#call(next).invokedAt
     if (!isAnswered && isOrdered) return false
     state = this.#step(state, moved)
@@ -336,7 +343,7 @@ function mix(word: number): number {
   return mixed ^ (mixed >>> 16)
 }
 
-/** Answered calls: invocations and answers in the order of time, behind a head that is neither. */
+/** Links the invocations and responses of the answered calls in time order, after a sentinel head. */
 function makeEvents<Input, Output>(calls: readonly Call<Input, Output>[]): Event {
   const timed: { readonly order: number; readonly event: Event }[] = []
   calls.forEach(({ answer, invokedAt }, index) => {
@@ -349,7 +356,7 @@ function makeEvents<Input, Output>(calls: readonly Call<Input, Output>[]): Event
       event: { at: invokedAt, call: index, owner: index, answer: end, previous: null, next: null },
     })
   })
-  // At one instant invocations come first: then the operations overlap, the weaker demand.
+  // At equal times invocations come first, so the operations overlap, which is the weaker constraint.
   timed.sort((left, right) => left.event.at - right.event.at || left.order - right.order)
   const head: Event = {
     at: Number.NEGATIVE_INFINITY,

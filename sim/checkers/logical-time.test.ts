@@ -4,7 +4,7 @@ import { emptyApplied } from '../../src/replica/open-group.ts'
 import { WALL_START_MS } from '../world/clock.ts'
 import { checkLogicalTimes } from './logical-time.ts'
 
-test('a group may be minutes ahead of the true time, or any time behind it, but not days ahead', () => {
+test("a group's logical time may lag by any amount and lead by minutes, but not by days", () => {
   const check = (aheadMs: number): void => {
     const applied = { ...emptyApplied(new Uint8Array(0)), timeMs: WALL_START_MS + 1_000 + aheadMs }
     checkLogicalTimes(new Map([['group-1', { host: 'n1', applied, records: new Map() }]]), 1_000)

@@ -1,11 +1,14 @@
-/** No group's logical time has run away from the true time, whatever one clock has shown: it would never come back. */
+/**
+ * Checks that no faulty clock has pushed a group's logical time far ahead of the true time, since it can
+ * never go back.
+ */
 import { WALL_START_MS } from '../world/clock.ts'
 import type { Held } from './engine-records.ts'
 
-/** More than the small jumps of all clocks add up to, and less than any leap. */
+/** More than the sum of all small clock jumps, and less than any large leap. */
 const AHEAD_MS_MAX = 3_600_000
 
-/** `held`: by the name of the engine. */
+/** `held` is keyed by engine name. */
 export function checkLogicalTimes(held: ReadonlyMap<string, Held>, nowMs: number): void {
   for (const [name, { applied }] of held) {
     const aheadMs = applied.timeMs - (WALL_START_MS + nowMs)

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { SerialOracle } from './serial-oracle.ts'
 
-/** What the client was told, in order: a = acknowledged, u = unknown, r = refused. */
+/** An oracle with these outcomes, in order: a = acknowledged, u = unknown, r = refused. */
 function told(fates: string, lengths: readonly number[] = []): SerialOracle {
   const oracle = new SerialOracle('s1', true)
   for (const [at, fate] of fates.split('').entries()) {
@@ -13,7 +13,7 @@ function told(fates: string, lengths: readonly number[] = []): SerialOracle {
   return oracle
 }
 
-test('what was acknowledged is there, once, in order', () => {
+test('acknowledged appends are present exactly once, in order', () => {
   told('aaa').read('1,2,3,')
   assert.throws(() => told('aaa').read('1,2,'), /3 was acknowledged and is gone/)
   assert.throws(() => told('aa', [2, 6]).read('1,1,2,'), /1 took effect twice/)
@@ -22,7 +22,7 @@ test('what was acknowledged is there, once, in order', () => {
   assert.throws(() => told('a').read('1,2'), /never asked|middle/)
 })
 
-test('what nobody knows is there once or never, and late if at all', () => {
+test('an append with an unknown outcome appears at most once, possibly late', () => {
   told('aua', [2, 0, 4]).read('1,3,')
   told('aua', [2, 0, 6]).read('1,2,3,')
   told('aua', [2, 0, 4]).read('1,3,2,')
@@ -30,12 +30,12 @@ test('what nobody knows is there once or never, and late if at all', () => {
   assert.throws(() => told('aua', [2, 0, 4]).read('1,3,2,2,'), /2 took effect twice/)
 })
 
-test('what was refused never happened', () => {
+test('a refused append never appears', () => {
   told('ara', [2, 0, 4]).read('1,3,')
   assert.throws(() => told('ara', [2, 0, 6]).read('1,2,3,'), /2 was refused/)
 })
 
-test('an answer names the place of what it acknowledges', () => {
+test('the length in a reply fixes the position of its append', () => {
   assert.throws(() => told('aua', [2, 0, 6]).read('1,3,2,'), /3 ends at 4, and its answer said 6/)
 })
 
@@ -47,7 +47,7 @@ test('a value only grows', () => {
   assert.throws(() => oracle.told(serial, { kind: 'acknowledged', length: 4 }), /the value had 4 bytes/)
 })
 
-test('what was asked at once takes effect in its order, where the network keeps one', () => {
+test('pipelined appends take effect in order if the network preserves order', () => {
   const burst = (keepsOrder: boolean): SerialOracle => {
     const oracle = new SerialOracle('s1', keepsOrder)
     for (let count = 3; count > 0; count--) oracle.next()

@@ -1,15 +1,15 @@
 /**
- * Exactly once, checked while it happens: one client appends serial numbers to a value over one
- * connection at a time, and every value that is ever read must be explained by what it was told.
+ * An online exactly-once checker. One client appends serial numbers to a value, over one connection at a
+ * time, and every value read must be consistent with the replies that it received.
  *
- * What was acknowledged is there once; what was refused is not; what nobody knows is there at most
- * once, and never before anything that was acknowledged before it was asked. Requests of one connection
- * take effect in their order, also when nobody waits for an answer in between, as long as the network
- * between the nodes keeps the order of what is sent over one connection (`keepsOrder`). A value only grows. Each
- * acknowledgement names the length of the value, so the place of its number is known to the byte.
+ * An acknowledged append is present once, and a refused one is absent. One with an unknown outcome is present
+ * at most once, and never before an append that was acknowledged before it was sent. The requests of one
+ * connection take effect in order, even if pipelined, provided that peer connections preserve order
+ * (`keepsOrder`). The value only grows. Each acknowledgement reports the value's length, which fixes the byte
+ * position of its number.
  *
- * Cheap: each read is one walk over the value. So it may follow a run of any length, which a search for
- * a linearization can't.
+ * Each read costs one pass over the value, so unlike a linearizability search the checker handles runs of any
+ * length.
  */
 import assert from 'node:assert/strict'
 
@@ -21,11 +21,11 @@ export class SerialOracle {
   readonly name: string
   readonly #keepsOrder: boolean
   readonly #fates = new Map<number, Fate>()
-  /** By serial: the last that had been told when it was asked. */
+  /** For each serial, the last serial whose outcome was known when it was sent. */
   readonly #toldBefore: number[] = [0]
   #lastSerial = 0
   #lastTold = 0
-  /** Of those that were acknowledged, ascending. */
+  /** The acknowledged serials, ascending. */
   readonly #acknowledged: number[] = []
   /** The longest value that was read. */
   #seen = ''
@@ -44,7 +44,7 @@ export class SerialOracle {
     return this.#lastSerial
   }
 
-  /** What to append next. */
+  /** Returns the next value to append. */
   next(): { readonly serial: number; readonly text: string } {
     this.#lastSerial += 1
     this.#toldBefore.push(this.#lastTold)
@@ -66,7 +66,7 @@ export class SerialOracle {
     )
   }
 
-  /** The value, as an answer to a read that began after everything that was asked was told. */
+  /** Checks the result of a read that began after the outcome of every append was reported. */
   read(value: string): void {
     assert(this.#lastTold === this.#lastSerial, `${this.#lastSerial} is on its way`)
     this.reads += 1

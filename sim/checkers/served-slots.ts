@@ -1,6 +1,6 @@
 /**
- * When everything has settled, each slot is served by exactly one group: by the words of the groups, not of the catalog.
- * No other keeps anything of it.
+ * Checks that, once the cluster has settled, exactly one group serves each slot, and no other keeps records
+ * of it. It uses the groups' own scopes, not the catalog.
  */
 import { CONTROL_GROUP, type GroupId, makeGroupId, SLOT_COUNT } from '../../src/base/ids.ts'
 import { shareSlots } from '../../src/cluster/catalog.ts'
@@ -9,8 +9,8 @@ import type { Held } from './engine-records.ts'
 import { checkNoStrayRecords } from './stray-records.ts'
 
 /**
- * `newest`: of each group's replicas, by the names of their engines. The first `founded` groups shared the
- * slots at the beginning.
+ * `newest` holds each group's newest replica, by engine name. The first `founded` groups shared the slots at
+ * bootstrap.
  */
 export function checkServedSlots(
   newest: ReadonlyMap<string, Held>,
@@ -26,7 +26,7 @@ export function checkServedSlots(
     if (group === CONTROL_GROUP) continue
     const slots = shares.find((share) => share.group === group)?.slots ?? []
     const held = newest.get(`group-${group}`)
-    // Removed while the nodes stopped. If it had slots, they are served by nobody.
+    // The group was removed while the nodes stopped. Any slots that it had count as unserved.
     if (held === undefined) continue
     const scope = scopeOf(held.applied.scope) ?? scopeFoundedWith(slots)
     checkNoStrayRecords(group, scope, held.records)

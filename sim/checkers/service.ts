@@ -1,4 +1,4 @@
-/** Whether nodes answer reads and writes of every key, each node for itself. */
+/** Liveness checks: each node must serve reads and writes of every key. */
 
 import { RedisClient } from '../cluster/redis-client.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'
@@ -9,12 +9,12 @@ import { answerOf } from '../workloads/key-model.ts'
 import { createSimClock } from '../world/clock.ts'
 
 const RETRY_MS = 50
-/** A connection to a machine that is cut off, or a request that it keeps, is given up after this. */
+/** The timeout for connecting to a partitioned host, or for a request that it never answers. */
 const PATIENCE_MS = 2_000
 
 export type ServedKeys = { readonly histories: readonly KeyHistory[]; readonly keyName: KeyName }
 
-/** Resolves when one of the nodes serves: where links are cut, some of a majority may reach no leader. */
+/** Resolves once any of the nodes serves. While links are cut, some members of a majority may reach no leader. */
 export async function serveSomewhere(
   cluster: SimCluster,
   nodes: readonly SimNode[],
@@ -28,8 +28,8 @@ export async function serveSomewhere(
 }
 
 /**
- * Resolves when each of the nodes has taken a write and answered a read of all keys. What it read is
- * part of the histories: so is the last word on what was acknowledged.
+ * Resolves once each node has accepted a write and served a read of all keys. The reads are added to the
+ * histories, and so provide the final check of acknowledged writes.
  */
 export async function serveEverything(
   cluster: SimCluster,

@@ -8,7 +8,7 @@ import { checkNoStrayRecords } from './stray-records.ts'
 const SLOT = slotOf('key')
 const OWNER = scopeFoundedWith([[SLOT, SLOT]])
 
-/** Of a key that expires, and of a session with a long reply; only those whose keys match. */
+/** The records of an expiring key and of a session with a long reply, filtered by key. */
 function recordsLike(wanted: RegExp): ReadonlyMap<string, string> {
   const client = createKvClient()
   const session = { id: 'i'.repeat(16), startedMs: client.timeMs, sequence: 1, lowestUnacknowledged: 1 }
@@ -17,11 +17,11 @@ function recordsLike(wanted: RegExp): ReadonlyMap<string, string> {
   return new Map(client.host.records().flatMap(({ key, value }) => (wanted.test(key) ? [[key, value]] : [])))
 }
 
-test('what a machine writes is not stray', () => {
+test('records that the state machine writes are not stray', () => {
   checkNoStrayRecords(1, OWNER, recordsLike(/^/))
 })
 
-test('each kind of record is found where its slot is not', () => {
+test('every kind of record is reported in a group that does not own its slot', () => {
   for (const kind of [/^d/, /^x/, /^\0s/, /^\0r/, /^\0t/])
     assert.throws(
       () => checkNoStrayRecords(1, scopeFoundedWith([]), recordsLike(kind)),
@@ -30,7 +30,7 @@ test('each kind of record is found where its slot is not', () => {
     )
 })
 
-test('a session and its parts are there together, or not at all', () => {
+test("a session's records must all be present, or all absent", () => {
   for (const alone of [/^\0r/, /^\0t/])
     assert.throws(() => checkNoStrayRecords(1, OWNER, recordsLike(alone)), /belongs to no session/)
   for (const incomplete of [/^\0[sr]/, /^\0[st]/])

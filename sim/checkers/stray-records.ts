@@ -1,6 +1,7 @@
 /**
- * Records of a group of keys that nothing would ever remove: those of slots that it does not have, and parts of sessions
- * that their expiry would not find. A session lasts a day and a run a minute, so sessions are left; but none for ever.
+ * Finds leaked records in a data group: those of slots that it does not own, and session parts that expiry
+ * would not find. Sessions last a day and a run lasts a minute, so sessions may remain, but each must be able
+ * to expire.
  */
 import type { ByteString } from '../../src/base/bytes.ts'
 import { SLOT_COUNT } from '../../src/base/ids.ts'
@@ -20,7 +21,7 @@ import { rangeOfSlot, type Scope } from '../../src/kv/slots/scope.ts'
 const REPLY_PREFIX = '\0r'
 const IDLE_PREFIX = '\0t'
 
-/** `records`: all of one replica, by the machine's keys. Throws, naming the first that is stray or missing. */
+/** `records` are all records of one replica, by state machine key. Throws on the first stray or missing one. */
 export function checkNoStrayRecords(
   group: number,
   scope: Scope,
@@ -35,7 +36,7 @@ export function checkNoStrayRecords(
     const slot = slotOfRecord(key)
     const state = slot === null || slot === SLOT_COUNT ? 'serving' : rangeOfSlot(scope, slot)?.state
     if (state === undefined) complain(`keeps a record of slot ${slot}, which it does not have`, key)
-    // These come and go bit by bit.
+    // The records of a moving slot are copied and deleted incrementally.
     if (state === 'leaving' || state === 'receiving') continue
     if (isSessionRecord(key)) for (const part of partsOfSession(key, value)) listed.add(part)
     else if (key.startsWith(REPLY_PREFIX) || key.startsWith(IDLE_PREFIX)) found.push(key)
@@ -44,14 +45,14 @@ export function checkNoStrayRecords(
   for (const key of listed) complain('lacks a record of a session', key)
 }
 
-/** Null: it is about the whole group. `SLOT_COUNT`: of a session of commands without keys. */
+/** Null for a group-wide record, and `SLOT_COUNT` for a session of keyless commands. */
 function slotOfRecord(key: ByteString): number | null {
   if (key.startsWith(IDLE_PREFIX)) return parseSessionIdleKey(key).slot
   const partition = partitionOf(key)
   return partition === META_PARTITION ? slotOfMovingRecord(key) : partition
 }
 
-/** Its entry in the index by which it expires, and the replies that are too long to stand in it. */
+/** The keys of a session's expiry index entry, and of the replies that are too long to store inline. */
 function partsOfSession(key: ByteString, value: ByteString): readonly ByteString[] {
   const { indexedMs, runs } = parseSession(value)
   const idleKey = sessionIdleKeyOf(indexedMs, key)
