@@ -1,8 +1,8 @@
 /**
- * Asks nodes what Milvus' clients ask them. There is no gRPC in the simulator: a request reaches the process through the gate
- * of its clock, as packets do, so that a frozen one answers late and a dead one never.
+ * A simulated Milvus client. The simulator has no gRPC: like a packet, a request reaches the process through
+ * its clock, so a frozen process replies late and a dead one never.
  *
- * Failure model: an answer that no client should ever get is thrown.
+ * Failure model: throws on a reply that no client should ever receive.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -15,7 +15,7 @@ import type { SimNode } from './sim-node.ts'
 
 const LATENCY_MS_MAX = 2
 const OK = 0
-/** Node, collection or partition as it was a moment ago: the node's copy of the catalog lags behind. */
+/** The codes for a missing or unloaded collection or partition, which a stale local catalog can cause. */
 const LAGGING: ReadonlySet<number> = new Set([100, 101, 200, 201])
 const INTERNAL = 5
 /** The share of answered requests with an id that are sent again, as if the reply had been lost. */
@@ -23,11 +23,11 @@ const RESEND_SHARE = 0.3
 
 export type MilvusAnswer<Reply> =
   | { readonly kind: 'done'; readonly reply: Reply }
-  /** Nothing happened. */
+  /** The request was not applied. */
   | { readonly kind: 'refused'; readonly text: string }
-  /** The node does not know (yet, or any more) what was asked about; nothing happened. */
+  /** The node does not know the named object, yet or any more. The request was not applied. */
   | { readonly kind: 'notThere'; readonly text: string }
-  /** Nobody knows. `late`: the client has stopped waiting; what the node answers after that, if it ever does. */
+  /** The outcome is unknown. After a timeout, `late` resolves with the node's reply, if one ever arrives. */
   | { readonly kind: 'unknown'; readonly text: string; readonly late?: Promise<MilvusAnswer<Reply>> }
 
 export const DENIED: MilvusAnswer<never> = { kind: 'refused', text: 'permission denied' }
@@ -48,7 +48,7 @@ export class MilvusClient {
     this.#timeoutMs = timeoutMs
   }
 
-  /** `read`: takes out of the reply what is wanted, at once: it may share memory with the node. */
+  /** `read` must extract its result from the reply at once, because the reply may share memory with the node. */
   call<Reply>(
     node: SimNode,
     method: string,
@@ -69,7 +69,7 @@ export class MilvusClient {
         resolve({ kind: 'unknown', text: 'no answer', late: late.promise }),
       )
       const answer = (given: MilvusAnswer<Reply>): void => {
-        // What a process still does in the turn in which it died reaches nobody.
+        // Discard replies that a process sends during the turn in which it was killed.
         if (process.state === 'killed') return
         this.#clock.setTimer(this.#latencyMs(), () => {
           timer.cancel()
@@ -131,7 +131,7 @@ function readReply<Reply>(
   return assert.fail(`${method} is answered with ${code}: ${reason}`)
 }
 
-/** Such calls fail as unavailable. */
+/** Over gRPC, a temporary error fails the call as UNAVAILABLE. */
 function readError(method: string, error: unknown): MilvusAnswer<never> {
   if (error instanceof StorageError && error.type === 'temporary')
     return { kind: 'refused', text: error.message }

@@ -1,7 +1,6 @@
 /**
- * A Redis client in the simulated world: one connection, requests that may follow each other without
- * waiting, replies as the protocol gives them. A connection that ends leaves the outcome of all that
- * are not answered unknown.
+ * A simulated Redis client with one pipelined connection. If the connection closes, the outcome of every
+ * unanswered request is unknown.
  */
 import { Buffer } from 'node:buffer'
 import { utf8ToBytes } from '../../src/base/bytes.ts'
@@ -13,7 +12,7 @@ export type ClientReply =
   | { readonly kind: 'integer'; readonly value: number }
   | { readonly kind: 'error'; readonly text: string }
   | { readonly kind: 'array'; readonly items: readonly ClientReply[] }
-  /** The connection ended first: it may or may not have happened. */
+  /** The connection closed before the reply, so the outcome is unknown. */
   | { readonly kind: 'lost' }
 
 export class RedisClient {
@@ -22,7 +21,7 @@ export class RedisClient {
   #buffer: Buffer = Buffer.alloc(0)
   /** In the order of the requests. */
   #waiting: ((reply: ClientReply) => void)[] = []
-  /** Takes what arrives while no request is open, as pub/sub messages do. Null: that is an error. */
+  /** Receives messages that arrive while no request is pending, as in pub/sub. If null, such a message is an error. */
   onMessage: ((message: ClientReply) => void) | null = null
 
   constructor(network: Network) {
@@ -33,7 +32,7 @@ export class RedisClient {
     return this.#connection !== null
   }
 
-  /** False when nobody answers there. */
+  /** False if the connection fails. */
   connect(host: string, port: number): Promise<boolean> {
     return new Promise((resolve) => {
       const connection = this.#network.connect({ host, port }, { timeoutMs: 1_000 })
@@ -86,7 +85,7 @@ export class RedisClient {
 
 type Parsed = { readonly reply: ClientReply; readonly end: number }
 
-/** Null: not whole yet. */
+/** Null if the reply is incomplete. */
 function parseReply(bytes: Buffer, start: number): Parsed | null {
   const lineEnd = bytes.indexOf('\r\n', start)
   if (lineEnd < 0) return null

@@ -1,4 +1,4 @@
-/** Redis clients of a story's cluster that take a line of words and return plain values. */
+/** Redis clients for scenario tests. They take a command line and return plain values. */
 import type { ClientReply, RedisClient } from './redis-client.ts'
 import type { SimNode } from './sim-node.ts'
 import type { Story } from './story.ts'

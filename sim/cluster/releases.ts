@@ -1,19 +1,19 @@
 /**
- * Programs of other releases, for want of real ones: the product's machines under another number. A version is numbered
- * by the virtual millisecond in which it comes out, so a program knows all up to that of its own release.
+ * Simulates other releases by running the product's state machines under other version numbers. A version's
+ * number is the virtual millisecond of its release, and a binary knows all versions up to its own.
  *
- * Every later version does what the product's newest does. What is checked is that no program ever looks at a state whose version it
- * does not know: a real one would misread it.
+ * Every later version behaves like the product's newest. The check is that no binary ever reads a state whose
+ * version it does not know, because a real one would misread it.
  */
 import assert from 'node:assert/strict'
 import type { Context, Machine } from '../../src/base/machine.ts'
 import type { KvCommand } from '../../src/kv/command.ts'
 import { makeMachines } from '../../src/server/machines.ts'
 
-/** Knows every version that will ever come out. */
+/** A release that knows every future version. */
 export const NEWEST_RELEASE = Number.MAX_SAFE_INTEGER
 
-/** `onUnknown`: a command was given a state of that version. */
+/** `onUnknown` is called when a command runs on a state whose version the release does not know. */
 export function machinesOfRelease(
   release: number,
   onUnknown: (version: number) => void,

@@ -1,6 +1,6 @@
 /**
- * A whole cluster in one process and on one virtual clock: machines, network, clients, checkers.
- * Everything that happens follows from the seed.
+ * A whole cluster in one process on one virtual clock: hosts, network, clients and checkers. The seed
+ * determines everything that happens.
  */
 
 import type { GroupId } from '../../src/base/ids.ts'
@@ -27,9 +27,9 @@ export type SimClusterOptions = {
   readonly hasIndexes?: boolean
   /** The size of each host's disk, which its engines share; unlimited when absent. */
   readonly capacityBytes?: (host: string) => number
-  /** Where the nodes put their backups. */
+  /** The object store for the nodes' backups. */
   readonly bucket?: SimObjectStore
-  /** Every log line, as it is written. */
+  /** Receives each log line as it is written. */
   readonly onLine?: (line: string) => void
 }
 
@@ -96,7 +96,7 @@ export function createSimCluster(options: SimClusterOptions): SimCluster {
   }
 }
 
-/** Starts all machines and waits until every group has all its voters. */
+/** Starts all nodes and waits until every group has all its voters. */
 export async function formCluster(cluster: SimCluster, program?: SimProgram): Promise<void> {
   for (const node of cluster.nodes) node.start(program)
   const voters = Math.min(3, cluster.nodes.length)

@@ -1,8 +1,8 @@
 /**
- * Indexes of one simulated machine. They are exact, so a search that misses a row found a bug and not a weak graph; their files outlive
- * processes; building one takes its time, and a process that dies amid it leaves nothing.
+ * The vector indexes of one simulated host. They are exact, so a missed row is a bug and not poor recall.
+ * Their files survive restarts. A build takes time, and leaves nothing behind if the process dies during it.
  *
- * Where indexes pay is a matter of thousands of rows in the product, and of dozens here.
+ * The thresholds are scaled down from thousands of rows to dozens.
  */
 import assert from 'node:assert/strict'
 import { type Clock, sleep } from '../../src/env/clock.ts'
@@ -28,7 +28,7 @@ export class SimIndexes {
     return [...this.#files.keys()]
   }
 
-  /** Of a new process, until its clock ends. */
+  /** Creates the views of a new process. They are polled until its clock stops. */
   views(clock: Clock, random: SimRandom, logger: Logger): CollectionViews {
     const indexes = new SegmentIndexes(this.#folder(clock, random), logger, PAYS)
     const look = (): void => {
@@ -44,7 +44,7 @@ export class SimIndexes {
   #batchesOf(base: IndexBase | null): readonly VectorBatch[] {
     if (base === null) return []
     const stored = this.#files.get(base.path)
-    // As in the product: whoever lets go of a file does not ask who reads it.
+    // As in the product, a file can be removed while a build is reading it.
     if (stored === undefined) throw new Error('the index to begin with is gone')
     assert.deepEqual(stored.shape, base.shape)
     return stored.batches

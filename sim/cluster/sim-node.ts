@@ -1,6 +1,6 @@
 /**
- * One machine of the simulated cluster: its disk outlives the processes that run on it, one after
- * the other. The process is the product's own node (`server/node.ts`), unchanged.
+ * One host of the simulated cluster. Its disk outlives the successive processes that run on it. Each process
+ * is the product's unmodified node (`server/node.ts`).
  */
 
 import assert from 'node:assert/strict'
@@ -60,7 +60,7 @@ const FINDING = eventTag('finding')
 export const REDIS_PORT = 6379
 export const PEER_PORT = 7400
 
-/** How far wall clocks may be off, drawn at each start. */
+/** The bounds on wall clock skew and drift, which are drawn at each start. */
 export type MachineClock = { readonly skewMsMax: number; readonly driftPerMillionMax: number }
 
 export type SimNodeWorld = {
@@ -74,16 +74,16 @@ export type SimNodeWorld = {
   readonly clock: MachineClock
   readonly diskLatencyMs: (random: SimRandom, operation: DiskOperation, host: string) => number
   readonly engineLatencyMs: (random: SimRandom) => number
-  /** Peers may hear frames of earlier again: see network-frames.ts. */
+  /** Whether sent frames are recorded, so that faults can replay them: see network-frames.ts. */
   readonly remembersFrames: boolean
   readonly hasIndexes: boolean
   /** Null: disks are unlimited, and engines take no space. */
   readonly capacityBytes: ((host: string) => number) | null
-  /** Where backups go; null: none are made. */
+  /** The object store for backups. Null disables them. */
   readonly bucket: SimObjectStore | null
 }
 
-/** What a process runs; usually the node. */
+/** The entry point of a process; usually `startNode`. */
 export type SimProgram = typeof startNode
 
 export type DiskCopy = { readonly disk: SimDisk; readonly engines: MemoryEngineStore }
@@ -102,34 +102,34 @@ export class SimNode {
   #join: readonly Address[]
   #clock: SimClock | null = null
   #running: RunningNode | null = null
-  /** Rows of collections that the present process has in memory, or the last one had. */
+  /** The collection views of the current or last process. */
   views: CollectionViews = createLocalViews()
   #watched: Watched[] = []
   #incarnation = 0
-  /** When the present process began, or the last one. */
+  /** The start time of the current or last process. */
   startedMs = 0
   #disks = 0
   #engineFault: EngineFault | null = null
   #failingCalls: ReadonlySet<EngineCall> = ENGINE_WRITES
-  /** Of the reads of these engines, how many meet damage; it is there until they are replaced. */
+  /** The share of reads from `#rottenEngines` that hit corruption. It persists until the engines are replaced. */
   #rotShare = 0
   readonly #rottenEngines = new Set<string>()
-  /** On its disk; null: all searches compare all rows. */
+  /** The index files on this host's disk. Null if all searches are exhaustive. */
   #indexes: SimIndexes | null
   #watch = new CallWatch()
   #onRestoredReplica: (() => void) | null = null
   readonly frames: FrameMeddler
-  /** What each call of its engines takes at most beside the usual. */
+  /** The maximum extra latency of each engine call. */
   engineDelayMsMax = 0
-  /** Differs from the other machines' options; read at the next start. */
+  /** Option overrides for this host, read at the next start. */
   changes: Partial<NodeOptions> = {}
-  /** The program of its next start (releases.ts); null: the product as it is. */
+  /** The release to run at the next start (releases.ts). Null runs the unmodified product. */
   release: number | null = null
-  /** The present process, or the last one, does not know every version that may come. */
+  /** The current or last process runs a release that does not know every future version. */
   isOutdated = false
-  /** What ended the start of the present incarnation, if anything did. */
+  /** The error that aborted the start of the current incarnation, if any. */
   startFailure: Error | null = null
-  /** Why the running process says that it can't go on, if it does. */
+  /** The fatal error that the running process reported, if any. */
   failure: Error | null = null
 
   constructor(host: string, join: readonly Address[], world: SimNodeWorld) {
@@ -152,7 +152,7 @@ export class SimNode {
     return this.#engines
   }
 
-  /** Names of the files. */
+  /** The names of the index files. */
   get indexes(): readonly string[] {
     return this.#indexes?.names ?? []
   }
@@ -161,7 +161,7 @@ export class SimNode {
     return this.#options().electionTimeoutMs
   }
 
-  /** Of its next start. */
+  /** The peer address for the next start. */
   get peerAddress(): Address {
     return { host: this.host, port: this.#options().peerPort }
   }
@@ -175,7 +175,7 @@ export class SimNode {
     return this.#clock !== null
   }
 
-  /** null while down, or while it has not come as far as serving. */
+  /** Null while the node is down or not yet serving. */
   get running(): RunningNode | null {
     return this.#running
   }
@@ -188,12 +188,12 @@ export class SimNode {
     return this.#watched
   }
 
-  /** Of the present process, or the last one. */
+  /** The call tracker of the current or last process. */
   get calls(): CallWatch {
     return this.#watch
   }
 
-  /** The present process dies there, if it comes so far. */
+  /** Kills the current process if it reaches `point`. */
   crashAt(point: CrashPoint): void {
     assert(this.#clock !== null, `${this.host} is down`)
     this.#watch.crashAt(point)
@@ -219,7 +219,7 @@ export class SimNode {
     const isPresent = (): boolean => this.#incarnation === incarnation && this.#clock !== null
     const watch = new CallWatch()
     this.#watch = watch
-    // What a process still does in the turn in which it died is nobody's business.
+    // Ignore whatever a process does during the turn in which it was killed.
     const judge = (cause: unknown): void => {
       if (isPresent() && isBug(cause)) this.#report(new Error(`${this.host} has met a bug`, { cause }))
     }
@@ -264,7 +264,7 @@ export class SimNode {
     )
   }
 
-  /** The process dies. With `losesPower` what was not synced is gone too. */
+  /** Kills the process. With `losesPower`, unsynced writes are lost too. */
   crash(notice: DeathNotice, losesPower: boolean): void {
     assert(this.#clock !== null, `${this.host} is down already`)
     this.#watch.died()
@@ -279,14 +279,14 @@ export class SimNode {
     this.#watched = []
   }
 
-  /** The next call of the engine that a failure makes final fails, and all after it until it is well again (null). */
+  /** Makes the engine's `calls` fail with `errno`, until this is called with null. */
   failEngine(errno: string | null, calls: ReadonlySet<EngineCall> = ENGINE_WRITES): void {
     this.#failingCalls = calls
     this.#engineFault =
       errno === null ? null : new EngineFault('io', 'engine', `the simulated disk says ${errno}`, { errno })
   }
 
-  /** Damage in the tables of the engines that are there: it is found by whoever reads there, never returned as data. */
+  /** Corrupts the tables of the existing engines. Reads detect the corruption, and never return it as data. */
   rotEngines(share: number): void {
     this.#rotShare = share
     for (const { group } of this.#watched) this.#rottenEngines.add(`group-${group}`)
@@ -296,7 +296,7 @@ export class SimNode {
     return this.#rottenEngines.size > 0
   }
 
-  /** A new, empty machine under the old name, which joins the cluster as a new replica. */
+  /** Replaces the host with an empty one of the same name, which joins the cluster as a new replica. */
   wipe(join: readonly Address[]): void {
     assert(this.#clock === null, `${this.host} runs`)
     this.#join = join
@@ -323,7 +323,7 @@ export class SimNode {
     this.#onRestoredReplica = onReplica
   }
 
-  /** The applied state is gone; it can be had again from the log or a peer. */
+  /** Deletes the applied state, which the node can rebuild from its log or from a peer. */
   loseEngines(): void {
     assert(this.#clock === null, `${this.host} runs`)
     this.#engines = this.#makeEngines()
@@ -339,7 +339,7 @@ export class SimNode {
 
   #onState(name: string, index: number, digest: number): void {
     const watched = this.#watched.find(({ group }) => name === `group-${group}`)
-    // An engine that is filled before its replica exists.
+    // A snapshot is being installed into an engine whose replica does not exist yet.
     if (watched === undefined) return
     try {
       this.#world.checkerOf(watched.group).applied(watched.id, makeLogIndex(index), digest)
@@ -348,7 +348,7 @@ export class SimNode {
     }
   }
 
-  /** Thrown where a checker finds it, it would be taken for a failure of the engine, or of the replica that is opened. */
+  /** Throws from a separate event. Thrown inline, a finding would be mistaken for a failure of the engine or replica. */
   #report(error: unknown): void {
     this.#world.scheduler.after(0, FINDING, () => {
       throw error
@@ -388,7 +388,7 @@ export class SimNode {
     })
   }
 
-  /** The last step of forgetting a group that was removed. */
+  /** The last step in cleaning up a removed group. */
   #onDestroyed(name: string): void {
     const group = groupOfDroppedEngine(name)
     if (group !== null) this.#rottenEngines.delete(groupEngineName(group))
@@ -398,7 +398,7 @@ export class SimNode {
     this.#watched = this.#watched.filter((one) => one !== watched)
   }
 
-  /** The disk outlives processes; what one asked of it ends with its clock. */
+  /** The disk outlives processes, but a process's pending I/O ends with its clock. */
   #processClock(): Clock {
     const clock = (): SimClock => {
       assert(this.#clock !== null, 'a dead process asked the disk for something')
@@ -419,10 +419,10 @@ export class SimNode {
   ) => {
     const raft = createRaft(options, state)
     if (this.#watch.isAlive) this.#onRestoredReplica?.()
-    // What a process still does in the turn in which it died is nobody's business.
+    // Ignore whatever a process does during the turn in which it was killed.
     if (!this.#watch.isAlive) return raft
     const checker = this.#world.checkerOf(group)
-    // A replica that begins anew remembers what a new process would.
+    // A replica that is reopened remembers only what a restarted process would.
     if (this.#watched.some((one) => one.group === group)) checker.crashed(options.id)
     this.#watched = [...this.#watched.filter((one) => one.group !== group), { group, id: options.id, raft }]
     try {

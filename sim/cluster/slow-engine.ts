@@ -1,6 +1,6 @@
 /**
- * An engine whose answers take time: effects happen at the call, as in memory, and whoever waits
- * hears of it later. So other things happen in between, as they do with a disk.
+ * An engine with latency: each call takes effect at once, and its promise settles later. Other events can
+ * therefore interleave, as they do with a real disk.
  */
 
 import type { Clock } from '../../src/env/clock.ts'

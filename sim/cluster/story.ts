@@ -1,4 +1,4 @@
-/** A cluster that has formed, and clients of it, for tests that tell one story step by step. */
+/** A bootstrapped cluster and its clients, for step-by-step scenario tests. */
 import assert from 'node:assert/strict'
 import { createSimClock } from '../world/clock.ts'
 import { RedisClient } from './redis-client.ts'
@@ -18,7 +18,7 @@ export function beginStory(options: SimClusterOptions): Promise<Story> {
 
 export async function beginStoryOn(cluster: SimCluster, program?: SimProgram): Promise<Story> {
   await formCluster(cluster, program)
-  // The last change of members reaches the followers.
+  // Let the last membership change reach the followers.
   await cluster.run(500)
   let clients = 0
   const settle: Story['settle'] = async (what, promise, limitMs = 30_000) => {

@@ -1,8 +1,9 @@
 /**
- * A consensus core with the checker around it: every call is told to the checker, and the core's
- * own invariants are checked after it.
+ * Wraps a Raft core: every call is reported to the checker, and the core's own invariants are checked
+ * afterwards.
  *
- * Member by member and not by a proxy: a replica is asked thousands of times a virtual second.
+ * Each member is wrapped by hand instead of with a Proxy, because a replica is called thousands of times per
+ * virtual second.
  */
 import type { ReplicaId } from '../../src/base/ids.ts'
 import type { LogIndex, Term } from '../../src/base/log-entry.ts'
@@ -21,13 +22,13 @@ import type {
 } from '../../src/raft/raft.ts'
 import type { RaftChecker } from '../raft/raft-checker.ts'
 
-/** The core's own check walks the whole log; the checker sees every call, this one a sample. */
+/** The core's invariant check scans the whole log, so it runs on a sample of calls. The checker sees every call. */
 const CALLS_PER_FULL_CHECK = 256
 
-/** Of no read that travels: those count up from 1. */
+/** The context of immediate reads. ReadIndex contexts count up from 1, so it cannot collide. */
 const IMMEDIATE_CONTEXT = -1
 
-/** Of the process that has the replica. */
+/** The liveness of the process that hosts the replica. */
 type Life = { readonly isAlive: boolean }
 
 export function watchRaft(raft: Raft, state: RaftState, checker: RaftChecker, life: Life): Raft {
@@ -86,7 +87,7 @@ class WatchedRaft implements Raft {
     return this.#raft.isTransferring
   }
 
-  // ---- What changes nothing: nothing is to be checked after it.
+  // ---- Read-only members, which need no check.
 
   status(): RaftStatus {
     return this.#raft.status()
@@ -124,7 +125,7 @@ class WatchedRaft implements Raft {
     this.#raft.checkInvariants()
   }
 
-  // ---- What the checker hears of.
+  // ---- Calls that are reported to the checker.
 
   readIndex(context: number): boolean {
     this.#checker()?.readAsked(this.id, context)
@@ -134,7 +135,7 @@ class WatchedRaft implements Raft {
   soleReadIndex(): LogIndex | null {
     const index = this.#raft.soleReadIndex()
     if (index === null) return null
-    // Asked and granted at once.
+    // An immediate read is requested and granted in one step.
     this.#checker()?.readAsked(this.id, IMMEDIATE_CONTEXT)
     this.#checker()?.readGranted(this.id, { context: IMMEDIATE_CONTEXT, index })
     return index
@@ -223,12 +224,12 @@ class WatchedRaft implements Raft {
     this.#observed(this.#raft.reportUnreachable(to))
   }
 
-  /** What a process still does in the turn in which it died is nobody's business. */
+  /** Null once the process is killed: whatever it does in the rest of that turn is ignored. */
   #checker(): RaftChecker | null {
     return this.#life.isAlive ? this.#groupChecker : null
   }
 
-  /** The call that gave `result` is over. */
+  /** Runs the checks that follow a call, and returns the call's result. */
   #observed<Result>(result: Result): Result {
     this.#calls += 1
     if (this.#calls % CALLS_PER_FULL_CHECK === 0) this.#raft.checkInvariants()

@@ -13,7 +13,7 @@ function settled(promise: Promise<unknown>): Promise<boolean> {
 
 for (const when of ['before', 'after'] as const) {
   const effect = when === 'after' ? 'it took place' : 'it never took place'
-  test(`a process that dies ${when} a call never hears of it, and ${effect}`, async () => {
+  test(`a process that dies ${when} a call never gets its result, and ${effect}`, async () => {
     const sim = createSimDisk({ random: createSimRandom(1) })
     const watch = new CallWatch()
     const die = (): void => {
@@ -27,7 +27,7 @@ for (const when of ['before', 'after'] as const) {
   })
 }
 
-test('the k-th call of its family is where it dies', async () => {
+test('a crash point kills the process at the k-th call of its family', async () => {
   const sim = createSimDisk({ random: createSimRandom(1) })
   const watch = new CallWatch()
   const disk = watchDisk(sim.disk(), watch)
@@ -45,7 +45,7 @@ test('the k-th call of its family is where it dies', async () => {
   assert.equal(await settled(disk.open('first', 'read')), false, 'a dead process gets no answer')
 })
 
-test('calls without an answer and timers that wait are counted', async () => {
+test('pending calls and pending timers are counted', async () => {
   const scheduler = createScheduler()
   const sim = createSimDisk({ random: createSimRandom(1), faults: () => ({ kind: 'stall' }) })
   const watch = new CallWatch()

@@ -1,9 +1,9 @@
 /**
- * The world as one simulated process sees it, with every call counted: so that a process can be made
- * to die before or after its k-th call, and so that what it leaves unfinished can be counted.
+ * Wraps the environment of one simulated process and counts every call, so that the process can be killed
+ * before or after its k-th call, and its unfinished work can be counted.
  *
- * A process that died in one of its own calls runs on to its next `await`, as nothing can end it
- * there; its world is dead by then, so nothing it does has an effect.
+ * A process that is killed inside one of its own calls runs on to its next `await`, because nothing can stop
+ * it earlier. Its environment is dead by then, so it has no further effect.
  */
 import assert from 'node:assert/strict'
 import type { Clock } from '../../src/env/clock.ts'
@@ -16,22 +16,22 @@ import { TappedConnection } from '../network/tapped-connection.ts'
 export type CallFamily = 'disk' | 'engine' | 'network'
 export type CrashPoint = {
   readonly family: CallFamily
-  /** How many calls of this family are left until then. */
+  /** The number of calls of this family until the crash. */
   calls: number
   readonly when: 'before' | 'after'
-  /** May let it live after all. */
+  /** Kills the process, or may decide to spare it. */
   readonly die: (call: string) => void
 }
 
 const CALLS_REMEMBERED = 32
 
 export class CallWatch {
-  /** Calls without an answer yet. */
+  /** The number of calls that have not settled. */
   pending = 0
   timers = 0
   #isAlive = true
   #crashPoint: CrashPoint | null = null
-  /** A ring: the call with the number n is at n modulo its size. */
+  /** A ring buffer: call n is at index n modulo its size. */
   readonly #latest: string[] = []
   #calls = 0
 
@@ -54,14 +54,14 @@ export class CallWatch {
     this.#crashPoint = point
   }
 
-  /** Notes a call of a family in which no death is near: the quick way for what is called all the time. */
+  /** The fast path for frequent calls: records the call and returns true, unless a crash point is armed in its family. */
   passes(family: CallFamily, name: string): boolean {
     if (this.#crashPoint?.family === family) return false
     this.#remember(name)
     return true
   }
 
-  /** Runs one call; undefined: the process died before it. */
+  /** Runs one call. Returns undefined if the process died before it. */
   run(family: CallFamily, name: string, call: () => unknown): unknown {
     this.#remember(name)
     const point = this.#dueAt(family)
@@ -74,7 +74,7 @@ export class CallWatch {
     return result
   }
 
-  /** Counts the call until it is answered. */
+  /** Counts the call as pending until it settles. */
   follow<Result>(answer: Promise<unknown>, then: (result: unknown) => Result): Promise<Result> {
     this.pending += 1
     return answer.then(
@@ -120,12 +120,12 @@ export function watchEngines(store: EngineStore, watch: CallWatch): EngineStore 
   })
 }
 
-/** Somebody else's machine: its calls leave by the network. */
+/** The object store is remote, so its calls count as network calls. */
 export function watchStore(store: ObjectStore, watch: CallWatch): ObjectStore {
   return watched(store, 'network', watch, 'store ')
 }
 
-/** Of a call that answers with a promise; never answered when the process died before it. */
+/** Wraps the promise of an asynchronous call. It never settles if the process died before the call. */
 function answerOf<Result>(
   watch: CallWatch,
   answer: unknown,
@@ -134,7 +134,7 @@ function answerOf<Result>(
   return answer === undefined ? never() : watch.follow(answer as Promise<unknown>, then)
 }
 
-/** Only what leaves the process is a call; what arrives is somebody else's. */
+/** Only outgoing operations count as calls; incoming traffic does not. */
 export function watchNetwork(network: Network, watch: CallWatch): Network {
   return {
     listen: (address, onConnection) =>
@@ -150,7 +150,7 @@ export function watchNetwork(network: Network, watch: CallWatch): Network {
       const made = watch.run('network', `connect ${address.host}:${address.port}`, connect) as
         | Connection
         | undefined
-      // The network of a dead process gives it a connection of which nothing is ever heard.
+      // A dead process gets a connection that never delivers an event.
       return watchConnection(made ?? connect(), watch)
     },
   }
@@ -169,7 +169,7 @@ function watchConnection(connection: Connection, watch: CallWatch): Connection {
   )
 }
 
-/** Counts the timers that are neither due nor cancelled. */
+/** Counts the timers that have neither fired nor been cancelled. */
 export function watchClock(clock: Clock, watch: CallWatch): Clock {
   return {
     wallMs: () => clock.wallMs(),
@@ -196,7 +196,7 @@ export function watchClock(clock: Clock, watch: CallWatch): Clock {
   }
 }
 
-/** Every method is a call and answers with a promise, as those of disks and engines do. */
+/** Wraps an object whose methods all return promises, such as a disk or an engine. */
 function watched<Target extends object>(
   target: Target,
   family: CallFamily,
