@@ -1,4 +1,4 @@
-/** What the atlas permits: never more than the store promises to survive. */
+/** The atlas must never permit more data loss than the store promises to survive. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimCluster, type SimCluster } from '../cluster/sim-cluster.ts'
@@ -6,7 +6,7 @@ import type { SimNode } from '../cluster/sim-node.ts'
 import { beginStory } from '../cluster/story.ts'
 import { Atlas } from './atlas.ts'
 
-test('one machine of three may be damaged, and another only when it is whole again', () => {
+test('one host of three may lose data, and another only once the first has recovered', () => {
   const { nodes, atlas } = opened(3)
   const [one, other] = nodes as [SimNode, SimNode]
   assert(atlas.permits(one))
@@ -15,12 +15,13 @@ test('one machine of three may be damaged, and another only when it is whole aga
   assert(!atlas.permits(other))
 })
 
-test('machines of a cluster of one or two, and of a ruined one, are neither damaged nor replaced', () => {
+test('no host of a ruined cluster, or of a cluster of one or two, may lose data', () => {
   for (const count of [1, 2]) {
     const { nodes, atlas } = opened(count)
     for (const node of nodes) assert(!atlas.permits(node))
   }
-  // Also one that had the permission before: replaced, it could found another cluster, or join ruins.
+  // This includes a host that had permission before: once wiped, it could bootstrap another cluster or join
+  // the ruined one.
   const { nodes, atlas } = opened(3)
   const [victim] = nodes as [SimNode]
   assert(atlas.permits(victim))
@@ -29,7 +30,7 @@ test('machines of a cluster of one or two, and of a ruined one, are neither dama
   for (const node of nodes) assert(!atlas.permits(node))
 })
 
-test('a shorter harm does not end a longer one that still goes on', async () => {
+test('a short fault does not end a longer one that is still active', async () => {
   const { cluster, atlas } = await formed('overlapping harm')
   const [victim, other] = cluster.nodes as readonly [SimNode, SimNode, SimNode]
   const restart = async (forMs: number): Promise<void> => {
@@ -48,7 +49,7 @@ test('a shorter harm does not end a longer one that still goes on', async () => 
   assert(atlas.permits(other), 'it is whole again')
 })
 
-test('a machine that was let go of stays the damaged one while a group counts on a vote of it', async () => {
+test('a removed host stays the victim while a group still lists it as a voter', async () => {
   const { cluster, atlas } = await formed('ghost')
   const [victim, other] = cluster.nodes as readonly [SimNode, SimNode, SimNode]
   assert(atlas.permits(victim))

@@ -1,46 +1,46 @@
 /**
- * The atlas of damage: which machines have lost something that was durable, so that what is done to
- * a cluster stays within what the store promises.
+ * The fault atlas tracks which hosts have lost durable data, so that injected faults stay within what the
+ * store promises to survive.
  *
- * The promise: what was acknowledged is kept as long as a majority of the voters of each group has a
- * good copy. So, of three voters, one machine at a time may lose what it had synced, whatever way
- * (rot, lost files, a wiped disk, silent errors); another one only after the first has everything
- * again. With fewer than three voters nothing may be lost at all. Crashes, power losses and every
- * fault that a disk reports need no permission: they lose nothing that was synced.
+ * The promise: acknowledged writes survive as long as a majority of each group's voters has a good copy. So
+ * with three voters, one host at a time may lose synced data in any way (corruption, lost files, a wiped
+ * disk, silent errors), and another only once the first has fully recovered. With fewer than three voters,
+ * nothing may be lost. Crashes, power losses and errors that a disk reports need no permission, because they
+ * lose no synced data.
  *
- * A run may also be declared unrecoverable: then damage hits more machines than that, and what is
- * expected is not service but honesty, see run-seed.ts.
+ * A run may also be declared unrecoverable. More hosts then lose data, and the cluster need not serve, but
+ * must give no wrong answer (run-seed.ts).
  */
 import type { Membership } from '../../src/raft/membership.ts'
 import type { Raft } from '../../src/raft/raft.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 
-/** Fewer, and the loss of one is the loss of the majority. */
+/** With fewer voters, losing one loses the majority. */
 const VOTERS_FOR_DAMAGE = 3
 type VoterSets = readonly (readonly number[])[]
 type Voters = { readonly commit: number; readonly sets: VoterSets }
 type Told = { readonly memberships: readonly [Membership, Membership]; readonly sets: VoterSets }
 
-/** Not before this is a damaged machine looked at again: its log must have been read first. */
+/** The minimum time before a victim can count as recovered. It must have read its WAL first. */
 const RECOVERY_MS_MIN = 3_000
 
 export class Atlas {
   readonly #cluster: SimCluster
   #victim: SimNode | null = null
-  /** When the last damage was done, or will be. */
+  /** When the victim's last data loss happened, or will have ended. */
   #hurtUntilMs = 0
   #isOpen = false
   #isUnrecoverable = false
-  /** Machines whose damage no restart heals: only a wipe helps, if they refuse to start. */
+  /** Hosts with corruption that survives a restart. If they refuse to start, only a wipe helps. */
   readonly #damaged = new Set<SimNode>()
-  /** Machines that ever lost something durable. */
+  /** Hosts that have ever lost durable data. */
   readonly #hurt = new Set<SimNode>()
-  /** Of each replica that ever ran. */
+  /** The host of every replica that has ever run. */
   readonly #hosts = new Map<number, string>()
-  /** By group: the sets of voters of which each needs a majority, as the most advanced replica knows them. */
+  /** Per group, the voter sets that each need a majority, according to the most advanced replica. */
   readonly #newest = new Map<number, Voters>()
-  /** What each replica said the last time: most often it says so again. */
+  /** Caches each replica's last voter sets, which rarely change. */
   readonly #told = new WeakMap<Raft, Told>()
   readonly #setsByName = new Map<string, VoterSets>()
 
@@ -48,7 +48,7 @@ export class Atlas {
     this.#cluster = cluster
   }
 
-  /** From now on damage is allowed: the cluster has all its voters. */
+  /** Permits data loss from now on. Call once the cluster has all its voters. */
   open(): void {
     this.#isOpen = true
   }
@@ -69,24 +69,24 @@ export class Atlas {
     return this.#hurt.has(node)
   }
 
-  /** True: it may lose what was durable, and counts as a bad copy until it was seen to be whole. */
+  /** Whether the host may lose durable data. It then counts as a bad copy until it is seen to have recovered. */
   permits(node: SimNode): boolean {
-    // A ruined cluster is left as it is: who replaces disks then may found another cluster.
+    // Leave a ruined cluster alone, because replacing a disk could bootstrap another cluster.
     if (this.#isUnrecoverable) return false
     if (!this.#isOpen || this.#cluster.nodes.length < VOTERS_FOR_DAMAGE) return false
     if (this.isNeeded(node)) return false
     const victim = this.#victim
     if (victim === null || victim === node) return true
     if (!this.#isWholeAgain(victim)) return false
-    // From here on it is held to what it has.
+    // The previous victim has recovered, and is no longer excused for missing data.
     this.#damaged.delete(victim)
     this.#victim = null
     return true
   }
 
-  /** What was durable on it is lost, within `forMs` from now. `isLasting`: a restart may find it. */
+  /** Records that the host loses durable data within `forMs` from now. `isLasting`: a restart may find the corruption. */
   hurt(node: SimNode, isLasting: boolean, forMs = 0): void {
-    // What hurts it now does not end what still goes on.
+    // A new fault must not shorten one that is still active.
     const beforeMs = this.#victim === node ? this.#hurtUntilMs : 0
     this.#victim = node
     this.#hurt.add(node)
@@ -94,19 +94,25 @@ export class Atlas {
     if (isLasting) this.#damaged.add(node)
   }
 
-  /** Its disk was replaced: what is missing is missing openly. */
+  /** Records that the host's disk was replaced, which is a loss that the node knows about. */
   replaced(node: SimNode): void {
     this.#damaged.delete(node)
     if (!this.#isUnrecoverable) this.hurt(node, false)
   }
 
-  /** It reports that it has refilled its replaced disk. Unless it was damaged since, the next machine may lose its own. */
+  /**
+   * The host reports that it has rebuilt its replaced disk. Unless it lost data again since, another host may
+   * now lose data.
+   */
   rebuilt(node: SimNode): void {
     if (this.#victim === node && !this.#damaged.has(node) && this.#hurtUntilMs <= node.startedMs)
       this.#victim = null
   }
 
-  /** The cluster let go of it: nobody counts on what it had. Its vote may still be missing, if an earlier disk of it had one. */
+  /**
+   * The host was removed, so no group relies on its data. A replica from one of its earlier disks may still
+   * be a voter.
+   */
   removed(node: SimNode): void {
     this.#damaged.delete(node)
     this.observe()
@@ -114,10 +120,7 @@ export class Atlas {
     if (this.#victim === node && voters.every((id) => this.#hosts.get(id) !== node.host)) this.#victim = null
   }
 
-  /**
-   * Machines without which every group keeps a majority of whole voters: nobody that is missing in
-   * `core` is needed.
-   */
+  /** Whether the hosts in `core` alone give every group a majority of intact voters. */
   isEnough(core: ReadonlySet<SimNode>): boolean {
     this.observe()
     const hosts = new Set([...core].filter((node) => !this.#isSuspect(node)).map((node) => node.host))
@@ -126,7 +129,10 @@ export class Atlas {
     return this.#newest.size > 0 && [...this.#newest.values()].every(({ sets }) => sets.every(isMajority))
   }
 
-  /** A new group has its founder alone at first; one on its way to other voters needs a majority of the old ones too. */
+  /**
+   * Whether a group's majority depends on the host. A new group starts with one voter, and one that is
+   * changing its voters also needs a majority of the old ones.
+   */
   isNeeded({ host }: SimNode): boolean {
     this.observe()
     const isMajority = (ids: readonly number[]): boolean =>
@@ -139,8 +145,8 @@ export class Atlas {
   }
 
   /**
-   * Up, nothing to repair, and all that is committed is on its disk; or nobody asks it to have anything.
-   * It has been started since: only a start reads the whole log, so before that it does not know.
+   * The node is up, needs no repair, and has every committed entry of the groups that rely on it. It must
+   * have restarted since the fault, because only a start reads the whole WAL and so detects corruption.
    */
   #isWholeAgain(node: SimNode): boolean {
     const { checkers, scheduler } = this.#cluster
@@ -153,7 +159,7 @@ export class Atlas {
       if (voterSets.length !== 1) return false
       const replica = node.replicas.find((one) => one.group === group)
       const ids = voterSets[0] as readonly number[]
-      // A voter that it was before its disk was replaced, and that it no longer knows of.
+      // A voter from before the host's disk was replaced, which the node no longer knows about.
       const hasGhost = ids.some(
         (id) => id !== replica?.id && (this.#hosts.get(id) ?? node.host) === node.host,
       )
@@ -163,7 +169,7 @@ export class Atlas {
     return true
   }
 
-  /** Learns who votes where; to be called now and then, since a dead process tells nothing. */
+  /** Records the voters of each group. Call periodically, because a dead process cannot be inspected. */
   observe(): void {
     for (const node of this.#cluster.nodes) {
       for (const { group, id, raft } of node.replicas) {
@@ -178,7 +184,7 @@ export class Atlas {
     }
   }
 
-  /** A change that is not committed may come true or not: until then the voters before and after it count. */
+  /** An uncommitted membership change may or may not take effect, so both the old and the new voters count. */
   #voterSetsOf(raft: Raft): VoterSets {
     const memberships = [raft.membershipAt(raft.commit), raft.membershipAt(raft.lastIndex)] as const
     const told = this.#told.get(raft)
@@ -186,7 +192,7 @@ export class Atlas {
       return told.sets
     const sets = eachOnce(memberships.flatMap(({ voters, votersOutgoing }) => [voters, votersOutgoing]))
     const name = JSON.stringify(sets)
-    // Replicas that agree, which is nearly always, are told by one look.
+    // Intern the sets, so that replicas that agree, as they nearly always do, compare by identity.
     const same = this.#setsByName.get(name) ?? sets
     this.#setsByName.set(name, same)
     this.#told.set(raft, { memberships, sets: same })

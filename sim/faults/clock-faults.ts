@@ -1,4 +1,4 @@
-/** Wall clocks that jump, flicker, stand still, or leap by years. Drift and skew are drawn at each start (seed-plan.ts). */
+/** Wall clocks that jump, flicker, stall, or leap by years. Drift and skew are drawn at each start (seed-plan.ts). */
 
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { SimClock } from '../world/clock.ts'
@@ -6,7 +6,7 @@ import type { Harm, Performers } from './harm.ts'
 
 const STROBE_MS = 40
 const STAND_STILL_MS = 10
-/** Ahead, which could not be undone. */
+/** Leaps go forward, the direction in which logical time could not recover. */
 const LEAP_DAYS = [2, 400, 10_000]
 const DAY_MS = 86_400_000
 
@@ -38,7 +38,8 @@ export const CLOCK_FAULTS: Performers = {
     repeat(harm, node, node.clock, STAND_STILL_MS, (clock) => clock.jump(-STAND_STILL_MS))
     return true
   },
-  // One wrong clock is promised for, so it is always the founder's: who hears nobody remembers a leap long after its end.
+  // The store tolerates one wrong clock, so it is always the first node's: an isolated peer remembers a leap
+  // long after it has ended.
   clockLeap: (harm) => {
     const [node] = harm.cluster.nodes
     if (node === undefined || node.clock === null || !isOutvoted(node)) return false
@@ -51,7 +52,10 @@ export const CLOCK_FAULTS: Performers = {
   },
 }
 
-/** It has heard another clock, and decides nothing alone (docs/internals/design/0020-the-time-of-a-cluster.md). */
+/**
+ * The node has seen another clock, and is no group's only voter
+ * (docs/internals/design/0020-the-time-of-a-cluster.md).
+ */
 function isOutvoted({ host, running, replicas }: SimNode): boolean {
   const hasHeard = running?.status().nodes.some(({ id, state }) => id !== host && state !== 'unreachable')
   return (
@@ -63,7 +67,7 @@ function drawJumpMs(harm: Harm): number {
   return harm.random.between(-harm.plan.clockJumpMsMax, harm.plan.clockJumpMsMax)
 }
 
-/** For a while, as long as the process lives. */
+/** Repeats a clock fault for a while, or until the process dies. */
 function repeat(
   harm: Harm,
   node: SimNode,

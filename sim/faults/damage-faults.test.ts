@@ -5,7 +5,7 @@ import { createSimRandom } from '../world/random.ts'
 import { DAMAGE_FAULTS } from './damage-faults.ts'
 import type { Harm } from './harm.ts'
 
-test('a disk that loses writes loses none while a group can not do without it (seed 610158)', () => {
+test("a disk loses no write while a group's majority depends on it (seed 610158)", () => {
   let faultOf = (_call: SimDiskCall): SimDiskFault | null => null
   let isNeeded = false
   const setFaults = (faults: typeof faultOf): void => {

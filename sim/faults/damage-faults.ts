@@ -1,4 +1,4 @@
-/** What was durable is lost: only where the atlas permits it, and it is told of all of it. */
+/** Faults that lose durable data. Each needs the atlas' permission, and is reported to it. */
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { SimDiskCall, SimDiskFault } from '../disk/disk.ts'
 import type { SimRandom } from '../world/random.ts'
@@ -7,12 +7,12 @@ import type { Harm, Performer, Performers } from './harm.ts'
 
 const IDENTITY = 'identity'
 const SECTOR_BYTES = 512
-/** How far from its place a write or a read may go. */
+/** The maximum distance of a misdirected read or write. */
 const MISDIRECTED_SECTORS_MAX = 64
 
 export const DAMAGE_FAULTS: Performers = {
   damageLog: (harm) => {
-    // Under a process that lives it is found when everything is read again, or by the next start, whichever comes first.
+    // If the process is running, the next scrub or the next start finds the corruption.
     const isAtRest = harm.random.chance(0.5)
     return damage(isAtRest, (node) => {
       harm.atlas.hurt(node, true)
@@ -42,7 +42,7 @@ export const DAMAGE_FAULTS: Performers = {
     harm.atlas.hurt(node, true)
     harm.factsOf(node).isExcused = true
     harm.note(node, 'has rotten records in its engines')
-    // Where no read meets it, it is found when everything is read again.
+    // If no read hits the corruption, the scrub finds it.
     node.rotEngines(harm.random.pick([0.05, 0.5, 1]))
     return true
   },
@@ -60,7 +60,10 @@ export const DAMAGE_FAULTS: Performers = {
   }),
 }
 
-/** More than the store can promise to survive. A machine whose disk is replaced is not meant: it forgets openly. */
+/**
+ * Loses more data than the store promises to survive. It never replaces the disk, because the node would know
+ * of that loss.
+ */
 export function ruinMachine(harm: Harm, node: SimNode): void {
   const { random, atlas } = harm
   if (node.isUp) harm.crash(node, random.chance(0.5), harm.downMs())
@@ -71,7 +74,7 @@ export function ruinMachine(harm: Harm, node: SimNode): void {
       return
     case 'whole log':
       harm.note(node, 'is ruined: its log is gone')
-      // Names that are not synced could come back with a power cut.
+      // Crash the disk first, or a later power loss could bring back unsynced directory entries.
       node.disk.crash()
       for (const path of node.disk.paths()) if (path.startsWith('log/')) node.disk.loseFile(path)
       return
@@ -85,7 +88,7 @@ export function ruinMachine(harm: Harm, node: SimNode): void {
   }
 }
 
-/** Damage at rest: the process is dead when it happens. */
+/** Corruption at rest, which is applied while the process is down. */
 function atRest(hurt: (harm: Harm, node: SimNode) => void): Performer {
   return (harm) => damage(true, (node) => hurt(harm, node))(harm)
 }
@@ -100,7 +103,7 @@ function damage(isAtRest: boolean, hurt: (node: SimNode) => void): Performer {
   }
 }
 
-/** The disk errs without a word, for a while. Reads of the log happen at starts: it may die meanwhile. */
+/** The disk silently misdirects I/O for a while. The WAL is read at startup, so the process may be killed meanwhile. */
 function misdirected(
   what: string,
   faultOf: (random: SimRandom, call: SimDiskCall) => SimDiskFault | null,
@@ -115,7 +118,7 @@ function misdirected(
     const random = harm.random.fork(`${what}-${harm.cluster.scheduler.nowMs}`)
     disk.setFaults((call) => {
       const fault = call.path.endsWith('.segment') ? faultOf(random, call) : null
-      // The permission is of the beginning: since then the machine may have founded a group, and be its only voter.
+      // Permission was checked only at the start. Since then the host may have become the only voter of a new group.
       return fault === null || harm.atlas.isNeeded(node) ? null : fault
     })
     harm.whileItLasts(forMs, () => {

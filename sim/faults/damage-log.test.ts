@@ -1,4 +1,4 @@
-/** Damage of a log is done only where the store promises to notice it, whatever a crash left of the log's end. */
+/** The WAL is corrupted only where the store promises to detect it, whatever a crash left at its tail. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { segmentName } from '../../src/storage/log/log-format.ts'
@@ -14,15 +14,15 @@ const LOGS = 12
 const DAMAGES = 40
 const DAMAGES_AT_ONCE = 3
 
-describe('damage of a log', () => {
-  test('is noticed, or takes nothing', async () => {
+describe('WAL corruption', () => {
+  test('is detected, or loses nothing', async () => {
     for (let seed = 1; seed <= LOGS; seed++) {
       const built = await buildLog(seed, 14, false)
       for (let at = 0; at < DAMAGES; at++) await hurt(built, built.sim, `${seed}, damage ${at}`)
     }
   })
 
-  test('is noticed, or takes nothing, where a start was interrupted before it', async () => {
+  test('is detected, or loses nothing, after an interrupted start', async () => {
     for (let seed = 1; seed <= LOGS; seed++) {
       const built = await buildLog(seed, 14, false)
       for (let write = 1; ; write++) {
@@ -33,7 +33,7 @@ describe('damage of a log', () => {
     }
   })
 
-  test('does not take the very first segment, which was prepared and never used', async () => {
+  test('never removes the first segment if it was preallocated and never used', async () => {
     const first = `${LOG_DIRECTORY}/${segmentName(1)}`
     for (let at = 0; at < DAMAGES; at++) {
       const sim = createSimDisk({ random: createSimRandom(at) })
@@ -45,11 +45,11 @@ describe('damage of a log', () => {
   })
 })
 
-/** One damage after the other, as long as nobody reads the log between them. */
+/** Applies several corruptions with no read in between, and checks the recovery. */
 async function hurt(built: Built, sim: SimDisk, what: string): Promise<void> {
   const random = createSimRandom(what)
   const copy = sim.fork(random.fork('disk'))
-  // Kept from earlier damage: it is no part of the log and proves nothing.
+  // A segment quarantined earlier is not part of the WAL, and must not count as proof of its length.
   await copy.disk().makeDirectory(EVIDENCE)
   copy.putFile(`${EVIDENCE}/${segmentName(1)}`, copy.bytes(segmentsOf(copy)[0] as string))
   const damages = Array.from({ length: random.between(1, DAMAGES_AT_ONCE) }, () => damageLog(copy, random))
@@ -61,7 +61,7 @@ async function hurt(built: Built, sim: SimDisk, what: string): Promise<void> {
   }
 }
 
-/** A start that loses power amid its n-th write or sync; false: it has fewer. */
+/** Runs a start that loses power during its n-th write or sync. False if it has fewer. */
 async function dieAmid(sim: SimDisk, number: number): Promise<boolean> {
   let seen = 0
   sim.setFaults(({ operation }) => {
@@ -69,7 +69,7 @@ async function dieAmid(sim: SimDisk, number: number): Promise<boolean> {
     seen += 1
     return seen >= number ? { kind: 'stall' } : null
   })
-  // A process that is dead never answers.
+  // The stalled call never settles, as in a dead process.
   void openLogOn(sim)
   await new Promise(setImmediate)
   sim.crash()

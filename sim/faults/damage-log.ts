@@ -1,9 +1,10 @@
 /**
- * Bit rot, unreadable and stale sectors, lost and shortened files in a log at rest. Says what it did.
+ * Corrupts a WAL at rest with bit flips, unreadable or stale sectors, and lost or truncated files, and
+ * describes what it did.
  *
- * Sectors turn back to zeros, and files end too early, only where a whole frame of a later segment proves
- * it; and no file is lost that is the last one and in use. At the very end of the log the store can't tell
- * that from a write that was torn and never acknowledged, or never begun (docs/internals/formats/recovery.md).
+ * Sectors are zeroed and files truncated only where a complete frame in a later segment proves the loss, and
+ * the last segment is never lost while it is in use. At the tail of the WAL, the store cannot tell such a
+ * loss from a torn, unacknowledged write or from one that never began (docs/internals/formats/recovery.md).
  */
 import { crc32 } from '../../src/base/checksum.ts'
 import {
@@ -63,7 +64,7 @@ export function damageLog(disk: SimDisk, random: SimRandom): string {
   }
 }
 
-/** A bit in each of a few sectors that were written last, near their beginnings: most of the rest is padding. */
+/** Flips a bit in each of the last few sectors written, near their start, because most of the rest is padding. */
 export function rotNewest(disk: SimDisk, random: SimRandom): string {
   const path = segmentsOf(disk).findLast((one) => isUsed(disk, one))
   if (path === undefined) return 'none: nothing was written'
@@ -76,7 +77,7 @@ export function rotNewest(disk: SimDisk, random: SimRandom): string {
   return `bits of ${path} flipped at ${flips.join()}`
 }
 
-/** Those in which the store promises to notice this kind of damage. */
+/** The segments in which the store promises to detect this kind of corruption. */
 function hurtable(
   kind: (typeof DAMAGES)[number],
   disk: SimDisk,
@@ -88,11 +89,11 @@ function hurtable(
   }
   if (kind === 'lose' || kind === 'unname') {
     const last = segments.at(-1) as string
-    // An unused one is the witness of the one before it, which may be lost already.
+    // An unused last segment proves that its predecessor existed, so keep it if that one is already lost.
     const isNeeded = isUsed(disk, last) || !segments.map(numberOf).includes(numberOf(last) - 1)
     return isNeeded ? segments.slice(0, -1) : segments
   }
-  // One that was cut before may be empty.
+  // A segment that was truncated earlier may be empty.
   return segments.filter((path) => disk.bytes(path).length > 0)
 }
 
@@ -100,7 +101,7 @@ function numberOf(path: string): number {
   return segmentNumber(path.slice(LOG_DIRECTORY.length + 1)) as number
 }
 
-/** It names the segment before it and where that ends. One that is only there in parts proves nothing. */
+/** The first frame records the previous segment and its end. A partial frame proves nothing. */
 function beginsWithWholeFrame(bytes: Buffer): boolean {
   const opening = decodeSegmentHeader(bytes.subarray(0, SECTOR_BYTES))
   if (opening === null) return false

@@ -1,10 +1,10 @@
-/** Disks and engines that are slow, hang, are full, or say that they failed. Nothing synced is lost. */
+/** Disks and engines that are slow, stall, fill up or report errors. No synced data is lost. */
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { SimDiskCall, SimDiskFault } from '../disk/disk.ts'
 import type { FaultKind } from './fault-plan.ts'
 import type { Harm, Performer, Performers } from './harm.ts'
 
-/** What a full disk has left. */
+/** The most free space that a full disk has left. */
 const ROOM_BYTES_MAX = 64 * 1024
 const ERRNOS = ['EIO', 'ENOSPC', 'EDQUOT'] as const
 
@@ -17,7 +17,7 @@ export const DISK_FAULTS: Performers = {
     return () => ({ kind: 'delay', delayMs: random.next() * slownessMs })
   }),
   stalledDisk: onDisk('stalledDisk', () => (call) => (isWriting(call) ? { kind: 'stall' } : null)),
-  /** Compactions, say: the log goes on, and what is applied falls behind. */
+  /** As during compactions: the WAL keeps up, and the applied index falls behind. */
   slowEngine: (harm) => {
     const node = harm.random.pick(harm.cluster.nodes)
     slowEngine(harm, node, harm.random.pick([5, 50, 400]), harm.durationMs())

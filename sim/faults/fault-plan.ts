@@ -1,7 +1,7 @@
 /**
- * Which faults a seed has, how often and how bad: drawn per seed, so that most seeds have a few
- * kinds of faults and some have all (swarm testing). Storms of faults and quiet times follow each
- * other, so that there is something to lose when the next storm comes.
+ * The kinds, frequency and severity of a seed's faults. They are drawn per seed, so that most seeds have a
+ * few kinds and some have all (swarm testing). Storms of faults alternate with quiet periods, so that each
+ * storm has new data to put at risk.
  */
 import type { SimRandom } from '../world/random.ts'
 
@@ -50,7 +50,7 @@ const FAULT_KINDS = [
   'loseEngine',
   'wipe',
 ] as const
-/** The additional kinds are drawn by themselves, or asked for: see seed-plan.ts. */
+/** The additional kinds are drawn separately, or requested explicitly: see seed-plan.ts. */
 export type FaultKind =
   | (typeof FAULT_KINDS)[number]
   | 'addressChange'
@@ -62,9 +62,9 @@ export type FaultKind =
   | 'secondLoss'
 
 export type FaultPlan = {
-  /** Weights of the kinds that happen; the others don't. None: a seed without faults. */
+  /** The weights of the enabled kinds. Empty for a seed without faults. */
   readonly weights: ReadonlyMap<FaultKind, number>
-  /** Between two strikes of one storm. */
+  /** The longest pause between two faults of one storm. */
   readonly pauseMsMax: number
   readonly stormMsMax: number
   readonly quietMsMax: number
@@ -73,9 +73,9 @@ export type FaultPlan = {
   readonly clockJumpMsMax: number
   /** Faults begin at once, not only after the cluster has formed. */
   readonly disturbsFormation: boolean
-  /** In the end a majority loses what it had: only honesty is expected then. */
+  /** Late in the run a majority loses its data. The cluster then need not serve, but must give no wrong answer. */
   readonly ruins: boolean
-  /** The nemesis stops after so many: to find the shortest run that fails. */
+  /** The nemesis stops after this many faults. Used to shrink a failing run. */
   readonly strikesMax: number
   /** The release from which a rolling upgrade starts, as its newest cluster version. */
   readonly previousRelease: number
@@ -97,7 +97,7 @@ export function drawFaultPlan(random: SimRandom): FaultPlan {
     pauseMsMax: random.pick([500, 2_000, 6_000]),
     stormMsMax: random.pick([5_000, 20_000]),
     quietMsMax: random.pick([3_000, 10_000]),
-    // The longest outlast the patience of gateways and clients.
+    // The longest faults outlast the timeouts of gateways and clients.
     durationMsMax: random.pick([200, 1_000, 1_000, 4_000, 15_000]),
     downMsMax: random.pick([50, 1_000, 4_000]),
     clockJumpMsMax: hasClockFaults ? random.pick([50, 600, 5_000]) : 0,
@@ -108,7 +108,7 @@ export function drawFaultPlan(random: SimRandom): FaultPlan {
   }
 }
 
-/** About every third strike is of that kind, beside those that were drawn. */
+/** Adds a kind to the plan, weighted to make up about a third of all faults. */
 export function withFault(plan: FaultPlan, kind: FaultKind): FaultPlan {
   return { ...plan, weights: new Map(plan.weights).set(kind, 1 + (sumOfWeights(plan) >> 1)) }
 }

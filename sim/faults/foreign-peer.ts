@@ -1,7 +1,7 @@
 /**
- * A node of another cluster, or one that speaks another version of the protocol, connects to one of
- * ours, says who it is, and then says what a member would say: whatever one of ours once sent, requests
- * to join and forwarded commands among it. It must be shown the door at its hello, without one answer.
+ * A node of another cluster, or with another protocol version, connects to a member and introduces itself. It
+ * then replays frames that a member once sent, including join requests and forwarded commands. The member
+ * must reject it at the handshake, without any reply.
  */
 import { utf8ToBytes } from '../../src/base/bytes.ts'
 import { FrameSplitter, FrameType, makeFrame } from '../../src/replica/transport/frame.ts'
@@ -19,7 +19,7 @@ export function sendForeigner(harm: Harm): boolean {
   const { network, scheduler } = cluster
   const member = random.pick(cluster.nodes)
   const target = random.pick(cluster.nodes)
-  // Before it has a cluster a node can't know who is a stranger to it.
+  // A node cannot recognise a foreign peer before it has joined a cluster.
   if (target.running === null) return false
   harm.note(target, 'a node of another cluster connects')
   const name = `foreign-${scheduler.eventCount}`

@@ -1,6 +1,6 @@
 /**
- * What the families of faults share: what is known of each machine, and what all of them may do to
- * it. The nemesis (nemesis.ts) implements it and answers for its rules.
+ * The interface that all fault families share: the state of each host, and the operations on it. The nemesis
+ * (nemesis.ts) implements it and enforces its rules.
  */
 import type { SimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
@@ -8,23 +8,23 @@ import type { SimRandom } from '../world/random.ts'
 import type { Atlas } from './atlas.ts'
 import type { FaultKind, FaultPlan } from './fault-plan.ts'
 
-/** About one machine, as far as its present or next process has to answer for it. */
+/** The facts about a host that decide which failures of its current or next process are expected. */
 export type MachineFacts = {
   isFrozen: boolean
-  /** A stop was asked for and has not ended. */
+  /** When a stop that is still in progress was requested. */
   stoppingSinceMs: number | null
-  /** The present process may fail for a reason we gave it. */
+  /** The current process may fail because of an injected fault. */
   isExcused: boolean
   /**
-   * A join that the wiped disk had asked for may be carried out until then, and displace the new one; 0: it was not, a leader
-   * counts it in.
+   * Until this time, a join request from before the wipe may still be applied and displace the new replica.
+   * Reset to 0 once a leader has accepted the new one.
    */
   mayBeDisplacedUntilMs: number
-  /** Somebody has asked for it to be taken out of the cluster: that may be carried out, now or later. */
+  /** The host's removal was requested, and may take effect at any time. */
   mayBeRemoved: boolean
-  /** That was done, and its process ended: the machine comes back empty, as a new one. */
+  /** The host was removed and its process has ended. It returns empty, as a new node. */
   isRemoved: boolean
-  /** Its process is dead and comes back by itself at this time. */
+  /** When the dead process will be restarted. */
   restartAtMs: number | null
 }
 
@@ -47,20 +47,20 @@ export interface Harm {
   readonly atlas: Atlas
   readonly isHealing: boolean
   factsOf(node: SimNode): MachineFacts
-  /** The process dies and comes back after `downMs`. */
+  /** Kills the process, and restarts it after `downMs`. */
   crash(node: SimNode, losesPower: boolean, downMs: number): void
   freeze(node: SimNode, forMs: number): void
   stop(node: SimNode): void
-  /** The operator gives up this machine's disk: it joins again, empty. */
+  /** Wipes the host's disk, as an operator would, so that it rejoins empty. */
   rejoin(node: SimNode): void
   after(delayMs: number, run: () => void): void
-  /** Undoes a fault of the network or a clock when its time has come, unless healing did it before. */
+  /** Undoes a network or clock fault after `forMs`, unless healing has already undone it. */
   whileItLasts(forMs: number, undo: () => void): void
   durationMs(): number
   downMs(): number
   note(node: SimNode, what: string, fields?: Readonly<Record<string, unknown>>): void
 }
 
-/** Does one fault; false: it is not possible at the moment, nothing was done. */
+/** Injects one fault. Returns false, and does nothing, if the fault is not possible now. */
 export type Performer = (harm: Harm) => boolean
 export type Performers = Readonly<Partial<Record<FaultKind, Performer>>>

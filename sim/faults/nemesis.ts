@@ -1,10 +1,9 @@
 /**
- * Does harm to a simulated cluster according to a plan, and undoes all of it at the end.
+ * Injects faults into a simulated cluster according to a plan, and undoes them all at the end.
  *
- * Each fault is done by its family (table `PERFORMERS`). Here is what they have in common: when they
- * strike, who restarts what died, and which failure of a process is a finding. A process may end only
- * for a reason that was given to it (`isExcused`, damage), and never because something that must hold
- * did not.
+ * Each fault is implemented by its family (`PERFORMERS`). This module has the shared parts: scheduling
+ * faults, restarting dead processes, and deciding which process failures are bugs. A process may exit only
+ * because of an injected fault (`isExcused`, corruption), and never because an invariant failed.
  */
 import assert from 'node:assert/strict'
 import { toStorageError } from '../../src/base/errors/errors.ts'
@@ -32,13 +31,13 @@ import { SECOND_LOSS } from './second-loss.ts'
 
 const NEMESIS = eventTag('nemesis')
 const WATCH_MS = 20
-/** A stop that hangs that long on a machine whose disk is well is a finding (it may wait for others). */
+/** A stop may wait for peers, but one that takes this long on a healthy disk is a bug. */
 const STOP_MS_MAX = 30_000
-/** How often a majority is not made smaller although it could be. */
+/** The chance, at each step, of not shrinking the core any further. */
 const CORE_ENOUGH_SHARE = 0.25
-/** A service manager starts what refuses to start again and again, with pauses. */
+/** The pause before restarting a node that refused to start, as a service manager would. */
 const REFUSED_PAUSE_MS = 1_000
-/** A request to join travels and waits no longer than that. */
+/** The longest time that a join request can stay in flight. */
 const LATE_JOIN_MS = 20_000
 /** Outlasts every partition: without a member list, a wiped node is protected only if a peer reaches it in time. */
 const FORMER_PEER_WAIT_MS = 3_600_000
@@ -59,7 +58,7 @@ const PERFORMERS: Performers = {
 
 export type NemesisCounts = Partial<Record<FaultKind | 'restart' | 'rejoin', number>>
 
-/** What a node is told whose place another data directory of the same name took, before and after it had joined. */
+/** The errors of a node that was displaced by another data directory with its name, before or after it joined. */
 const DISPLACED = /does not belong|was replaced by another one/
 
 export class Nemesis implements Harm {
@@ -72,7 +71,7 @@ export class Nemesis implements Harm {
   #strikes = 0
   #isActive = false
   #wasFirstWiped = false
-  /** While only a majority is healed: these stay as they are. */
+  /** The hosts that stay faulty while only a majority is healed. */
   #abandoned: ReadonlySet<SimNode> = new Set()
   #phase: 'harming' | 'partly healed' | 'healed' = 'harming'
 
@@ -87,7 +86,7 @@ export class Nemesis implements Harm {
     this.#watch()
   }
 
-  /** Strikes that did something. */
+  /** The number of faults injected. */
   get strikes(): number {
     return this.#strikes
   }
@@ -96,7 +95,7 @@ export class Nemesis implements Harm {
     return this.#phase !== 'harming'
   }
 
-  /** Healed, and nothing that was begun before is still going on. */
+  /** The cluster is healed, and no stop or restart is still pending. */
   get isOver(): boolean {
     const facts = [...this.#facts.values()]
     const isQuiet = facts.every((one) => one.stoppingSinceMs === null && one.restartAtMs === null)
@@ -112,7 +111,7 @@ export class Nemesis implements Harm {
     this.atlas.open()
   }
 
-  /** Machines that can do without all others, as few as it takes or some more; null: it takes all. */
+  /** A minimal, or slightly larger, set of hosts that can serve without the others. Null if all are needed. */
   chooseCore(): readonly SimNode[] | null {
     const { nodes } = this.cluster
     const core = new Set(nodes)
@@ -125,7 +124,7 @@ export class Nemesis implements Harm {
     return core.size === nodes.length ? null : nodes.filter((node) => core.has(node))
   }
 
-  /** A majority of all machines loses what it had, each in its way. */
+  /** Makes a majority of the hosts lose their data, each in a random way. */
   ruin(): void {
     const { nodes } = this.cluster
     this.atlas.declareUnrecoverable()
@@ -133,7 +132,7 @@ export class Nemesis implements Harm {
     for (const node of this.random.shuffle([...nodes]).slice(0, count)) ruinMachine(this, node)
   }
 
-  /** Ends what is wrong with a majority that has all there is; all else stays as it is. */
+  /** Heals only `core`, a majority that has all the data. The other hosts stay faulty. */
   healOnly(core: readonly SimNode[]): void {
     const { network, nodes } = this.cluster
     this.#isActive = false
@@ -144,7 +143,7 @@ export class Nemesis implements Harm {
     for (const node of core) this.#healMachine(node)
   }
 
-  /** Ends everything that is wrong and starts every machine that is down. */
+  /** Ends all faults and starts every node that is down. */
   heal(): void {
     this.#isActive = false
     this.#phase = 'healed'
@@ -153,7 +152,7 @@ export class Nemesis implements Harm {
     for (const node of this.cluster.nodes) this.#healMachine(node)
   }
 
-  // ---- What the families use
+  // ---- Operations for the fault families
 
   factsOf(node: SimNode): MachineFacts {
     const facts = this.#facts.get(node)
@@ -182,7 +181,7 @@ export class Nemesis implements Harm {
     facts.restartAtMs = this.#nowMs + downMs
   }
 
-  /** Somebody asks the cluster to let go of the machine. */
+  /** Call before requesting the host's removal from the cluster. */
   expectRemoval(node: SimNode): void {
     this.factsOf(node).mayBeRemoved = true
     if (node.changes.formerPeerWaitMs !== FORMER_PEER_WAIT_MS) return
@@ -263,13 +262,13 @@ export class Nemesis implements Harm {
     this.cluster.log.logger(node.host).warning(`nemesis: ${what}`, fields)
   }
 
-  // ---- When it strikes
+  // ---- Scheduling faults
 
   get #nowMs(): number {
     return this.cluster.scheduler.nowMs
   }
 
-  /** Strikes until then, and then leaves the cluster alone for a while. */
+  /** Injects faults until `untilMs`, and then leaves the cluster alone for a while. */
   #storm(untilMs: number): void {
     this.after(this.random.next() * this.plan.pauseMsMax, () => {
       if (!this.#isActive) return
@@ -284,7 +283,7 @@ export class Nemesis implements Harm {
     })
   }
 
-  /** In a moment that somebody else has chosen, unless the run has no faults. */
+  /** Injects a fault at a moment that the caller chooses, unless the run has no faults. */
   strikeNow(kind: FaultKind): void {
     if (this.#isActive && this.plan.weights.size > 0) this.#strike(kind)
   }
@@ -302,9 +301,9 @@ export class Nemesis implements Harm {
     this.counts[what] = (this.counts[what] ?? 0) + 1
   }
 
-  // ---- Who looks after the machines
+  // ---- Supervising processes
 
-  /** Looks after processes that ended or failed by themselves, and restarts the dead. */
+  /** Handles processes that exited or failed on their own, and restarts dead ones. */
   #watch(): void {
     this.atlas.observe()
     for (const node of this.cluster.nodes) {
@@ -351,13 +350,16 @@ export class Nemesis implements Harm {
     else if (mustRejoin && !this.atlas.isUnrecoverable) this.rejoin(node)
   }
 
-  /** No leader talks to a machine that was displaced: it may learn of it much later, behind a disk that stands still, say. */
+  /**
+   * A known leader proves that the host was not displaced. A displaced host may find out much later, for
+   * example after a disk stall.
+   */
   #endLateJoins({ replicas }: SimNode, facts: MachineFacts): void {
     if (facts.mayBeDisplacedUntilMs === 0 || this.#nowMs < facts.mayBeDisplacedUntilMs) return
     if (replicas.some(({ raft }) => raft.leader !== null)) facts.mayBeDisplacedUntilMs = 0
   }
 
-  /** Crashes, power losses and errors that the disk reports lose nothing that anybody counts on. */
+  /** Crashes, power losses and reported disk errors must never lose durable data. */
   #checkNothingLost(node: SimNode): void {
     if (this.atlas.wasEverHurt(node)) return
     // A replica that moved away and back catches up as one under repair.
@@ -368,7 +370,7 @@ export class Nemesis implements Harm {
     throw new Error(`${node.host} misses entries of group ${repairing.group}, and was never damaged`)
   }
 
-  /** The cluster let go of the machine, and counts on nothing that it had. */
+  /** The host was removed from the cluster, which no longer relies on its data. */
   #endRemoved(node: SimNode, facts: MachineFacts): void {
     this.note(node, 'was taken out of the cluster')
     this.crash(node, false, this.isHealing ? 0 : this.downMs())
@@ -378,7 +380,7 @@ export class Nemesis implements Harm {
 
   #restart(node: SimNode, facts: MachineFacts): void {
     if (facts.isRemoved) {
-      // It has nothing at first, as one that lost its disk: not beside another that did.
+      // The host returns empty, as after a disk loss, so it must wait while another host has lost data.
       if (!this.isHealing && !this.atlas.permits(node)) return
       facts.isRemoved = false
       this.rejoin(node)
@@ -389,7 +391,7 @@ export class Nemesis implements Harm {
     node.start()
   }
 
-  /** What the message of the refusal tells the operator to do. */
+  /** Does what the refusal's message tells the operator to do. */
   #moveEnginesAway(node: SimNode): void {
     this.note(node, 'has its engines moved away')
     node.loseEngines()
@@ -418,18 +420,18 @@ export class Nemesis implements Harm {
   }
 }
 
-/** Only a new process helps, and it says so; whatever else is wrong heals by itself. */
+/** Whether the node reports that it needs a restart. Every other failure must heal by itself. */
 function hasGivenUp(node: SimNode): boolean {
   if (node.startFailure !== null || node.failure !== null) return true
   return node.running?.status().storage.state === 'needs-operator'
 }
 
-/** A machine of the core, or one that is no machine of the cluster: a client. */
+/** Whether `host` is in the core, or is a client. */
 function isOf(core: ReadonlySet<string>, nodes: readonly SimNode[], host: string): boolean {
   return core.has(host) || nodes.every((node) => node.host !== host)
 }
 
-/** A start that only came too early: whoever started the process starts it again. */
+/** Whether the start failed only because it came too early, so that a supervisor would retry it. */
 function isTransient(failure: unknown): boolean {
   return /not founded yet|bootstrap failed|while it was starting|before it could join/.test(String(failure))
 }

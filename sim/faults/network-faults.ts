@@ -1,4 +1,4 @@
-/** Links between machines that are cut, flap, crawl, change bytes, or forget their connections. */
+/** Network faults: partitions, flapping and slow links, corrupted bytes, and dropped connections. */
 
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { Recording } from '../network/network-frames.ts'
@@ -18,13 +18,13 @@ export const NETWORK_FAULTS: Performers = {
     return cross(hosts.slice(0, size), hosts.slice(size))
   }),
   oneWayPartition: cut(([one, other]) => [[one as string, other as string]]),
-  /** Two machines no longer reach each other; everybody else reaches both. */
+  /** Two hosts cannot reach each other, but all others reach both. */
   partialPartition: cut(([one, other]) => cross([one as string], [other as string])),
-  /** Each machine reaches its two neighbours only. */
+  /** Each host reaches only its two neighbours. */
   ringPartition: cut((hosts) =>
     hosts.length < 4 ? [] : hosts.flatMap((host, at) => strangersOf(hosts, host, at)),
   ),
-  /** Two sides, and one machine that reaches both. */
+  /** Two sides, and one host that reaches both. */
   bridgePartition: cut((hosts) => {
     const half = Math.ceil((hosts.length - 1) / 2)
     return hosts.length < 3 ? [] : cross(hosts.slice(1, 1 + half), hosts.slice(1 + half))
@@ -38,7 +38,7 @@ export const NETWORK_FAULTS: Performers = {
           hosts.filter((host) => host !== leader.host),
         )
   }),
-  /** Everybody hears the leader, and the leader hears nobody; or the other way round. */
+  /** A one-way partition: the leader can send but not receive, or the reverse. */
   halfDeafLeader: cut((hosts, harm) => {
     const leader = leaderOf(harm)
     if (leader === undefined) return []
@@ -54,7 +54,7 @@ export const NETWORK_FAULTS: Performers = {
     flap(harm, cross([one], [other]), everyMs, harm.cluster.scheduler.nowMs + harm.durationMs(), true)
     return true
   },
-  /** Some machines stop being heard one after the other, and are heard again in another order. */
+  /** Blocks the traffic from several hosts one after another, and unblocks them in a different order. */
   clog: (harm) => {
     const { nodes, network } = harm.cluster
     if (nodes.length < 2) return false
@@ -70,7 +70,7 @@ export const NETWORK_FAULTS: Performers = {
     }
     return true
   },
-  /** Frames are lost, doubled, overtaken, repeated, of one node or of all. */
+  /** The frames of one node or of all are lost, duplicated, reordered or replayed. */
   looseFrames: (harm) => {
     const { random } = harm
     const { nodes } = harm.cluster
@@ -88,7 +88,7 @@ export const NETWORK_FAULTS: Performers = {
     })
     return true
   },
-  /** Everything that a node once said to another comes again, over a connection of its own. */
+  /** Replays everything that a node once sent to a peer, over a new connection. */
   replayConnection: (harm) => {
     const { random, cluster } = harm
     const node = random.pick(cluster.nodes)

@@ -1,4 +1,4 @@
-/** Processes that die, stop, hang, and come back. */
+/** Process faults: crashes, graceful stops, freezes and restarts. */
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { Harm, Performers } from './harm.ts'
 
@@ -72,7 +72,7 @@ function armAtNextStart(harm: Harm, node: SimNode): void {
   })
 }
 
-/** As a service manager does with a process that somebody kills at every start. */
+/** A crash loop: the process is killed soon after every restart. */
 function crashAgain(harm: Harm, node: SimNode, timesLeft: number): void {
   if (harm.isHealing || timesLeft === 0) return
   if (node.isUp) harm.crash(node, harm.random.chance(0.2), harm.random.next() * 100)

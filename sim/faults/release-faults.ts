@@ -1,12 +1,13 @@
 /**
- * A machine that was forgotten in an upgrade, or set back: its program does not know the version that its groups go on
- * to. It meets that in its engine, in the log or in a snapshot, and has to end without an answer from it.
+ * A host that an upgrade missed, or that was downgraded: its binary does not know the version to which its
+ * groups advance. It meets that version in its engine, WAL or a snapshot, and must exit without serving from
+ * that state.
  */
 import { encodePayload } from '../../src/replica/entry-payload.ts'
 import { NEWEST_RELEASE } from '../cluster/releases.ts'
 import type { Harm, Performers } from './harm.ts'
 
-/** Of the times: a program from before, which may not know what the machine's own engines hold. */
+/** The share of these faults that downgrade the binary, which may then not know the version in its own engines. */
 const SET_BACK_SHARE = 0.3
 const RAISED_SHARE = 0.6
 
@@ -27,7 +28,7 @@ export const RELEASE_FAULTS: Performers = {
   },
 }
 
-/** What a leader proposes to let its group go on to that version. */
+/** The log entry that raises a group to `machineVersion`. */
 export function versionEntry(machineVersion: number): Uint8Array {
   return encodePayload({ encode: () => {} }, { kind: 'version', timeMs: 0, machineVersion })
 }
@@ -36,7 +37,7 @@ function versionOfNow(harm: Harm): number {
   return Math.floor(harm.cluster.scheduler.nowMs) + 1
 }
 
-/** Without asking whether every replica can follow: that is the mistake to be survived. */
+/** Raises the versions without checking that every replica supports them, which is the mistake under test. */
 function raiseVersions(harm: Harm): void {
   const machineVersion = versionOfNow(harm)
   for (const node of harm.cluster.nodes) {

@@ -1,7 +1,7 @@
 /**
- * Faults that aim at what the replicas of one group are to each other, and last until the others have gone
- * on: leaders that follow each other before any has spread what it was told, and replicas that come back
- * when the logs of the others begin behind their own.
+ * Faults that target the replicas of one group, and last until the group has reacted: leaders that succeed
+ * each other before any has replicated its entries, and replicas that return after the others have compacted
+ * their logs past them.
  */
 import type { GroupId } from '../../src/base/ids.ts'
 import type { Raft } from '../../src/raft/raft.ts'
@@ -11,36 +11,36 @@ import type { Harm, Performers } from './harm.ts'
 const NODES_MIN = 3
 const DATA_SHARE = 0.8
 const LEGS_MAX = 3
-/** How long an election may take until the relay is given up. */
+/** The longest wait for an election before the relay is abandoned. */
 const LEG_MS_MAX = 4_000
 const POLL_MS = 2
-/** Between a candidate's request and its first words as a leader there is less than a millisecond. */
+/** Less than a millisecond passes between a candidate's vote request and its first append as leader. */
 const CLOSE_POLL_MS = 0.2
-/** How long a replica waits for the others to cut their logs. */
+/** How long a replica stays isolated while waiting for the others to compact their logs. */
 const BEHIND_MS_MAX = 5_000
 const BEHIND_POLL_MS = 20
-/** How often the sender of the snapshot that follows is cut off, and when at the latest. */
+/** How often the sender of the resulting snapshot is partitioned, and the longest delay before that. */
 const DEPOSED_SHARE = 0.5
 const TRANSFER_MS_MAX = 300
-/** How long an engine crawls before its machine is cut off. */
+/** The longest time that an engine is slow before its host is partitioned. */
 const CRAWL_MS_MAX = 1_500
 
 type Scene = { readonly harm: Harm; readonly group: GroupId }
 
 type Silenced = {
   readonly node: SimNode
-  /** In which it led, or was about to. */
+  /** The term in which the node led, or was about to. */
   readonly term: number
 }
 
-/** One scene at a time: two would lift each other's cuts. */
+/** Only one of these faults runs at a time, because two would undo each other's partitions. */
 const busy = new WeakSet<Harm>()
 
 export const REPLICATION_FAULTS: Performers = {
   /**
-   * The leader is silenced, its successor is silenced in the moment of its election, and who was silent
-   * before is heard again and may lead again. So several logs end in different entries of different terms,
-   * their clients all wait, and nobody has died.
+   * Silences the leader, then silences its successor at the moment of its election, and reconnects the
+   * previous one, which may lead again. Several logs then end in different entries of different terms, with
+   * clients waiting on each, although no node has crashed.
    */
   leaderRelay: (harm) => {
     const scene = sceneOf(harm)
@@ -58,8 +58,8 @@ export const REPLICATION_FAULTS: Performers = {
     return true
   },
   /**
-   * A leader that is heard and hears nobody any more, or a follower whose engine crawls: cut off until the
-   * others' logs no longer reach back to where it is.
+   * Takes a leader that can send but not receive, or a follower with a slow engine, and isolates it until the
+   * others have compacted their logs past its position.
    */
   leftBehind: (harm) => {
     const scene = sceneOf(harm)
@@ -90,12 +90,12 @@ function sceneOf(harm: Harm): Scene | null {
   if (nodes.length < NODES_MIN || busy.has(harm)) return null
   const groups = [...new Set(nodes.flatMap(({ replicas }) => replicas.map(({ group }) => group)))]
   groups.sort((left, right) => left - right)
-  // The one that has the data has the most to lose.
+  // Prefer a data group, which has the most to lose.
   const group = harm.random.chance(DATA_SHARE) ? groups.at(-1) : groups[0]
   return group === undefined ? null : { harm, group }
 }
 
-/** Until nobody who leads has in its log what this one would need next. */
+/** Waits until no leader's log has the next entry that this node needs. */
 function waitBehind(scene: Scene, node: SimNode, untilMs: number): void {
   const { harm } = scene
   const last = raftOf(scene, node)?.lastIndex ?? Number.POSITIVE_INFINITY
@@ -106,12 +106,12 @@ function waitBehind(scene: Scene, node: SimNode, untilMs: number): void {
     return
   }
   end(scene, node)
-  // What the engine was asked for before still takes its time.
+  // Engine calls that are already in flight keep their delay.
   node.engineDelayMsMax = 0
   if (isBehind && harm.random.chance(DEPOSED_SHARE)) deposeAmidTransfer(scene)
 }
 
-/** Whoever is sending the snapshot is cut off, and another begins with one of his own. */
+/** Partitions the leader that is sending the snapshot, so that its successor starts another transfer. */
 function deposeAmidTransfer(scene: Scene): void {
   const { harm } = scene
   const electionMs = harm.cluster.nodes[0]?.electionTimeoutMs ?? 0
@@ -128,7 +128,7 @@ function deposeAmidTransfer(scene: Scene): void {
   })
 }
 
-/** Until somebody is about to lead in the place of `alone`; after the last leg, until somebody does. */
+/** Waits until another node is about to replace `alone` as leader or, after the last leg, until one has. */
 function passOn(scene: Scene, alone: Silenced, legsLeft: number, deadlineMs: number): void {
   const { harm } = scene
   const { scheduler } = harm.cluster
@@ -161,7 +161,7 @@ function hasCommitted(scene: Scene, node: SimNode, termBefore: number): boolean 
   return raft.termAt(raft.commit) === raft.term
 }
 
-/** A vote for it may be on its way: from here on it needs to send nothing more. */
+/** A vote for the node may already be in flight, so it can win without sending anything more. */
 function isAboutToLead(scene: Scene, node: SimNode, termBefore: number): boolean {
   const role = raftOf(scene, node)?.role
   const term = termOf(scene, node)

@@ -1,9 +1,10 @@
 /**
- * More trouble on a machine while it repairs a loss. A repair lasts some milliseconds, and faults that strike at random
- * hardly ever meet one: this one causes it, waits for it, and draws it out.
+ * Further faults on a host while it repairs a data loss. A repair lasts only milliseconds, so random faults
+ * rarely hit one. This fault causes a repair, waits for it, and prolongs it.
  *
- * What it writes meanwhile rots, which uncovers older records. The process finds that when a failed write makes it open
- * its log again, or when a failed engine makes a replica begin anew, in any order.
+ * The records written during the repair are corrupted, which exposes older ones. The process finds the
+ * corruption when a failed write makes it reopen its WAL, or when a failed engine restarts a replica, in any
+ * order.
  */
 import type { SimNode } from '../cluster/sim-node.ts'
 import { rotNewest } from './damage-log.ts'
@@ -23,7 +24,7 @@ export const SECOND_LOSS: Performers = {
     const permitted = cluster.nodes.filter((node) => node.isUp && atlas.permits(node))
     if (permitted.length === 0) return false
     const node = random.pick(permitted)
-    // What a leader writes while nobody hears it will be replaced.
+    // Entries that a leader appends while it cannot send will be overwritten.
     const forMs = random.next() * UNHEARD_MS_MAX
     harm.note(node, 'is not heard before a loss')
     for (const { host } of cluster.nodes) if (host !== node.host) block(harm, node.host, host, forMs)
@@ -46,7 +47,7 @@ function lose(harm: Harm, node: SimNode): void {
   harm.whileItLasts(downMs, () => asSoonAs(harm, isRepairing, () => trouble(harm, node)))
 }
 
-/** Never, if it does not come true soon. */
+/** Runs `run` once the condition holds, or never if it does not hold soon. */
 function asSoonAs(harm: Harm, condition: () => boolean, run: () => void, looks = LOOKS): void {
   if (condition()) run()
   else if (looks > 0) harm.whileItLasts(LOOK_MS, () => asSoonAs(harm, condition, run, looks - 1))
@@ -60,7 +61,7 @@ function block(harm: Harm, from: string, to: string, forMs: number): void {
 function trouble(harm: Harm, node: SimNode): void {
   const { random, cluster } = harm
   const spanMs = random.pick([20, 200, 1_000])
-  // Who may have forgotten a vote has to hear from every other voter.
+  // A replica that may have forgotten a vote must hear from every other voter, so blocking one prolongs the repair.
   const peer = random.pick(cluster.nodes.filter((other) => other !== node))
   harm.note(node, 'does not hear a peer amid its repair', { peer: peer.host })
   block(harm, peer.host, node.host, 2 * spanMs)
@@ -92,7 +93,7 @@ const fillEngine: Blow = (harm, node, forMs) => {
   failEngine(harm, node, 'ENOSPC')
   harm.whileItLasts(forMs, () => {
     node.failEngine(null)
-    // A replica that begins anew reads the log back, and then opens its engine.
+    // A restarting replica rereads the WAL, and then opens its engine.
     const isOpening = (): boolean => node.calls.latest.some((call) => call.startsWith('open group-'))
     asSoonAs(harm, isOpening, () => {
       for (const blow of [rot, failWrite, delayEngine]) if (harm.random.chance(0.7)) blow(harm, node, 1_000)
