@@ -1,6 +1,6 @@
 /**
- * Backups of whole clusters in a simulated store: nodes die while they make them, restores die while they fill a
- * directory, and what was acknowledged before a backup is in the cluster that is made of it.
+ * Backups of whole clusters to a simulated store. Nodes crash during backups and restores, and a restored
+ * cluster must have every write that was acknowledged before its backup.
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -26,7 +26,7 @@ const SEGMENT_BYTES = 16 * 1024
 const SERVING_MS = 20_000
 const BACKUP_MS = 60_000
 const CODEC = { compression: STILL_COMPRESSION, key: null }
-/** Of a restore; `BACKUP_CRASHES=all` takes all of them. */
+/** The number of crash points per restore. `BACKUP_CRASHES=all` tests every one. */
 const CRASHES = process.env['BACKUP_CRASHES'] === 'all' ? Number.POSITIVE_INFINITY : 40
 
 function nodeAt(cluster: SimCluster, at: number): SimNode {
@@ -92,7 +92,7 @@ function machines(bucket: SimObjectStore, seed: string, nodes: number): SimClust
   return createSimCluster({ seed, nodes, node: { logSegmentBytes: SEGMENT_BYTES }, bucket })
 }
 
-/** Of so many machines, of which the first serves what is in the backup. */
+/** A cluster of `nodes` hosts, whose first node is restored from the backup. */
 async function madeOf(bucket: SimObjectStore, manifest: Manifest, nodes: number): Promise<SimCluster> {
   const next = machines(bucket, `restored on ${nodes}`, nodes)
   nodeAt(next, 0).start(restoring(bucket, manifest))
@@ -105,7 +105,7 @@ function serves(node: SimNode): boolean {
   return node.running !== null
 }
 
-test('what was acknowledged before a backup is in the cluster that is made of it, and others join that', async () => {
+test('a restored cluster has every write acknowledged before the backup, and accepts new nodes', async () => {
   const bucket = createSimObjectStore()
   const old = machines(bucket, 'backup', 3)
   await formCluster(old)
@@ -136,7 +136,7 @@ test('what was acknowledged before a backup is in the cluster that is made of it
   assert((await write(next, 5)).length >= 5)
 })
 
-test('a backup of a newer version of a machine is refused before anything is written', async () => {
+test('a backup of a newer state machine version is refused before anything is written', async () => {
   const bucket = createSimObjectStore()
   const newer = machines(bucket, 'newer', 1)
   const node = nodeAt(newer, 0)
@@ -156,7 +156,7 @@ test('a backup of a newer version of a machine is refused before anything is wri
   await assert.rejects(replayBackup(source, manifest, nobody, 'old:'), { name: 'newerFormat' })
 })
 
-test('a backup that is begun while keys go to a new group has that group, and not one that is being made', async () => {
+test('a backup during a slot move includes the target group, but no group still being created', async () => {
   const bucket = createSimObjectStore()
   const cluster = machines(bucket, 'grows', 1)
   await formCluster(cluster)
@@ -169,7 +169,7 @@ test('a backup that is begun while keys go to a new group has that group, and no
   await cluster.runUntil('the group is there', isQuiet, SERVING_MS)
   await placement('REBALANCE')
   await begin(cluster, node)
-  // It waits as long as slots move: until there is another group, which gets some of them.
+  // The backup waits while slots move. Keep them moving until another group exists and receives some.
   await placement('ADDGROUP')
   for (let slot = 0; !isQuiet(); slot++) await placement('MOVE', String(slot), String(slot), '2')
   await placement('REBALANCE')
@@ -178,7 +178,7 @@ test('a backup that is begun while keys go to a new group has that group, and no
   for (const manifest of await manifests(cluster, bucket)) await assertHolds(bucket, manifest, numbers)
 })
 
-/** A cluster of one that is made of the backup has all the numbers, and nothing is under way in it. */
+/** Checks that a single node restored from the backup has all the numbers, and no change in progress. */
 async function assertHolds(
   bucket: SimObjectStore,
   manifest: Manifest,
@@ -190,7 +190,7 @@ async function assertHolds(
   assert.deepEqual(nodeAt(next, 0).running?.status().changes, [])
 }
 
-test('a node makes a backup of groups that it has no replica of', async () => {
+test('a node can back up groups of which it has no replica', async () => {
   const bucket = createSimObjectStore()
   const cluster = machines(bucket, 'spread', 6)
   await formCluster(cluster)
@@ -220,7 +220,7 @@ test('a node makes a backup of groups that it has no replica of', async () => {
   await assertHolds(bucket, made.at(-1) ?? assert.fail(), numbers)
 })
 
-/** A small cluster of one, and a backup of it. */
+/** A small single-node cluster and its backup. */
 async function saved(): Promise<{
   readonly bucket: SimObjectStore
   readonly manifest: Manifest
@@ -234,7 +234,7 @@ async function saved(): Promise<{
   return { bucket, manifest: (await manifests(cluster, bucket))[0] as Manifest, numbers }
 }
 
-test('a restore that dies at any point leaves nothing that starts, or all of it; a second one finishes', async () => {
+test('an interrupted restore is either complete or cannot start, and a retry completes it', async () => {
   const { bucket, manifest, numbers } = await saved()
   const make = (): SimCluster => machines(bucket, 'restores', 1)
   const whole = make()
@@ -271,7 +271,7 @@ test('a restore that dies at any point leaves nothing that starts, or all of it;
   assert((outcomes.get('whole') ?? 0) > 0, JSON.stringify([...outcomes]))
 })
 
-test('a node that dies while it makes backups keeps the good ones, and the next one is good', async () => {
+test('a crash during a backup keeps the earlier backups, and the next backup is valid', async () => {
   const bucket = createSimObjectStore()
   const cluster = machines(bucket, 'dies', 1)
   await formCluster(cluster)

@@ -1,9 +1,10 @@
 /**
- * Every error that a disk reports, at every place where a node asks it for something, for a while: each is answered with
- * an error of the catalogue or not felt at all, nothing acknowledged is lost, no process ends, and when the cause is
- * gone writes go on within the longest pause between two attempts. docs/internals/verification.md has the table.
+ * Injects every disk error at every place where a node uses its disk, for a while. Clients must see a
+ * catalogued error or none, no acknowledged write is lost, no process exits, and once the fault ends, writes
+ * resume within the longest retry interval. docs/internals/verification.md has the table.
  *
- * A cluster of three meets them all with FAULT_MATRIX=all (a minute of processor time), else one for each place.
+ * A cluster of three runs the whole matrix with FAULT_MATRIX=all (a minute of CPU time), and otherwise one
+ * error per place.
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -16,7 +17,7 @@ import { driveUntilSettled } from '../world/drive.ts'
 
 const FAULT_MS = 3_000
 const STALL_MS = 5_000
-/** `resume-interval`, and what a replica takes to begin anew. */
+/** `resume-interval`, plus the time that a replica takes to restart. */
 const HEALS_MS = 5_500
 const KIB = 1024
 const SMALL = {
@@ -31,9 +32,9 @@ const SMALL = {
 type Trouble = 'ENOSPC' | 'EDQUOT' | 'EIO' | 'EROFS' | 'EMFILE' | 'stall'
 const TROUBLES: readonly Trouble[] = ['ENOSPC', 'EDQUOT', 'EIO', 'EROFS', 'EMFILE', 'stall']
 
-/** A place: what begins the trouble there. It ends when all faults are taken back. */
+/** For each place, a function that injects the fault there. The fault lasts until all faults are cleared. */
 const PLACES: Readonly<Record<string, (node: SimNode, trouble: Trouble) => void>> = {
-  // An error leaves any part of what was to be written: a short write.
+  // A failed write may leave any part of its data behind, as a short write does.
   'log: write': onDisk(({ operation, path }) => operation === 'write' && path.startsWith('log/')),
   'log: sync': onDisk(({ operation, path }) => operation === 'datasync' && path.startsWith('log/')),
   'log: new segment': onDisk(
@@ -78,7 +79,7 @@ function isWell(node: SimNode): boolean {
   return status?.storage.state === 'healthy' && status.groups.every(({ local }) => local?.healthy !== false)
 }
 
-/** How the answers were while it lasted, and how long it took to write again. */
+/** Returns a summary of the replies during the fault, and of the time until writes resumed. */
 async function meet(nodes: number, place: string, trouble: Trouble): Promise<string> {
   const cluster = createSimCluster({ seed: `${place} ${trouble} ${nodes}`, nodes, node: SMALL })
   await formCluster(cluster)
@@ -112,7 +113,7 @@ for (const nodes of [1, 3]) {
   const isWhole = nodes === 1 || process.env['FAULT_MATRIX'] === 'all'
   for (const [at, place] of Object.keys(PLACES).entries()) {
     for (const trouble of isWhole ? TROUBLES : [TROUBLES[at % TROUBLES.length] as Trouble]) {
-      test(`${nodes === 1 ? 'alone' : 'of three'}, ${place}, ${trouble}`, async (t) => {
+      test(`${nodes === 1 ? 'one node' : 'three nodes'}, ${place}, ${trouble}`, async (t) => {
         t.diagnostic(await meet(nodes, place, trouble))
       })
     }

@@ -2,7 +2,7 @@ import { test } from 'node:test'
 import { FULL_DISK_SHAPES, runFullDiskSeed } from './full-disk-seed.ts'
 
 for (const [seed, shape] of FULL_DISK_SHAPES.entries()) {
-  test(`filling ${shape.smallDisks} of ${shape.nodes} disks is a pause`, () =>
+  test(`filling ${shape.smallDisks} of ${shape.nodes} disks only pauses writes`, () =>
     runFullDiskSeed(seed, { shape }))
 }
 

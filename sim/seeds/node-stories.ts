@@ -1,7 +1,7 @@
 /**
- * What happened to each node, told for people when a seed fails: processes that begin and end, roles,
- * terms, leaders, members, what was committed; between them what the node logged and what the
- * nemesis did to it; at the end the last things it asked of its world. Bounded.
+ * A bounded history of each node, printed when a seed fails: process starts and exits, roles, terms, leaders,
+ * members and commits, interleaved with the node's log and the injected faults. It ends with the node's last
+ * I/O calls.
  */
 import type { GroupId } from '../../src/base/ids.ts'
 import type { Membership } from '../../src/raft/membership.ts'
@@ -15,22 +15,22 @@ const EVENTS_TOLD = 30
 
 type StoryEvent = { readonly timeMs: number; readonly text: string }
 
-/** What was told last of a replica. */
+/** The last recorded state of a replica. */
 type Told = Pick<Raft, 'role' | 'term' | 'leader'> & { readonly membership: Membership }
 
 export class NodeStories {
   readonly #cluster: SimCluster
   readonly #events = new Map<string, StoryEvent[]>()
-  /** When the present process began; null: there is none. */
+  /** The start time of each node's current process, or null if it is down. */
   readonly #processes = new Map<SimNode, number | null>()
-  /** By replica, of its present process. */
+  /** The replicas of the current processes. */
   readonly #replicas = new WeakMap<Raft, Told>()
 
   constructor(cluster: SimCluster) {
     this.#cluster = cluster
   }
 
-  /** To be called again and again: what lasts shorter than the pause in between is missed. */
+  /** Call periodically. A state that lasts less than the interval is missed. */
   observe(): void {
     for (const node of this.#cluster.nodes) {
       this.#observeProcess(node)

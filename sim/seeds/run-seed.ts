@@ -1,15 +1,15 @@
 /**
- * One seed: a cluster of whole nodes, clients that use it, faults that hit it, and at the end
- * everything that must hold. Throws `SeedFailure` with the story.
+ * Runs one seed: a cluster of complete nodes, its clients, injected faults, and the final checks. Throws a
+ * `SeedFailure` with the run's history.
  *
- * While it runs: consensus is watched (raft-checker.ts), replicas at the same applied index hold the
- * same state, appended serial numbers take effect once, nothing throws, no node gives up without a
- * reason. Then a majority is healed and must serve alone; then all of it: every key is served within
- * `SERVE_MS`, every replica is healthy, every node stops and leaves nothing behind, all replicas hold the
- * same records, and the answers of the whole run have an order that explains them.
+ * During the run, Raft's invariants are checked (raft-checker.ts), replicas at the same applied index must
+ * hold the same state, serial appends must take effect once, and no node may throw or fail without an
+ * injected cause. Then a majority is healed and must serve alone. Then the whole cluster is healed: every key
+ * must be served within `SERVE_MS`, every replica must be healthy, every node must stop without leaks, all
+ * replicas must hold the same records, and the run's history must be linearizable.
  *
- * A run that the plan ruins (a majority loses what it had) need not serve; it must not give a wrong
- * answer, and whatever refuses to start must say why.
+ * If the plan ruins the cluster (a majority loses its data), it need not serve. It must give no wrong answer,
+ * and a node that refuses to start must say why.
  */
 
 import assert from 'node:assert/strict'
@@ -65,14 +65,14 @@ export type SeedResult = {
   readonly events: number
   readonly answered: number
   readonly unknown: number
-  /** Appends of serial numbers that were acknowledged, and reads that explained them. */
+  /** The number of acknowledged serial appends, and of the reads that verified them. */
   readonly serials: number
-  /** Answers about rows of collections. */
+  /** The number of answered requests on collections. */
   readonly rows: number
   readonly elections: number
-  /** A majority had to serve alone; not asked where voters were about to change, or no majority was whole. */
+  /** A majority had to serve alone. This is skipped if voters were about to change, or no majority was intact. */
   readonly wasMajorityTried: boolean
-  /** Strikes of the nemesis. */
+  /** The number of faults injected. */
   readonly strikes: number
   readonly faults: NemesisCounts
   readonly traceHash: string
@@ -91,7 +91,7 @@ export class SeedFailure extends Error {
   readonly virtualMs: number
   readonly reason: string
   readonly story: string
-  /** How large the run was: for shrink.ts. */
+  /** The size of the run, for shrink.ts. */
   readonly strikes: number
   readonly clients: number
   readonly durationMs: number
@@ -110,28 +110,28 @@ export class SeedFailure extends Error {
 }
 
 export type SeedOptions = PlanLimits & {
-  /** Log lines of the story of a failure. */
+  /** The number of log lines to include in a failure report. */
   readonly storyLines?: number
-  /** Every log line as it happens. */
+  /** Receives each log line as it is written. */
   readonly onLine?: (line: string) => void
 }
 
 /** One seed in so many also runs a cluster on disks that its workload fills. */
 const FULL_DISK_SEEDS = 20
 const FORM_MS = 30_000
-/** Beside the elections that it may take. */
+/** The time within which a healed cluster must serve, in addition to the time for elections. */
 const SERVE_MS = 10_000
 const SERVE_ELECTIONS = 20
 /** How long a ruined cluster is watched. */
 const RUINED_MS = 15_000
-/** When a cluster is ruined that is: this far into the run. */
+/** The fraction of the run after which a cluster is ruined, if the plan ruins it. */
 const RUIN_AT = 0.6
-/** Faults in which peers hear again what was said before. */
+/** The faults that replay earlier frames. */
 const REPEATING_KINDS: readonly FaultKind[] = ['looseFrames', 'replayConnection', 'foreignPeer']
 const CLIENTS_END_MS = 15_000
-/** Before the end of the faults: a node that is taken out is replaced by then, if it can be. */
+/** Node removals stop this long before the faults do, so that a removed node can be replaced in time. */
 const REMOVAL_MS = 20_000
-/** What is dropped is removed bit by bit, by nodes that look for it every few seconds. */
+/** Dropped collections are deleted incrementally, by a task that polls every few seconds. */
 const DROPPED_MS = 7_000
 /** The share of seeds with script clients. */
 const SCRIPTS_SHARE = 0.5
@@ -267,9 +267,9 @@ class SeedRun {
     await this.#endClients()
   }
 
-  /** All but a random majority stays as bad as it is: dead, cut off, frozen, full. */
+  /** Heals a random majority. The other hosts stay dead, partitioned, frozen or full. */
   async #serveWithMajority(): Promise<void> {
-    // Who votes is about to change, and may be one of those that stay away.
+    // A pending membership change could make one of the unhealed hosts a voter.
     const isChanging = this.#cluster.nodes.some(({ running }) => (running?.status().changes.length ?? 0) > 0)
     const core = isChanging || this.#plan.balancing !== null ? null : this.#nemesis.chooseCore()
     if (core === null) return
@@ -301,11 +301,11 @@ class SeedRun {
       this.#collections?.snapshots.cleanUp(this.#bucket) ?? null,
     )
     await settle(this.#cluster, this.#plan)
-    // A removal has ended a moment before the process of its node does, which then joins again (seed 542805).
+    // A removal finishes shortly before the removed node's process exits and then rejoins (seed 542805).
     if (nodes.some(({ running, failure }) => running === null || failure !== null))
       await settle(this.#cluster, this.#plan)
     if ((await this.#rowsInMemory()) !== null) await this.#cluster.run(DROPPED_MS)
-    // Once more, for the disks to be compared with: a write whose client gave up may have taken effect meanwhile.
+    // Read the rows again for the comparison with the disks: a write whose client timed out may have been applied since.
     const rows = await this.#rowsInMemory()
     const groups = new Set(nodes.flatMap(({ replicas }) => replicas.map(({ group }) => group)))
     await this.#stopNodes()
@@ -316,7 +316,7 @@ class SeedRun {
     if (rows !== null) compareRecords(nodes, held, rows)
   }
 
-  /** Every node that has a shard in memory has the same rows of it, as soon as all are loaded. */
+  /** Waits until all shards are loaded, and checks that every node has the same rows of each. */
   async #rowsInMemory(): Promise<ShardRows | null> {
     if (this.#collections === null) return null
     const endMs = this.#cluster.scheduler.nowMs + SETTLE_MS

@@ -10,12 +10,12 @@ import type { SimRandom } from '../world/random.ts'
 
 export type SeedPlan = {
   readonly nodes: number
-  /** Machines that start only some time after the others. */
+  /** The number of nodes that start later than the others. */
   readonly lateNodes: number
   readonly lateByMs: number
-  /** Among which the keys are shared. */
+  /** The number of groups that share the keys. */
   readonly dataGroups: number
-  /** An operator moves slots between them, adds and removes groups and nodes, and pauses at most so long; null: nobody does. */
+  /** The longest pause of an operator who moves slots, and adds and removes groups and nodes. Null: no operator. */
   readonly placementPauseMs: number | null
   /** Null: replicas move only when the operator removes a node. */
   readonly balancing: BalancingPlan | null
@@ -39,50 +39,50 @@ export type SeedPlan = {
   readonly groupOptions: Partial<GroupOptions>
   readonly logSegmentBytes: number
   readonly diskLatencyMsMax: number
-  /** What a sync takes beside that, by node; 0 for those that are not named. */
+  /** The extra fsync latency of each node; 0 for nodes that are not listed. */
   readonly syncLatencyMs: readonly number[]
   readonly engineLatencyMsMax: number
 }
 
-/** A smaller run of the same seed: what is left happens as it did. */
+/** Limits for a smaller run of the same seed. The part that remains happens as before. */
 export type PlanLimits = {
   readonly strikes?: number
   readonly clients?: number
   readonly durationMs?: number
-  /** Whether there are clients of collections, whatever the seed says. */
+  /** Overrides whether the seed has collection clients. */
   readonly collections?: boolean
-  /** The same: whether nodes run mixed releases (faults/rolling-upgrade.ts or faults/release-faults.ts). */
+  /** Overrides whether nodes run mixed releases (faults/rolling-upgrade.ts or faults/release-faults.ts). */
   readonly upgrades?: boolean
-  /** The same: whether a clock is wrong by days or years now and then. */
+  /** Overrides whether a clock is occasionally wrong by days or years. */
   readonly leaps?: boolean
-  /** The same: whether a machine loses more while it repairs a loss. */
+  /** Overrides whether a host loses more data while it repairs a loss. */
   readonly losses?: boolean
-  /** The same: whether nodes change their peer addresses and return from old copies of their disks. */
+  /** Overrides whether nodes change their peer addresses and return from old copies of their disks. */
   readonly hosts?: boolean
-  /** The same: whether a cluster of more than three nodes balances itself. */
+  /** Overrides whether a cluster of more than three nodes balances itself. */
   readonly balancing?: boolean
-  /** The same: whether clients change users and log in. */
+  /** Overrides whether clients change users and log in. */
   readonly users?: boolean
-  /** The same: whether a tenant's collections are renamed and dropped. */
+  /** Overrides whether a tenant's collections are renamed and dropped. */
   readonly tenants?: boolean
   /** Wiped disks replace the faults that the seed draws. */
   readonly wipes?: boolean
 }
 
 const KIB = 1024
-/** With more of them to one group of keys the search for an explanation takes minutes. */
+/** With more unknown writes to one key group, the linearizability check takes minutes. */
 const UNKNOWN_WRITES_MAX = 24
-/** A start syncs some thirty times, and is waited for. */
+/** A start does about thirty fsyncs, and must finish within the run's timeouts. */
 const SLOW_SYNC_MS_MAX = 200
-/** What slow syncs are paid for, a message or a segment, at least: else what a storm leaves takes minutes to catch up with. */
+/** The minimum message and segment size with slow fsyncs. With less, catching up after a storm takes minutes. */
 const SLOW_SYNC_BYTES_MIN = 64 * KIB
-/** Of seeds. */
+/** The shares of seeds that have each workload. */
 const COLLECTIONS_SHARE = 0.25
 const QUEUE_SHARE = 0.3
 const USERS_SHARE = 0.3
 const TENANTS_SHARE = 0.2
 const RARE_FAULT_SHARE = 0.1
-/** A seed with its healing takes no longer: what clocks drift apart by until then. */
+/** The longest run, including healing, which bounds how far clocks can drift apart. */
 const RUN_SECONDS_MAX = 150
 
 /** The oracle of users expects to be the only writer of their record. */
@@ -98,7 +98,7 @@ export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPl
   const nodes = random.pick([1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7])
   const faults = drawFaults(random, limits)
   const isSmall = random.chance(0.6)
-  // Nobody is left behind by a log that is never cut, and seldom by two snapshots where syncs are quick.
+  // A replica is left behind only if logs are compacted, and seldom by two snapshots unless fsyncs are slow.
   const mustCut = faults.weights.has('leftBehind')
   const clock = drawClock(random.fork('clock'))
   const workload = drawWorkload(random.fork('workload'), faults, clock)
@@ -172,7 +172,7 @@ function drawTimeouts(random: SimRandom): Pick<SeedPlan, 'heartbeatMs' | 'electi
   return { heartbeatMs, electionTimeoutMs: heartbeatMs * random.pick([3, 5, 10]) }
 }
 
-/** All through the run: elections must be won also where a vote takes longer to write than they may take. */
+/** These latencies last the whole run: elections must succeed even if persisting a vote outlasts the election timeout. */
 function drawSyncLatencies(random: SimRandom, nodes: number, electionTimeoutMs: number): readonly number[] {
   const slowestMs = Math.min(random.pick([1, 2, 4]) * electionTimeoutMs, SLOW_SYNC_MS_MAX)
   const areAlike = random.chance(0.5)
@@ -196,7 +196,7 @@ function drawWorkload(random: SimRandom, faults: FaultPlan, clock: MachineClock)
     largeValueShare: random.chance(0.5) ? 0.05 : 0,
     largeValueBytes: random.pick([2, 20, 200]) * KIB,
     expiryShare: random.chance(0.5) ? 0.4 : 0,
-    // Two machines may be off in opposite directions, and either may jump any number of times.
+    // Two hosts may be skewed in opposite directions, and either may jump any number of times.
     expiryToleranceMs:
       faults.clockJumpMsMax > 0 || faults.weights.has('clockLeap') ? Number.POSITIVE_INFINITY : apartMs + 10,
     requestTimeoutMs: random.pick([300, 2_000, 12_000]),
@@ -230,12 +230,12 @@ function drawCollections(random: SimRandom, isWanted: boolean | undefined): Coll
   return (isWanted ?? random.chance(COLLECTIONS_SHARE)) ? workload : null
 }
 
-/** Now and then what is wanted comes a record or two at a time, as large values do. */
+/** In some seeds each I/O batch fetches only a record or two, as happens with large values. */
 function drawTrips(random: SimRandom): Pick<GroupOptions['store'], 'trips'> {
   return random.chance(0.25) ? { trips: { firstReads: random.pick([1, 4]), bytesMax: 0 } } : {}
 }
 
-/** So small that snapshots, cuts of the log, flushes and fetches happen all the time. */
+/** Limits so small that snapshots, log compactions, flushes and fetches happen constantly. */
 function smallGroupOptions(random: SimRandom, mustCut: boolean): Partial<GroupOptions> {
   const flushBytes = random.pick([1, 16]) * KIB
   return {

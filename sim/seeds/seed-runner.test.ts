@@ -3,10 +3,10 @@ import { test } from 'node:test'
 import type { SeedResult } from './run-seed.ts'
 import { createRunners, twice } from './seed-runner.ts'
 
-/** One node: the quickest. */
+/** A single-node seed, which is the fastest kind. */
 const SEED = 14
 
-test('a seed in a process of its own is the same run as in this one', async () => {
+test('a seed gives the same run in a child process as in this one', async () => {
   const runners = [...createRunners(1), ...createRunners(2)]
   assert.equal(runners.length, 3)
   try {
@@ -28,7 +28,7 @@ test('a seed that is run twice fails when the traces differ', async () => {
   assert.equal((await runner.run(2)).kind, 'failed')
 })
 
-test('jobs are a whole number', () => {
+test('the number of jobs must be a positive integer', () => {
   assert.throws(() => createRunners(0), /--jobs 0/)
   assert.throws(() => createRunners(1.5), /--jobs 1.5/)
 })

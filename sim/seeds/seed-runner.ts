@@ -1,8 +1,8 @@
 /**
- * Runs seeds in this process, or in one of its own, which makes use of another core.
+ * Runs seeds in this process, or in a child process to use another core.
  *
- * A seed that fails is an outcome. A process that ends without one is an error of its runner: memory
- * that ran out, say, which no seed can be told from.
+ * A failed seed is a normal outcome. A child that exits without an outcome, for example out of memory, is an
+ * error of its runner and is not attributed to a seed.
  */
 import assert from 'node:assert/strict'
 import { type ChildProcess, fork } from 'node:child_process'
@@ -19,7 +19,7 @@ export type SeedOutcome =
       readonly seed: number
       readonly message: string
       readonly story: string
-      /** Of what was thrown. */
+      /** The stack of the error that failed the seed. */
       readonly stack: string
     }
 
@@ -37,7 +37,7 @@ export function createRunners(jobs: number): readonly SeedRunner[] {
   return Array.from({ length: jobs }, () => new ProcessRunner())
 }
 
-/** Runs each seed that passes once more: it fails unless that is the same run, by its trace hash and all its counts. */
+/** Reruns each passing seed, and fails it unless the trace hash and all counts are the same. */
 export function twice(runner: SeedRunner): SeedRunner {
   return {
     close: () => runner.close(),
@@ -60,7 +60,7 @@ export async function outcomeOf(seed: number, limits: PlanLimits = {}): Promise<
   }
 }
 
-/** Throws what is not the failure of a seed. */
+/** Rethrows any error that is not a `SeedFailure`. */
 export function failureOf(error: unknown): Extract<SeedOutcome, { kind: 'failed' }> {
   if (!(error instanceof SeedFailure)) throw error
   const { seed, message, story, cause } = error
@@ -69,7 +69,7 @@ export function failureOf(error: unknown): Extract<SeedOutcome, { kind: 'failed'
 
 class ProcessRunner implements SeedRunner {
   readonly #child: ChildProcess = fork(path.join(import.meta.dirname, 'seed-worker.ts'), {
-    // As this process, but no test runner.
+    // This process's flags, without those of the test runner.
     execArgv: [...process.execArgv.filter((flag) => !flag.startsWith('--test')), ...V8_FLAGS],
   })
   #waiting: { resolve(outcome: SeedOutcome): void; reject(error: Error): void } | null = null

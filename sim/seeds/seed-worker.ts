@@ -1,14 +1,14 @@
-/** A process of `npm run sim -- --jobs N`: gets seeds, answers with their outcomes, ends with its parent. */
+/** A child process of `npm run sim -- --jobs N`. It receives seeds, returns their outcomes, and exits with its parent. */
 import { outcomeOf, type SeedOrder } from './seed-runner.ts'
 
-// Amid a seed too: nobody is left to hear of it.
+// Exit even in the middle of a seed, because no parent is left to receive the outcome.
 process.on('disconnect', () => process.exit())
 process.on('message', (order) => {
   const { seed, limits } = order as SeedOrder
   outcomeOf(seed, limits).then(
     (outcome) => process.send?.(outcome),
     (error: unknown) => {
-      // Not a failure of the seed: the parent hears of the end of this process.
+      // This is not a seed failure. The parent reports the exit of this process.
       console.error(error)
       process.exit(1)
     },

@@ -1,8 +1,8 @@
 /**
- * Looks for a smaller run of a seed that fails in the same way: the nemesis ends after its first
- * strikes, fewer clients ask, the run ends earlier. What remains of a smaller run happens as before, up
- * to what is left out, so the search is by halves, and best effort: a failure that needs a coincidence
- * may be lost. Each step is a run, so it has a budget.
+ * Searches for a smaller run of a seed that fails in the same way, with fewer faults, fewer clients or a
+ * shorter duration. A smaller run matches the original up to the first omitted event, so the search bisects.
+ * It is best effort: a failure that needs a coincidence may disappear. Each step is a whole run, so the
+ * search has a time budget.
  */
 import { runSeed, SeedFailure } from './run-seed.ts'
 import type { PlanLimits } from './seed-plan.ts'
@@ -11,7 +11,7 @@ export type Shrunk = { readonly limits: PlanLimits; readonly failure: SeedFailur
 
 const DURATION_STEP_MS = 2_000
 
-/** `hasTime` is asked before each run. Null: nothing smaller fails like the whole. */
+/** `hasTime` is called before each run. Null if no smaller run fails like the original. */
 export async function shrink(
   seed: number,
   hasTime: () => boolean,
@@ -35,7 +35,7 @@ export async function shrink(
   return smallest.failure === failure ? null : smallest
 }
 
-/** Between 0, which may do, and `most`, which does. */
+/** Searches between 0, which may reproduce the failure, and `most`, which does. */
 async function bisect(
   most: number,
   step: number,

@@ -1,7 +1,8 @@
 /**
- * A crash at every event, and a disk error at every call, of a node's first start, of the join of a second node, on either side, and of
- * a restart: afterwards the nodes come up by themselves, there is one cluster, nobody has two votes, and
- * every write that was acknowledged is there. Consensus is watched throughout (raft-checker.ts).
+ * Injects a crash at every event, and a disk error at every call, of a node's first start, of a second node's
+ * join (on either side), and of a restart. Afterwards the nodes must recover unaided and form one cluster, no
+ * node may have two votes, and every acknowledged write must be present. Raft's invariants are checked
+ * throughout (raft-checker.ts).
  */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
@@ -14,7 +15,7 @@ import { driveUntilSettled } from '../world/drive.ts'
 import { failOnUnhandledRejection } from '../world/unhandled-rejection.ts'
 
 const SEGMENT_BYTES = 16 * 1024
-/** Events of a phase that are made crash points; `START_CRASHES=1` takes all of them. */
+/** The number of crash points per phase. `START_CRASHES=1` tests every event. */
 const CRASHES_PER_PHASE = process.env['START_CRASHES'] === undefined ? 24 : Number.POSITIVE_INFINITY
 const SERVING_MS = 20_000
 /** A phase ends when all serve and this many writes were acknowledged: late crash points put them at risk. */
@@ -91,7 +92,7 @@ const PHASES: Readonly<Record<string, Phase>> = {
   },
 }
 
-/** Events from the beginning of the phase until all serve and some writes were made. */
+/** The number of events from the start of the phase until all nodes serve and some writes are acknowledged. */
 async function eventsOf(phase: Phase): Promise<number> {
   const cluster = make(phase)
   await phase.prepare(cluster)
@@ -165,7 +166,7 @@ async function assertWhole(cluster: SimCluster, acknowledged: readonly number[])
   assert.equal(replicas.size, cluster.nodes.length, 'every node its own vote')
 }
 
-/** Calls of the victim's disk from the beginning of the phase until all are members. */
+/** The number of calls to the victim's disk from the start of the phase until all nodes are members. */
 async function callsOf(phase: Phase): Promise<number> {
   const cluster = make(phase)
   await phase.prepare(cluster)
@@ -220,7 +221,7 @@ describe('a disk error at any call during', () => {
 describe('a crash at any point of', () => {
   for (const [name, phase] of Object.entries(PHASES)) {
     for (const losesPower of [false, true]) {
-      test(`${name}, ${losesPower ? 'of the machine' : 'of the process'}`, async () => {
+      test(`${name}, ${losesPower ? 'with power loss' : 'of the process'}`, async () => {
         const events = await eventsOf(phase)
         assert(events > 50, `only ${events} events`)
         const step = Math.max(1, events / CRASHES_PER_PHASE)

@@ -1,7 +1,8 @@
 /**
- * Seeds leave little behind, and much of it at once: fewer, larger collections. The buffers of simulated disks
- * have no limit of their own, which would start a full collection every two seconds. Code that only every tenth seed
- * runs is not to be forgotten in between, and compiled again.
+ * V8 flags for simulator processes. Seeds allocate much and retain little, so collections are fewer and
+ * larger. The buffers of simulated disks count towards the global heap limit, because a separate limit would
+ * trigger a full collection every two seconds. Bytecode is never flushed, so code that only every tenth seed
+ * runs is not recompiled.
  */
 export const V8_FLAGS: readonly string[] = [
   '--max-semi-space-size=64',
