@@ -1,7 +1,7 @@
-/** What an answer of the store says about whether something happened. */
+/** Classifies error replies by whether the command may have been applied. */
 import type { ClientReply } from '../cluster/redis-client.ts'
 
-/** Errors that promise that nothing happened; anything else that is not known here is a finding. */
+/** Errors that guarantee that the command was not applied. An error that matches neither pattern fails the run. */
 const REFUSALS = /^(CLUSTERDOWN|TRYAGAIN|LOADING|MISCONF|ERR max number of clients)/
 const UNKNOWN = /^ERR 8004 /
 

@@ -1,7 +1,7 @@
 /**
- * Fills one collection whose keys the store makes with many small writes, often several at a time, and deletes some of its rows:
- * one shard gets hundreds of records. Reads all of it now and then, from any node: checkers/auto-id-oracle.ts says whether that
- * can be.
+ * Fills an autoID collection with many small, often concurrent inserts, so that one shard gets hundreds of
+ * records, and deletes some rows. It periodically reads all rows from a random node, and checks them with
+ * checkers/auto-id-oracle.ts.
  */
 import assert from 'node:assert/strict'
 import { sleep } from '../../src/env/clock.ts'
@@ -22,19 +22,19 @@ import { distanceTo, PARTITIONS, vectorOfSerial } from './row-model.ts'
 
 const READ_SHARE = 0.1
 const SEARCH_SHARE = 0.3
-/** Of each node, at the end: with the indexes that are there after all faults. */
+/** The final searches per node, which test the indexes that remain after all faults. */
 const LAST_SEARCHES = 10
 const HITS_MAX = 8
 const DELETE_SHARE = 0.15
 const REQUEST_ID_SHARE = 0.3
 const ROWS_MAX = 3
 const DELETED_MAX = 100
-/** A read is of all rows, and there are many reads: more would cost more than they show. */
+/** Every read returns all rows, so more rows would cost more time than they add coverage. */
 const WRITTEN_MAX = 2_000
 const PERSISTENT_PAUSE_MS = 50
 
 export type AutoIdWorkload = {
-  /** Writes that are sent together at most. */
+  /** The maximum number of concurrent writes. */
   readonly burstMax: number
   readonly pauseMsMax: number
 }
@@ -69,7 +69,7 @@ export class AutoIdClient {
     this.#admin.stop()
   }
 
-  /** All rows, from this node, however long it takes. */
+  /** Reads all rows from `node`, retrying until it answers. */
   async readAll(node: SimNode): Promise<void> {
     while (this.#name !== null && !(await this.#read(this.#name, node)))
       await sleep(this.#world.clock, PERSISTENT_PAUSE_MS)
@@ -120,7 +120,7 @@ export class AutoIdClient {
     if (answer.kind === 'done') this.#oracle.deleted(keys)
   }
 
-  /** None of the rows that are nearer than the last hit may be missing, whatever indexes there are. */
+  /** No row nearer than the last hit may be missing, whichever indexes exist. */
   async #search(name: string, node: SimNode): Promise<void> {
     const near = vectorOfSerial(this.#random.below(1_000))
     const limit = this.#random.between(1, HITS_MAX)

@@ -8,7 +8,7 @@ export type BalancingPlan = {
   readonly zones: readonly string[]
 }
 
-/** Of the seeds with a node to spare. */
+/** The share of the seeds with a spare node that enable balancing. */
 const BALANCING_SHARE = 0.5
 
 export function drawBalancing(random: SimRandom, nodes: number, isWanted?: boolean): BalancingPlan | null {

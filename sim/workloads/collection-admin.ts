@@ -1,6 +1,6 @@
 /**
- * Creates, changes and drops collections, by way of any node. What is done to the catalog of collections is known to have been
- * done as soon as it is answered, whichever node was asked.
+ * Creates, alters and drops collections through random nodes. An acknowledged catalog change must be visible
+ * on every node.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../src/base/bytes.ts'
@@ -23,7 +23,7 @@ export type AdminWorld = {
   readonly clock: Clock
   readonly nodes: readonly SimNode[]
   readonly milvus: MilvusClient
-  /** The slot of each shard, in the way of whoever moves slots. */
+  /** Called with each new shard, so that the slot operator can target its slot. */
   readonly onShard: (shard: ByteString) => void
 }
 
@@ -34,24 +34,27 @@ export class CollectionAdmin {
   #attempts = 0
   #isStopping = false
 
-  /** `prefix`: of the names of its collections. */
+  /** `prefix` starts the name of each collection. */
   constructor(world: AdminWorld, prefix: string, random: SimRandom) {
     this.#world = world
     this.#prefix = prefix
     this.#random = random
   }
 
-  /** Whatever is not answered is given up: a cluster in ruins never answers. */
+  /** Abandons unanswered requests, because a ruined cluster never answers. */
   stop(): void {
     this.#isStopping = true
   }
 
-  /** A loaded collection, with a second partition unless rows choose theirs. Null: not this time. */
+  /**
+   * Creates and loads a collection, with a second partition unless it has a partition key. Null if the
+   * attempt failed.
+   */
   async create(
     shape: CollectionShape,
     request: typeof createRequest = createRequest,
   ): Promise<{ readonly name: string; readonly id: number } | null> {
-    // Each attempt has its name: one without an answer may still come true.
+    // Each attempt uses a new name, because an unanswered one may still succeed.
     const name = `${this.#prefix}_${++this.#attempts}`
     if ((await this.#ask('CreateCollection', request(name, shape))) === null) return null
     if (!shape.isKeyed)
@@ -66,7 +69,7 @@ export class CollectionAdmin {
     return { name, id }
   }
 
-  /** Until it is answered: only for what may be done twice. Null: there is no time left. */
+  /** Retries an idempotent request until it succeeds. Null if the workload is stopping. */
   async insist(method: string, request: object): Promise<object | null> {
     while (!this.#isStopping) {
       const reply = await this.#ask(method, request)

@@ -1,7 +1,6 @@
 /**
- * A client that writes, deletes, queries and searches rows of the collection that is there, over whichever node it happens to
- * ask, and writes down what it asked and was answered (row-history.ts). All reads ask to see everything that was acknowledged
- * before.
+ * A client that writes, deletes, queries and searches rows of the current collection through random nodes,
+ * and records its requests and replies (row-history.ts). All reads are strong.
  */
 import assert from 'node:assert/strict'
 import { type Clock, sleep } from '../../src/env/clock.ts'
@@ -44,7 +43,7 @@ export type CollectionClientWorld = {
   readonly nodes: readonly SimNode[]
   readonly milvus: MilvusClient
   readonly keeper: CollectionKeeper
-  /** Counts the rows of all clients. */
+  /** Returns the next row serial, which is unique across clients. */
   readonly nextSerial: () => number
 }
 
@@ -68,11 +67,11 @@ export class CollectionClient {
     this.#isStopping = true
   }
 
-  /** All rows, from this node, however long it takes. */
+  /** Reads all rows from `node`, retrying until it answers. */
   async readAll(node: SimNode): Promise<void> {
     const { current } = this.#world.keeper
     while (current !== null && !(await this.#query(current, node, null))) {
-      // Whoever released it may have given up before it was loaded again.
+      // The client that released the collection may have stopped before reloading it.
       await this.#ask(node, 'LoadCollection', ofCollection(current.name))
       await sleep(this.#world.clock, PERSISTENT_PAUSE_MS)
     }
@@ -90,7 +89,7 @@ export class CollectionClient {
     if (this.#random.chance(READ_SHARE)) {
       const isOfPartition = !collection.isKeyed && this.#random.chance(PARTITION_SHARE)
       const partition = isOfPartition ? this.#random.below(PARTITIONS) : null
-      // The rows of several shards are counted at several moments, and their sum says little.
+      // Each shard is counted at a different moment, so the sum over several shards cannot be checked.
       const kinds =
         collection.shardCount === 1 ? (['query', 'search', 'count'] as const) : (['query', 'search'] as const)
       const kind = this.#random.pick<'query' | 'search' | 'count'>(kinds)
@@ -116,7 +115,7 @@ export class CollectionClient {
     settle(collection, invocations, await this.#ask(node, method, request))
   }
 
-  /** A deletion may find its rows first: that of several keys is several deletions. */
+  /** A delete by filter reads its rows first, so it is modelled as one operation per key. */
   async #delete(collection: UsedCollection, node: SimNode): Promise<void> {
     const rows = this.#drawKeys(collection).map((key): Row => [key, 0])
     const parts = partsOf(collection, rows).filter(([, own]) => own.length > 0)
@@ -214,7 +213,10 @@ function partsOf(
   return places.map((own, shard) => [shard, Array.from(own, (at) => rows[at] as Row)])
 }
 
-/** A late answer is held to its word too. On slow disks most are late, and hundreds of open writes defeat the search (seed 549269). */
+/**
+ * Replies after the timeout are checked too. On slow disks most are late, and hundreds of unknown writes
+ * would defeat the search (seed 549269).
+ */
 function settle(
   collection: UsedCollection,
   invocations: readonly RowInvocation[],

@@ -1,6 +1,6 @@
 /**
- * Makes the collections that clients use, one after the other: creates one, lets go of its rows and loads them again now and
- * then, and drops it when it has been used long enough.
+ * Manages the collections that clients use, one at a time: creates one, occasionally releases and reloads it,
+ * and eventually drops it.
  */
 import { sleep } from '../../src/env/clock.ts'
 import type { SimRandom } from '../world/random.ts'
@@ -17,10 +17,10 @@ export type UsedCollection = {
   readonly id: number
   readonly shardCount: number
   readonly keyCount: number
-  /** Its rows choose their partitions themselves. */
+  /** The collection has a partition key. */
   readonly isKeyed: boolean
   readonly history: RowHistory
-  /** It was dropped, or is about to be: what is answered from now on says nothing. */
+  /** The collection is dropped or about to be, so later replies are not checked. */
   isOver: boolean
 }
 

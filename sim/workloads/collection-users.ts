@@ -1,4 +1,7 @@
-/** All who use collections in one run: the keeper who makes them, and clients who read and write their rows. */
+/**
+ * The collection workloads of one run: the manager of the collections, and the clients that read and write
+ * their rows.
+ */
 
 import type { ByteString } from '../../src/base/bytes.ts'
 import type { Clock } from '../../src/env/clock.ts'
@@ -15,7 +18,7 @@ import { SnapshotClient } from './snapshot-client.ts'
 import { TextClient } from './text-client.ts'
 
 export type CollectionUsersWorld = {
-  /** Of a new machine. */
+  /** Creates the clock of a new client host. */
   readonly clock: () => Clock
   readonly nodes: readonly SimNode[]
   readonly nowMs: () => number
@@ -90,7 +93,7 @@ export class CollectionUsers {
     for (const client of this.#clients) client.stop()
   }
 
-  /** Resolves when each of the nodes has told all rows that there are. */
+  /** Resolves once each of the nodes has returned all rows. */
   async readAll(nodes: readonly SimNode[]): Promise<void> {
     const readers = this.#clients
     await Promise.all([

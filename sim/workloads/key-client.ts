@@ -1,7 +1,7 @@
 /**
- * A client that uses the keys of a few groups at random, over whichever node it gets a connection
- * to, and writes down what it asked and was answered. The clusters may be simulated or real
- * (test/faults/nemesis): the clock and the network are the world's.
+ * A client that issues random commands on a few key groups through random nodes, and records its requests and
+ * replies. It takes its clock and network from its world, so the cluster may be simulated or real
+ * (test/faults/nemesis).
  */
 import assert from 'node:assert/strict'
 import type { Clock } from '../../src/env/clock.ts'
@@ -20,26 +20,26 @@ export type KeyWorkload = {
   readonly largeValueShare: number
   readonly largeValueBytes: number
   readonly expiryShare: number
-  /** How much sooner or later than asked a key may expire: by as much as clocks differ. */
+  /** How early or late a key may expire, because of clock skew. */
   readonly expiryToleranceMs: number
   readonly requestTimeoutMs: number
-  /** Once so many writes of a group have an unknown outcome, it is only read. Absent: no limit. */
+  /** After this many writes with an unknown outcome, a key group is only read. Absent: no limit. */
   readonly unknownWritesMax?: number
 }
 
 export const KEYS_PER_GROUP = 3
-/** The last key of a group counts; the others hold texts. */
+/** The last key of a group is a counter, and the others hold strings. */
 const COUNTER_KEY = KEYS_PER_GROUP - 1
 const TEXT_KEYS: readonly number[] = Array.from({ length: COUNTER_KEY }, (_, key) => key)
 const TRANSACTION_SHARE = 0.07
 const RECONNECT_PAUSE_MS_MAX = 100
 
 export type KeyClientWorld = {
-  /** Where a client of this name lives. */
+  /** Returns the clock and network of the named client. */
   readonly place: (name: string) => { readonly clock: Clock; readonly network: Network }
   readonly servers: readonly Address[]
   readonly histories: readonly KeyHistory[]
-  /** The number of the first history's keys: groups that came before are left as they are. */
+  /** The key group of the first history. Earlier groups are not touched. */
   readonly firstGroup: number
   readonly keyName: KeyName
 }
@@ -54,7 +54,7 @@ export class KeyClient {
   readonly #redis: RedisClient
   #lastId = 0
   #isStopping = false
-  /** Resolves once `stop` was called and nothing is asked any more. */
+  /** Resolves after `stop`, once no request is in flight. */
   readonly done: Promise<void>
 
   constructor(number: number, world: KeyClientWorld, workload: KeyWorkload, random: SimRandom) {
@@ -113,13 +113,13 @@ export class KeyClient {
     return isAnswer(reply) ? answerOf(reply) : null
   }
 
-  /** WATCH, a look, and EXEC: nobody may have touched the key between the first and the last. */
+  /** Sends WATCH, GET and EXEC. The transaction may commit only if the key was not modified after WATCH. */
   async #transact(group: number): Promise<void> {
     const name = this.#nameIn(group)
     const watched = this.#random.below(KEYS_PER_GROUP)
     if (!(await this.#prepare(['WATCH', name(watched)]))) return
     const seen = await this.#ask(group, { kind: 'get', keys: [watched] })
-    // Or the key would still be watched in the next transaction, which may be of another group (seed 610159).
+    // Close, or the key would stay watched in the next transaction, which may use another group (seed 610159).
     if (seen === null) return this.#redis.close()
     if (!(await this.#prepare(['MULTI']))) return
     const steps = Array.from({ length: this.#random.between(1, 3) }, () => this.#drawStep())
@@ -127,7 +127,7 @@ export class KeyClient {
     await this.#ask(group, { kind: 'transaction', watched, seen, steps })
   }
 
-  /** What leads to EXEC and does nothing itself. When it fails, the connection is given up with all of it. */
+  /** Sends a command that only prepares EXEC. If it fails, closes the connection, which discards the transaction. */
   async #prepare(words: readonly string[]): Promise<boolean> {
     const timer = this.#clock.setTimer(this.#workload.requestTimeoutMs, () => this.#redis.close())
     const reply = await this.#redis.call(...words)
@@ -139,7 +139,7 @@ export class KeyClient {
     return false
   }
 
-  /** Without expiries: when one of them would begin to count is not known until EXEC is answered. */
+  /** Steps have no TTL, because its start time would be unknown until EXEC is answered. */
   #drawStep(): KeyOperation {
     const key = this.#random.below(COUNTER_KEY)
     switch (this.#random.below(5)) {
@@ -156,7 +156,10 @@ export class KeyClient {
     }
   }
 
-  /** What was written may vanish from its earliest time on; and must, once its latest is over and `mustEnd` was called. */
+  /**
+   * The value may expire from its earliest expiry time on. It must have expired once its latest has passed
+   * and `mustEnd` was called.
+   */
   #expireLater(
     history: KeyHistory,
     operation: KeyOperation & { readonly kind: 'set' },
@@ -164,7 +167,7 @@ export class KeyClient {
     const { expiryToleranceMs } = this.#workload
     const durationMs = operation.expires % EXPIRY_UNIT
     const afterMs = Math.max(0, durationMs - expiryToleranceMs)
-    // Where a RENAME or COPY may have taken it.
+    // RENAME or COPY may have moved the value to any of these keys.
     const keys = TEXT_KEYS
     let expiry: Invocation | null = null
     const begin = (): void => {
@@ -249,15 +252,15 @@ export class KeyClient {
 }
 
 const CLIENTS_MAX = 64
-/** An expiry is named by a unique number whose last digits are the milliseconds. */
+/** An expiry's id is a unique number whose last three digits are its TTL in milliseconds. */
 const EXPIRY_UNIT = 1_000
 
 export type KeyName = (group: number, key: number) => string
 
-/** The keys of a group lie anywhere. */
+/** Spreads a group's keys over arbitrary slots. */
 export const scatteredName: KeyName = (group, key) =>
   key === COUNTER_KEY ? `count:${group}` : `text:${group}:${key}`
-/** All in one slot, so that one command can name several of them wherever slots are served apart. */
+/** Puts a group's keys in one slot, so that multi-key commands work even with several data groups. */
 export const taggedName: KeyName = (group, key) => `{${group}}:${key}`
 
 function wordsOf(name: (key: number) => string, operation: KeyOperation): readonly string[] {

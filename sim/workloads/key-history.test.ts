@@ -1,4 +1,4 @@
-/** Histories of the keys' clients broken by hand: what a store that lies would have answered. */
+/** Hand-written key histories with the replies of a faulty store. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { KeyHistory } from './key-history.ts'
@@ -8,7 +8,7 @@ const KEYS = 3
 
 type Told = readonly [client: string, operation: KeyOperation, answer: string | null]
 
-/** One call after the other; null: no answer ever came. */
+/** Checks sequential calls. A null reply means that none arrived. */
 function verdictOf(...calls: readonly Told[]): string {
   const history = new KeyHistory(KEYS, () => 0)
   for (const [client, operation, answer] of calls) {
@@ -28,12 +28,12 @@ const getCounter: KeyOperation = { kind: 'get', keys: [2] }
 const increment: KeyOperation = { kind: 'increment', key: 2, by: 1 }
 const append = (value: string): KeyOperation => ({ kind: 'append', key: 1, value })
 const getText: KeyOperation = { kind: 'get', keys: [1] }
-/** The store's own doing; nobody is told. */
+/** An expiry that may happen at any time from now on. */
 const expire = (expires: number): Told => ['store', { kind: 'expire', keys: [0, 1], expires }, null]
-/** By then it must have been done. */
+/** An expiry that must have happened by now. */
 const expired = (expires: number): Told => ['store', { kind: 'expire', keys: [0, 1], expires }, EXPIRED]
 
-describe('a history is explained only by a store that keeps its word', () => {
+describe('key history verdicts', () => {
   test('a stale read', () => {
     const calls: Told[] = [
       ['a', set('x1/0;'), 'OK'],
@@ -43,7 +43,7 @@ describe('a history is explained only by a store that keeps its word', () => {
     assert.equal(verdictOf(...calls, ['b', get, '"x1/0;"']), 'violated')
   })
 
-  test('a transaction that overlooked what another client did after WATCH', () => {
+  test("a transaction that missed another client's write after WATCH", () => {
     const transaction = (seen: string): KeyOperation => ({
       kind: 'transaction',
       watched: 0,
@@ -66,7 +66,7 @@ describe('a history is explained only by a store that keeps its word', () => {
       'linearizable',
     )
     assert.equal(verdictOf(...between, ['b', transaction('"x/0;"'), 'nil'], ['a', get, '"t/0;"']), 'violated')
-    // Half of it, or one of its reads from another moment.
+    // A partly applied transaction, or one with a read from another moment.
     assert.equal(
       verdictOf(...before, ['b', transaction('"x/0;"'), done], ['a', getCounter, 'nil']),
       'violated',
@@ -97,7 +97,7 @@ describe('a history is explained only by a store that keeps its word', () => {
     assert.equal(verdictOf(['a', set('x/0;'), null], ['b', get, 'nil']), 'linearizable')
   })
 
-  test('an effect that takes place twice', () => {
+  test('a command that is applied twice', () => {
     assert.equal(verdictOf(['a', increment, '1'], ['b', getCounter, '"1"']), 'linearizable')
     assert.equal(verdictOf(['a', increment, '1'], ['b', getCounter, '"2"']), 'violated')
     assert.equal(verdictOf(['a', increment, null], ['b', getCounter, '"2"']), 'violated')
@@ -108,7 +108,7 @@ describe('a history is explained only by a store that keeps its word', () => {
     assert.equal(verdictOf(...doubled), 'violated')
   })
 
-  test('a write of unknown outcome that was read, and is gone', () => {
+  test('a write of unknown outcome that is read and then disappears', () => {
     const read: Told[] = [
       ['a', set('x/0;'), null],
       ['b', get, '"x/0;"'],
@@ -117,7 +117,7 @@ describe('a history is explained only by a store that keeps its word', () => {
     assert.equal(verdictOf(...read, ['c', get, 'nil']), 'violated')
   })
 
-  test('a write that half happened', () => {
+  test('a partly applied multi-key write', () => {
     const both: KeyOperation = {
       ...set('x/0;'),
       kind: 'set',
@@ -131,7 +131,7 @@ describe('a history is explained only by a store that keeps its word', () => {
     assert.equal(verdictOf(['a', both, null], ['b', read, '"x/0;" nil']), 'violated')
   })
 
-  test('a key that expires: only once it is due, only the value that was to expire, and for good', () => {
+  test('a key that expires early, expires with the wrong value, or returns after expiry', () => {
     const due = 1_000_005
     const written: Told[] = [['a', set('x/0;', due), 'OK']]
     assert.equal(verdictOf(...written, ['b', get, 'nil']), 'violated', 'not due')
@@ -143,7 +143,7 @@ describe('a history is explained only by a store that keeps its word', () => {
     assert.equal(verdictOf(...replaced, ['b', get, 'nil']), 'violated', 'another value was to expire')
   })
 
-  test('a key that outlives its time', () => {
+  test('a key that outlives its TTL', () => {
     const due = 1_000_005
     const written: Told[] = [['a', set('x/0;', due), 'OK']]
     assert.equal(verdictOf(...written, expired(due), ['b', get, 'nil']), 'linearizable')

@@ -1,8 +1,9 @@
 /**
- * What clients asked and were answered, in the order in which it happened, one history per group of
- * keys that commands use together.
+ * Records clients' requests and replies in order, with one history for each group of keys that commands use
+ * together.
  *
- * Time is a count of these events, not the clock: two events at one virtual moment have an order.
+ * Time is the count of these events rather than the clock, so two events at the same virtual time are still
+ * ordered.
  */
 import assert from 'node:assert/strict'
 import { type Call, checkLinearizability, type Verdict } from '../checkers/linearizability.ts'
@@ -17,19 +18,19 @@ type OpenCall = {
   readonly invokedMs: number
   answer: { readonly at: number; readonly output: KeyAnswer } | null
   answeredMs: number
-  /** The server said that it did not happen, or nobody cares whether it did. */
+  /** The call is excluded from the check: it was refused, or its outcome is irrelevant. */
   isVoid: boolean
 }
 
 export type Invocation = {
   answered(output: KeyAnswer): void
-  /** It did not happen: the server said so. */
+  /** The server reported that the command was not applied. */
   refused(): void
-  /** It may happen at any time from its invocation on, or never. */
+  /** The command may take effect at any time after its invocation, or never. */
   unknown(): void
 }
 
-/** Most histories need a few thousand; a rare one with a hundred unknown outcomes takes a minute. */
+/** Step limits. Most histories need a few thousand; a rare one with a hundred unknown outcomes takes a minute. */
 const STEPS_FIRST = 50_000
 const STEPS_LAST = 1_000_000
 
@@ -38,7 +39,7 @@ export class KeyHistory {
   readonly #nowMs: () => number
   readonly #calls: OpenCall[] = []
   #time = 0
-  /** Writes that clients asked for and that may or may not have happened: what makes histories hard to explain. */
+  /** The number of client writes with an unknown outcome, which is what makes a history expensive to check. */
   unknownWrites = 0
 
   constructor(keyCount: number, nowMs: () => number) {
@@ -86,7 +87,7 @@ export class KeyHistory {
       },
       unknown: () => {
         end()
-        // A read that nobody saw the answer of says nothing.
+        // An unanswered read constrains nothing.
         call.isVoid = input.kind === 'get'
         if (input.kind !== 'get' && input.kind !== 'expire') this.unknownWrites += 1
       },
@@ -97,7 +98,7 @@ export class KeyHistory {
     return checkKeyCalls(this.calls, this.keyCount)
   }
 
-  /** The last calls, for people. */
+  /** Formats the last calls for a failure report. */
   story(count: number): string {
     return this.#calls
       .filter((call) => !call.isVoid)
@@ -109,8 +110,8 @@ export class KeyHistory {
 
 export function checkKeyCalls(calls: readonly KeyCall[], keyCount: number): Verdict {
   const model = makeKeyModel(keyCount)
-  // What was never answered need not have happened: an explanation without the values that nobody
-  // ever saw is one, and found much sooner.
+  // An unanswered write need not have been applied. A linearization without the writes whose values were
+  // never read is therefore valid, and much faster to find.
   const seen = calls.map((call) => call.answer?.output ?? '').join(' ')
   const lengths = new Set(calls.map(lengthAppendedTo))
   const likely = calls.filter((call) => call.answer !== null || isSeen(call.input, seen, lengths))
@@ -126,14 +127,14 @@ export function checkKeyCalls(calls: readonly KeyCall[], keyCount: number): Verd
   return verdict
 }
 
-/** How long the value was that this answered call appended to; -1: it tells nothing of that. */
+/** The value's length before this answered APPEND; -1 for any other call. */
 function lengthAppendedTo({ input, answer }: KeyCall): number {
   return input.kind === 'append' && answer !== null ? Number(answer.output) - lengthOf(input.value) : -1
 }
 
 function isSeen(operation: KeyOperation, seen: string, lengths: ReadonlySet<number>): boolean {
   if (operation.kind === 'append') return seen.includes(operation.value)
-  // A value with an expiry is seen by its absence.
+  // A write with a TTL can be observed through the key's absence.
   if (operation.kind !== 'set' || operation.expires !== 0) return true
   return operation.writes.some(([, value]) => seen.includes(value) || lengths.has(lengthOf(value)))
 }

@@ -1,22 +1,22 @@
 /**
- * What a few Redis keys must answer when they are used by one client at a time: the model against
- * which histories are checked. Written from the protocol's documentation, not from src/kv.
+ * The sequential model of a few Redis keys, against which histories are checked. Written from the Redis
+ * documentation, not from src/kv.
  *
- * Texts are made of tokens `id/N;` followed by N dots, so that a value of 100 KB is a few bytes in
- * the model, and every byte of what came back is still compared.
+ * Values consist of tokens `id/N;` followed by N dots, so a 100 KB value takes a few bytes in the model, and
+ * every byte of a reply is still compared.
  */
 
 import type { Model } from '../checkers/linearizability.ts'
 import type { ClientReply } from '../cluster/redis-client.ts'
 
-/** One command, keys by their place in the group. */
+/** One command. Keys are given by their index in the group. */
 export type KeyOperation =
   | { readonly kind: 'get'; readonly keys: readonly number[] }
   | {
       readonly kind: 'set'
       readonly writes: readonly (readonly [key: number, value: string])[]
       readonly ifAbsent: boolean
-      /** Names the expiry, if the command gives one. */
+      /** The id of the expiry, if the command sets one. */
       readonly expires: number
       readonly answersOld: boolean
     }
@@ -32,18 +32,19 @@ export type KeyOperation =
       readonly steps: readonly KeyOperation[]
     }
   /**
-   * The store's own doing. Unanswered: at any time after the expiry may be due, or never. Answered: before its
-   * answer, as by then every clock is past the expiry; most often there is nothing left to do.
+   * An expiry by the store. If unanswered, it may happen at any time after its invocation, or never. If
+   * answered, it must happen before the answer, when every clock is past the expiry time; usually the key is
+   * already gone.
    */
   | { readonly kind: 'expire'; readonly keys: readonly number[]; readonly expires: number }
 
-/** What EXEC answers when the watched key was touched. */
+/** The reply of EXEC when the watched key was modified. */
 export const ABORTED = 'nil'
-/** What the store's own doing is answered with. */
+/** The reply recorded for an expiry. */
 export const EXPIRED = ''
 const NO_SUCH_KEY = 'ERR no such key'
 
-/** What was answered, as text that can be compared. */
+/** A reply as a comparable string. */
 export type KeyAnswer = string
 
 type Cell = { readonly value: string; readonly expires: number } | null
@@ -55,7 +56,7 @@ export function makeKeyModel(keyCount: number): Model<KeyState, KeyOperation, Ke
   return {
     initial: new Array<Cell>(keyCount).fill(null),
     step: (state, operation, answer) => {
-      // Whether somebody touched the key is not told by its value: a refusal can always be right.
+      // An unchanged value does not prove that the key was not written, so an abort is always valid.
       if (operation.kind === 'transaction' && answer === ABORTED) return state
       if (operation.kind === 'expire' && answer !== undefined) return expireDue(state, operation)
       const next = perform(state, operation)
@@ -67,7 +68,7 @@ export function makeKeyModel(keyCount: number): Model<KeyState, KeyOperation, Ke
   }
 }
 
-/** Two of them that say the same do the same. */
+/** Two operations of these kinds with equal arguments have the same effect. */
 const NAMED: ReadonlySet<KeyOperation['kind']> = new Set(['increment', 'delete', 'rename', 'copy'])
 
 function touchedKeys(operation: KeyOperation): readonly number[] {
@@ -115,7 +116,7 @@ function perform(state: KeyState, operation: KeyOperation): Performed | null {
   }
 }
 
-/** A renamed or copied value takes its expiry along: all that have it vanish together. */
+/** A renamed or copied value keeps its TTL, so all keys with that expiry expire together. */
 function expireDue(state: KeyState, { keys, expires }: KeyOperation & { readonly kind: 'expire' }): KeyState {
   const due = keys.filter((key) => state[key]?.expires === expires)
   return due.reduce((left, key) => put(left, key, null), state)
@@ -171,21 +172,21 @@ export function expandText(tokens: string): string {
   return tokens.replace(/\/(\d+);/g, (token, count: string) => token + '.'.repeat(Number(count)))
 }
 
-/** The inverse, or the text itself where a byte is not what it must be. */
+/** The inverse of `expandText`. A token with wrong padding is left as it is. */
 export function compactText(text: string): string {
   return text.replace(/\/(\d+);(\.*)/g, (whole, count: string, dots: string) =>
     dots.length === Number(count) ? `/${count};` : whole,
   )
 }
 
-/** Of the bytes that the tokens stand for. */
+/** The length of the expanded text. */
 export function lengthOf(tokens: string): number {
   let length = tokens.length
   for (const [, count] of tokens.matchAll(/\/(\d+);/g)) length += Number(count)
   return length
 }
 
-/** An answer as the model says it. */
+/** Converts a reply to the model's form. */
 export function answerOf(reply: ClientReply): KeyAnswer {
   switch (reply.kind) {
     case 'status':
@@ -206,7 +207,7 @@ export function answerOf(reply: ClientReply): KeyAnswer {
   }
 }
 
-/** Errors that say how the keys are. */
+/** Whether the reply reflects the state of the keys, as one error also does. */
 export function isAnswer(reply: ClientReply): boolean {
   return reply.kind !== 'lost' && (reply.kind !== 'error' || reply.text === NO_SUCH_KEY)
 }

@@ -1,6 +1,6 @@
 /**
- * Writes one key after the other, each once, to whichever node takes it, and remembers which were
- * acknowledged: all of those must be there for ever.
+ * Writes numbered keys in sequence, each once, through any node that accepts them, and records those that
+ * were acknowledged, which must never be lost.
  */
 import { sleep } from '../../src/env/clock.ts'
 import { RedisClient } from '../cluster/redis-client.ts'
@@ -18,9 +18,9 @@ export class NumberedWriter {
   #turn = 0
   #isStopping = false
   readonly acknowledged: number[] = []
-  /** What the answers said that were no acknowledgement: the prefix, code and name of each error. */
+  /** The prefix, code and name of each error reply. */
   readonly refusals = new Set<string>()
-  /** Resolves after `stop`, when the last answer is there. */
+  /** Resolves after `stop`, once the last reply has arrived. */
   readonly done: Promise<void>
 
   constructor(cluster: SimCluster, name: string, hosts: readonly string[]) {
@@ -54,7 +54,7 @@ export class NumberedWriter {
   }
 }
 
-/** Those of `numbers` that `host` does not show. */
+/** Returns those of `numbers` that are missing on `host`. */
 export async function missingAt(
   cluster: SimCluster,
   host: string,

@@ -1,6 +1,7 @@
 /**
- * Gives one collection a new name again and again, each time by way of any node. No name is used twice: once it is known to be
- * gone, no node may take a write under it, or answer a strong read, however little it has heard.
+ * Repeatedly renames one collection through random nodes. Names are never reused. Once a rename is
+ * acknowledged, no node may accept a write or serve a strong read under the old name, however stale its
+ * catalog.
  */
 import assert from 'node:assert/strict'
 import { sleep } from '../../src/env/clock.ts'
@@ -44,7 +45,7 @@ export class RenamingClient {
   async #rename(before: string): Promise<void> {
     const after = `renamed_${this.#renames}`
     const { kind } = await this.#ask('RenameCollection', renameRequest(before, after))
-    // Not there: an earlier attempt has done it.
+    // `notThere` means that an earlier attempt has already renamed it.
     if ((kind !== 'done' && kind !== 'notThere') || this.#isStopping) return
     this.#name = after
     this.#renames += 1

@@ -1,4 +1,4 @@
-/** Giving up early saves time and changes no verdict. */
+/** Pruning dead ends must not change any verdict. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { type Call, checkLinearizability } from '../checkers/linearizability.ts'
@@ -24,7 +24,7 @@ function drawChange(random: SimRandom, at: number): RowOperation {
   return { kind: 'write', rows: keys.map((key): Row => [key, 1 + at * KEYS.length + key]) }
 }
 
-/** What an honest store answers to these, one after the other. */
+/** The replies of a correct store to these operations in sequence. */
 function perform(operations: readonly RowOperation[]): { input: RowOperation; output: RowAnswer }[] {
   let state = MODEL.initial
   return operations.map((input) => {
@@ -41,7 +41,7 @@ function check(calls: readonly RowCall[], stepsMax?: number): string {
   return checkLinearizability(calls, { ...MODEL, isDeadEnd: makeDeadEndTest(calls, MODEL) }, stepsMax)
 }
 
-test('the verdict is that of the search that tries everything', () => {
+test('pruning gives the same verdict as an exhaustive search', () => {
   const random = createSimRandom(1)
   const counts = { linearizable: 0, violated: 0, undecided: 0 }
   for (let round = 0; round < 2_000; round++) {
@@ -53,7 +53,7 @@ test('the verdict is that of the search that tries everything', () => {
           : drawChange(random, at),
     )
     const calls = perform(operations).map(({ input, output }, at): RowCall => {
-      // Often not around the moment of its effect: many of these histories are lies.
+      // The interval often excludes the time of the effect, so many of these histories are not linearizable.
       const invokedAt = at + random.pick([-4, -2, -1, 0, 0, 2])
       const answer = { at: invokedAt + random.pick([0, 1, 2, 5]), output }
       return { client: 'a', input, invokedAt, answer: output === DONE && random.chance(0.25) ? null : answer }
@@ -65,7 +65,7 @@ test('the verdict is that of the search that tries everything', () => {
   assert(counts.linearizable > 300 && counts.violated > 300, JSON.stringify(counts))
 })
 
-test('forty changes that wait at once and take effect in any order are no riddle (seed 541884)', () => {
+test('forty concurrent changes in any order are decided within the limit (seed 541884)', () => {
   const random = createSimRandom(2)
   for (let round = 0; round < 200; round++) {
     const changes = Array.from({ length: 40 }, (_, at) => drawChange(random, at))

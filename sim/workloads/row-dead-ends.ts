@@ -1,8 +1,9 @@
 /**
- * Tells the search for an order as early as possible that a read which is still to come can't be explained any more.
+ * Prunes the linearizability search as soon as a later read can no longer be explained.
  *
- * A read sees of each key what the last change left there. Once all changes that leave the right thing are spent, none may follow
- * them. Without this the search finds out at the read, and tries every order of the changes in between.
+ * For each key, a read sees the result of the last change. Once every change with that result has been taken,
+ * no other change may follow. Without this, the search would notice only at the read, after trying every
+ * order of the changes in between.
  */
 import assert from 'node:assert/strict'
 import type { Call, DeadEndTest } from '../checkers/linearizability.ts'
@@ -10,7 +11,7 @@ import type { RowAnswer, RowModel, RowOperation, RowState } from './row-model.ts
 
 type RowCall = Call<RowOperation, RowAnswer>
 
-/** A write or a deletion. `leaves`: what it makes of an empty shard. */
+/** A write or a delete. `leaves` is its result on an empty shard. */
 type Change = {
   readonly call: number
   readonly keyBits: number
@@ -19,12 +20,12 @@ type Change = {
   readonly answeredAt: number
 }
 
-/** What one read needs of one key. Numbers are indexes of calls. */
+/** The constraints of one read on one key. The numbers are call indexes. */
 type Need = {
   readonly read: number
-  /** Changes that may be the last before the read, and leave what it saw. */
+  /** The changes that may be the last before the read, and whose result it saw. */
   readonly fitting: readonly number[]
-  /** Changes that were answered before the read was asked. */
+  /** The changes that were answered before the read was invoked. */
   readonly due: readonly number[]
 }
 
@@ -60,7 +61,7 @@ function changesOf(calls: readonly RowCall[], model: RowModel): readonly Change[
   })
 }
 
-/** Those that may come before the read, and that no other one replaces for certain before it. */
+/** The changes that may precede the read, and are not certainly overwritten before it. */
 function possiblyLast(changes: readonly Change[], readFrom: number, readUntil: number): readonly Change[] {
   let replacedBefore = Number.NEGATIVE_INFINITY
   for (const { invokedAt, answeredAt } of changes) {

@@ -1,4 +1,4 @@
-/** Histories of collections' clients broken by hand: what a store that lies would have answered. */
+/** Hand-written collection histories with the replies of a faulty store. */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { describe, test } from 'node:test'
@@ -11,7 +11,7 @@ const KEYS = 4
 
 type Told = readonly [operation: RowOperation, answer: RowAnswer | null]
 
-/** One call after the other; null: no answer ever came. */
+/** Checks sequential calls. A null reply means that none arrived. */
 function verdictOf(...told: readonly Told[]): string {
   const calls = told.map(
     ([input, output], at): Call<RowOperation, RowAnswer> => ({
@@ -37,14 +37,14 @@ const counted = (partition: number | null, count: number): Told => [
   { kind: 'count', count },
 ]
 
-describe('answers about rows are explained only by a store that keeps its word', () => {
-  test('a write that was acknowledged and is lost, or read too late', () => {
+describe('the row history checker', () => {
+  test('rejects a lost write and a stale read', () => {
     assert.equal(verdictOf(wrote([0, 2]), read([0, 2])), 'linearizable')
     assert.equal(verdictOf(wrote([0, 2]), read()), 'violated')
     assert.equal(verdictOf(wrote([0, 2]), wrote([0, 4]), read([0, 2])), 'violated')
   })
 
-  test('a write without an answer happens once or not at all, and as a whole', () => {
+  test('allows an unanswered write to apply atomically, at most once', () => {
     assert.equal(verdictOf(tried([0, 2], [1, 4]), read()), 'linearizable')
     assert.equal(verdictOf(tried([0, 2], [1, 4]), read([0, 2], [1, 4])), 'linearizable')
     assert.equal(verdictOf(tried([0, 2], [1, 4]), read([0, 2])), 'violated')
@@ -53,13 +53,13 @@ describe('answers about rows are explained only by a store that keeps its word',
     assert.equal(verdictOf(...replaced, read([0, 2])), 'violated', 'it came once more')
   })
 
-  test('a deletion removes what came before, and nothing that came after', () => {
+  test('requires a delete to remove earlier writes, and no later ones', () => {
     assert.equal(verdictOf(wrote([0, 2]), deleted(0), read()), 'linearizable')
     assert.equal(verdictOf(wrote([0, 2]), deleted(0), read([0, 2])), 'violated')
     assert.equal(verdictOf(deleted(0), wrote([0, 2]), read()), 'violated')
   })
 
-  test('a hundred writes without an answer are no riddle', () => {
+  test('decides a history with a hundred unanswered writes', () => {
     const random = createSimRandom(7)
     const rows = new Map<number, number>()
     const told: Told[] = []
@@ -76,7 +76,7 @@ describe('answers about rows are explained only by a store that keeps its word',
     assert.equal(verdictOf(...told), 'linearizable')
   })
 
-  test('writes that are seen much later are not spent on explaining counts (seed 546095)', () => {
+  test('does not use writes that are read much later to explain counts (seed 546095)', () => {
     const rows = Array.from({ length: 36 }, (_, at): Row => [0, 2 + 2 * at])
     const [seen, unseen] = [rows.slice(0, 24), rows.slice(24)]
     const told = [
@@ -87,18 +87,18 @@ describe('answers about rows are explained only by a store that keeps its word',
     assert.equal(verdictOf(...told), 'linearizable')
   })
 
-  test('a row that nobody wrote', () => {
+  test('rejects a row that was never written', () => {
     assert.equal(verdictOf(wrote([0, 2]), read([0, 2], [1, 6])), 'violated')
   })
 
-  test('partitions, and how many rows there are', () => {
+  test('checks row counts, in total and per partition', () => {
     const both = wrote([0, 2], [1, 3])
     assert.equal(verdictOf(both, counted(null, 2), counted(1, 1)), 'linearizable')
     assert.equal(verdictOf(both, counted(null, 1)), 'violated')
     assert.equal(verdictOf(both, counted(0, 2)), 'violated')
   })
 
-  test('a search has the nearest rows', () => {
+  test('requires a search to return the nearest rows', () => {
     const near = [7, 13] as const
     const rows: readonly Row[] = [
       [0, 2],
@@ -118,7 +118,7 @@ describe('answers about rows are explained only by a store that keeps its word',
   })
 })
 
-test('changes that waited while dozens of others were answered are explained (the history of seed 600623)', () => {
+test('accepts changes that waited while dozens of others were answered (seed 600623)', () => {
   const lines = readFileSync(new URL('late-changes.jsonl', import.meta.url), 'utf8')
     .trim()
     .split('\n')

@@ -1,8 +1,9 @@
 /**
- * What clients asked of one collection and were answered, one history for each shard: a write to several shards is several
- * writes, and a read of several shards sees each at a moment of its own.
+ * Records clients' requests and replies for one collection, with one history per shard: a multi-shard write
+ * is several writes, and a multi-shard read sees each shard at a different moment.
  *
- * Time is a count of these events, not the clock: two events at one virtual moment have an order.
+ * Time is the count of these events rather than the clock, so two events at the same virtual time are still
+ * ordered.
  */
 import { type Call, checkLinearizability, type Verdict } from '../checkers/linearizability.ts'
 import { makeDeadEndTest } from './row-dead-ends.ts'
@@ -14,22 +15,22 @@ type OpenCall = {
   readonly invokedAt: number
   readonly invokedMs: number
   answer: { readonly at: number; readonly output: RowAnswer } | null
-  /** The store said that it did not happen, or nobody cares whether it did. */
+  /** The call is excluded from the check: it was refused, or its outcome is irrelevant. */
   isVoid: boolean
 }
 
 export type RowInvocation = {
   readonly answered: (output: RowAnswer) => void
-  /** It did not happen: the store said so. */
+  /** The store reported that the operation was not applied. */
   readonly refused: () => void
-  /** It may happen at any time from its invocation on, or never. */
+  /** The operation may take effect at any time after its invocation, or never. */
   readonly unknown: () => void
 }
 
-/** Most histories need a few thousand. */
+/** Step limits. Most histories need a few thousand. */
 const STEPS_FIRST = 50_000
 const STEPS_LAST = 1_000_000
-/** How long before its answer a change is first taken to have happened. */
+/** The first pass assumes that a change took effect at most this many events before its reply. */
 const LATE_EVENTS = 20
 
 export class RowHistory {
@@ -67,14 +68,14 @@ export class RowHistory {
         call.isVoid = true
       },
       unknown: () => {
-        // A read that nobody saw the answer of says nothing.
+        // An unanswered read constrains nothing.
         if (input.kind === 'read' || input.kind === 'count') call.isVoid = true
         else this.unknownWrites += 1
       },
     }
   }
 
-  /** Throws when the answers have no explanation. */
+  /** Throws unless the history is linearizable. */
   check(name: string): void {
     for (const [shard, open] of this.#shards.entries()) {
       const calls = open.filter(({ isVoid }) => !isVoid)
@@ -102,13 +103,14 @@ export class RowHistory {
 export function checkRowCalls(calls: readonly Call<RowOperation, RowAnswer>[], keyCount: number): Verdict {
   const seen = new Set(calls.flatMap(({ answer }) => rowsOf(answer?.output)).map(([, serial]) => serial))
   const model = makeRowModel(keyCount)
-  // Rows that nobody ever saw explain nothing, and an explanation without them is found much sooner.
+  // First try without the unanswered writes whose rows were never read, which is much faster.
   const wasSeen = (input: RowOperation): boolean =>
     input.kind === 'write' && input.rows.some(([, serial]) => seen.has(serial))
   const likely = calls.filter(
     ({ input, answer }) => answer !== null || input.kind !== 'write' || wasSeen(input),
   )
-  // A change that waited long has mostly waited for a leader. An order within a shorter span is one within the whole.
+  // A slow change has usually waited for a leader, so shorten its interval. A linearization of that is valid
+  // for the original.
   const late = likely.map((call) =>
     call.answer?.output.kind !== 'done' || wasSeen(call.input)
       ? call

@@ -1,4 +1,4 @@
-/** What clients of collections of rows (row-model.ts) send and get, in the words of Milvus' protocol. */
+/** The Milvus requests and replies of the collection workloads (row-model.ts). */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import type { FieldDataMessage, IdsMessage } from '../../src/milvus/messages.ts'
@@ -8,15 +8,15 @@ import { type Point, type Row, vectorOfSerial } from './row-model.ts'
 
 const NO_BYTES = new Uint8Array(0)
 const STRONG = { consistency_level: 0, use_default_consistency: false, guarantee_timestamp: '0' }
-/** Of a collection whose rows choose their partitions themselves. */
+/** The number of partitions of a collection with a partition key. */
 const KEYED_PARTITIONS = '4'
 export const PARTITION_NAMES = ['_default', 'side'] as const
 
 export type CollectionShape = {
   readonly shardCount: number
-  /** Rows go to partitions by their serials: those of one write are stored in several pieces. */
+  /** The serial is the partition key, so one write is stored in several record batches. */
   readonly isKeyed: boolean
-  /** Rows get their keys from the store. */
+  /** The store generates the primary keys. */
   readonly isAutoId: boolean
   /** Names of additional Int64 fields, which default to 0. */
   readonly counters?: readonly string[]
@@ -143,7 +143,7 @@ export function expiryRequest(name: string, [key, serial]: Row, microseconds: bi
   )
 }
 
-/** Of rows that get their keys from the store. */
+/** An insert into an autoID collection. */
 export function insertRequest(name: string, serials: readonly number[]): object {
   return writeOf(name, '', serials, [])
 }
@@ -185,7 +185,7 @@ export function fieldData(name: string, type: DataType): object {
   return { type, field_name: name, field_id: 0, is_dynamic: false, valid_data: NO_BYTES }
 }
 
-/** By their keys alone, or with a condition for which the node has to find the rows first. */
+/** Deletes by keys alone, or with a condition that makes the node read the rows first. */
 export function deleteRequest(name: string, keys: readonly number[]): object {
   const named = `id in [${keys.join()}]`
   return deleteWhereRequest(name, keys.length % 2 === 1 ? named : `${named} and serial >= 0`)
@@ -207,7 +207,7 @@ export function queryRequest(name: string, partition: string | null): object {
   }
 }
 
-/** Of all rows, or of those in a partition. */
+/** Counts all rows, or those of one partition. */
 export function countRequest(name: string, partition: string | null): object {
   return { ...queryRequest(name, partition), expr: '', output_fields: ['count(*)'] }
 }
@@ -241,7 +241,7 @@ export function searchRequest(name: string, partition: string | null, near: Poin
     search_params: [
       { key: 'topk', value: String(limit) },
       { key: 'metric_type', value: 'L2' },
-      // Of indexes: as few candidates as can be.
+      // Make index searches examine as few candidates as possible.
       { key: 'params', value: '{"ef":1}' },
     ],
     placeholder_group: {

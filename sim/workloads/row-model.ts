@@ -1,19 +1,19 @@
 /**
- * What the rows of one shard must answer when they are used by one client at a time: the model against which histories of
- * collections are checked. Written from docs/internals/formats/collections.md and Milvus' protocol, not from src/vector.
+ * The sequential model of one shard's rows, against which collection histories are checked. Written from
+ * docs/internals/formats/collections.md and Milvus' protocol, not from src/vector.
  *
- * Each row that is ever written has a serial number of its own. Its vector and its partition follow from that, so that the
- * state is one number a key, and still every part of every answer is compared.
+ * Every row ever written has a unique serial number, which determines its vector and partition. The state is
+ * therefore one number per key, and every part of every reply is still compared.
  */
 import assert from 'node:assert/strict'
 import type { Model } from '../checkers/linearizability.ts'
 
-/** Of one shard. */
+/** An operation on one shard. */
 export type RowOperation =
-  /** All of them at once, or none. */
+  /** Writes all the rows atomically. */
   | { readonly kind: 'write'; readonly rows: readonly Row[] }
   | { readonly kind: 'delete'; readonly key: number }
-  /** `partition`: null: of all. `near`: null: all rows; otherwise the nearest, as many as were asked for. */
+  /** A null `partition` reads all partitions. A null `near` reads all rows, and otherwise the nearest up to the limit. */
   | { readonly kind: 'read'; readonly partition: number | null; readonly near: Point | null }
   | { readonly kind: 'count'; readonly partition: number | null }
 
@@ -22,7 +22,7 @@ export type Point = readonly [x: number, y: number]
 
 export type RowAnswer =
   | { readonly kind: 'done' }
-  /** `bound`: rows farther away than this were not asked for; of those just as far some may be missing. */
+  /** Rows farther than `bound` are beyond the limit, and rows at exactly that distance may be missing. */
   | { readonly kind: 'rows'; readonly rows: readonly Row[]; readonly bound: number }
   | { readonly kind: 'count'; readonly count: number }
 
@@ -39,7 +39,7 @@ export function partitionOfSerial(serial: number): number {
   return serial % PARTITIONS
 }
 
-/** Small whole numbers: distances are exact. */
+/** Small integers, so that distances are exact. */
 export function vectorOfSerial(serial: number): Point {
   return [(serial * 7) % SIDE, (serial * 13 + 5) % SIDE]
 }
@@ -76,7 +76,7 @@ function put(state: RowState, rows: readonly Row[]): RowState {
   return next
 }
 
-/** Keys, as bits; of a count as many bits as it is off. */
+/** A bit mask of the keys that contradict the reply. For a count, as many bits as the count is off by. */
 function wrongKeys(state: RowState, operation: RowOperation, answer: RowAnswer): number {
   if (operation.kind === 'write' || operation.kind === 'delete') return 0
   const { partition } = operation

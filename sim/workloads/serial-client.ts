@@ -1,7 +1,7 @@
 /**
- * A client that appends serial numbers to values of its own, over whichever node it gets a connection
- * to, and reads them back now and then: see checkers/serial-oracle.ts. A new value begins when one
- * has grown long. Some requests wait for the answer to the one before, some are sent in bursts.
+ * A client that appends serial numbers to its own keys through random nodes, and periodically reads them
+ * back: see checkers/serial-oracle.ts. It starts a new key when a value has grown long. Some requests wait
+ * for the previous reply, and some are pipelined in bursts.
  */
 import assert from 'node:assert/strict'
 import type { Clock } from '../../src/env/clock.ts'
@@ -19,11 +19,11 @@ const RECONNECT_PAUSE_MS_MAX = 100
 const PERSISTENT_PAUSE_MS = 50
 
 export type SerialWorkload = Pick<KeyWorkload, 'pauseMsMax' | 'requestTimeoutMs'> & {
-  /** Appended to in turn. */
+  /** The number of keys that are appended to in turn. */
   readonly values: number
-  /** Requests that are sent together at most; 1: one at a time. */
+  /** The maximum number of pipelined requests; 1 disables pipelining. */
   readonly burstMax: number
-  /** What nodes send each other over one connection arrives whole and in its order. */
+  /** Peer connections deliver every frame, in order. */
   readonly keepsOrder: boolean
 }
 
@@ -35,10 +35,10 @@ export class SerialClient {
   readonly #clock: Clock
   readonly #redis: RedisClient
   readonly #oracles: SerialOracle[] = []
-  /** Of those that are appended to at present. */
+  /** The oracles of the keys that are currently appended to. */
   readonly #places: SerialOracle[] = []
   #isStopping = false
-  /** Resolves once `stop` was called and nothing is asked any more. */
+  /** Resolves after `stop`, once no request is in flight. */
   readonly done: Promise<void>
 
   constructor(
@@ -69,7 +69,7 @@ export class SerialClient {
     this.#isStopping = true
   }
 
-  /** Every value that was ever written, read from `host`, however long it takes. */
+  /** Reads every key ever written from `host`, retrying until it answers. */
   async readAll({ host, port }: Address): Promise<void> {
     for (const oracle of this.#oracles) {
       for (;;) {

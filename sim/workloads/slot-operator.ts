@@ -1,6 +1,6 @@
 /**
- * An operator who moves slots from group to group all the time: those where the keys of the clients are, most often, now
- * and then a large range, and sometimes he thinks better of it. He adds and removes groups, and takes nodes out.
+ * An operator that constantly moves slots between groups: usually those of the clients' keys, and
+ * occasionally a large range. It also cancels moves, adds and removes groups, and removes nodes.
  */
 import { SLOT_COUNT } from '../../src/base/ids.ts'
 import type { Clock } from '../../src/env/clock.ts'
@@ -11,13 +11,13 @@ import type { KeyClientWorld } from './key-client.ts'
 
 export type PlacementWorkload = {
   readonly pauseMsMax: number
-  /** Nodes are taken out until then: others need time to take their place. */
+  /** Nodes are removed only until this time, because replacing them takes a while. */
   readonly removalsUntilMs: number
-  /** Before a node is asked to be taken out. */
+  /** Called before a node's removal is requested. */
   readonly expectRemoval: (host: string) => void
-  /** Slots with keys of clients. */
+  /** The clients' keys, whose slots are moved most often. */
   readonly keys: readonly string[]
-  /** Lets answers get lost: writes that may have been carried out are repeated when their slots have gone. */
+  /** Makes replies get lost, so that writes that may have been applied are retried after their slots have moved. */
   readonly causeDoubts: () => void
 }
 
