@@ -16,7 +16,7 @@ for (const driftPerMillion of [0, 300, -300]) {
 const TEST = eventTag('test.clock')
 
 describe('skew, drift, jumps', () => {
-  test('skew shifts the wall, drift stretches both clocks, a jump moves only the wall', async () => {
+  test('skew shifts the wall clock, drift affects both clocks, a jump only the wall clock', async () => {
     const scheduler = createScheduler()
     const truth = createSimClock(scheduler)
     const skewed = createSimClock(scheduler, { skewMs: -500 })
@@ -65,7 +65,7 @@ describe('freezing and killing', () => {
     assert.deepEqual(order, ['before@5', 'held1@50', 'held2@50', 'same time@50', 'after@60'])
   })
 
-  test('frozen again while thawing, the rest waits again', async () => {
+  test('a process that is frozen again during a thaw holds back the remaining events', async () => {
     const scheduler = createScheduler()
     const clock = createSimClock(scheduler)
     const order: number[] = []
@@ -82,7 +82,7 @@ describe('freezing and killing', () => {
     assert.deepEqual(order, [10, 20, 20])
   })
 
-  test('monotonic time goes on while frozen', async () => {
+  test('monotonic time advances while frozen', async () => {
     const scheduler = createScheduler()
     const clock = createSimClock(scheduler)
     const start = clock.monotonicMs()

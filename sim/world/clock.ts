@@ -1,10 +1,10 @@
 /**
- * The clock of one incarnation of a simulated process, and the gate through which everything that
- * happens to that process passes: timers, packets, completed disk work.
+ * The clock of one incarnation of a simulated process. All of the process's events pass through it: timers,
+ * packets and disk completions.
  *
- * Frozen (SIGSTOP, a paused machine): time goes on, nothing arrives; at the thaw everything arrives
- * late, in its order, before anything newer. Killed: nothing arrives ever again, so no timer, promise
- * or callback of that incarnation does anything more.
+ * While frozen (SIGSTOP, a paused VM), time advances but no event is delivered. At the thaw the held events
+ * arrive in order, before any newer one. Once killed, no event is ever delivered, so no timer, promise or
+ * callback of that incarnation runs again.
  */
 import assert from 'node:assert/strict'
 import type { Clock, Timer } from '../../src/env/clock.ts'
@@ -12,7 +12,7 @@ import { eventTag, type Scheduled, type Scheduler } from './scheduler.ts'
 
 /** What the wall clock of a node without skew shows at virtual time 0. */
 export const WALL_START_MS = Date.UTC(2026, 0, 1)
-/** Things that wait for a frozen node to thaw. */
+/** The limit on events held for a frozen process. */
 const MAX_BACKLOG = 1_000_000
 const MONOTONIC_START_MS = 1
 
@@ -142,7 +142,7 @@ class IncarnationClock implements SimClock {
     this.#backlog = []
   }
 
-  /** What happens to the process may happen now. No getter: a private one costs 9 ns, a method 1. */
+  /** Whether events can be delivered now. It is a method because a private getter costs 9 ns, and a method 1 ns. */
   #isOpen(): boolean {
     return this.#state === 'running' && this.#backlog.length === 0
   }
@@ -151,7 +151,7 @@ class IncarnationClock implements SimClock {
     return (this.#scheduler.nowMs - this.#startMs) * this.#rate
   }
 
-  // One event per thing held back: each is a turn of its own. What arrives meanwhile queues behind.
+  // Each held event is delivered in its own turn. Events that arrive meanwhile queue behind them.
   #scheduleThaw(): void {
     if (this.#isThawScheduled || this.#backlog.length === 0) return
     this.#isThawScheduled = true

@@ -1,8 +1,9 @@
 /**
- * Events of the simulation in the order of their time, and of their insertion where times are equal.
- * That order is total, so nothing about the heap's shape can leak into a run.
+ * The simulation's events, ordered by time and then by insertion. The order is total, so the heap's shape
+ * cannot affect a run.
  *
- * A cancelled event stays until it surfaces; when such events are the majority they are removed.
+ * A cancelled event stays in the heap until it reaches the top, or until cancelled events are the majority
+ * and are purged.
  */
 import assert from 'node:assert/strict'
 

@@ -1,6 +1,6 @@
 /**
- * Log lines of all simulated nodes in one list, each with the virtual time: the story that a failing
- * seed tells. Bounded: the oldest lines go first, and how many went is told.
+ * Collects the log lines of all simulated nodes with their virtual times, for the report of a failed seed.
+ * The list is bounded: the oldest lines are dropped, and the report says how many.
  */
 import type { LogFields, Logger } from '../../src/env/logger.ts'
 import type { Scheduler } from './scheduler.ts'

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimRandom } from './random.ts'
 
-test('a seed is a run', () => {
+test('the same seed gives the same numbers, and another seed different ones', () => {
   const draw = (seed: number) => {
     const random = createSimRandom(seed)
     return Array.from({ length: 20 }, () => random.u32())

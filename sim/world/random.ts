@@ -1,9 +1,9 @@
 /**
- * The simulator's randomness: xoshiro128**, seeded through splitmix32. Not for secrets.
+ * The simulator's random numbers: xoshiro128**, seeded through splitmix32. Not for secrets.
  *
- * A run is its seed. `fork` derives a stream from the seed and the names on the way to it, never
- * from what was drawn so far: a draw more on one node changes nothing on another, so a failure
- * survives small changes to the code.
+ * The seed determines the run. `fork` derives a stream from the seed and the path of fork names, never from
+ * earlier draws. An extra draw on one node therefore changes nothing on another, and a failure survives small
+ * code changes.
  */
 import assert from 'node:assert/strict'
 import type { Random } from '../../src/env/random.ts'
@@ -47,7 +47,7 @@ class Xoshiro implements SimRandom {
     this.#a = seedWord()
     this.#b = seedWord()
     this.#c = seedWord()
-    // The generator never leaves the all-zero state: keep it out.
+    // The generator could never leave the all-zero state, so avoid it.
     this.#d = seedWord() | 1
   }
 
@@ -106,7 +106,7 @@ function rotateLeft(word: number, bits: number): number {
   return (word << bits) | (word >>> (32 - bits))
 }
 
-/** FNV-1a, 32 bits, finished so that short texts differ in all bits. */
+/** 32-bit FNV-1a, with a finalizer so that short strings differ in all bits. */
 function hashText(text: string): number {
   let hash = 0x811c_9dc5
   for (let at = 0; at < text.length; at++) hash = Math.imul(hash ^ text.charCodeAt(at), 0x0100_0193)

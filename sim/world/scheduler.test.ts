@@ -125,7 +125,7 @@ describe('runs', () => {
     await assert.rejects(scheduler.run(), /without end/)
   })
 
-  test('a body that waits for what never comes is reported', async () => {
+  test('a body that can never settle is reported', async () => {
     const scheduler = createScheduler()
     await assert.rejects(
       driveUntilSettled(scheduler, () => new Promise(() => undefined)),
@@ -133,7 +133,7 @@ describe('runs', () => {
     )
   })
 
-  test('a kind keeps its number', () => {
+  test('an event kind always maps to the same tag', () => {
     assert.equal(eventTag('test.scheduler'), TEST)
   })
 })
@@ -166,7 +166,7 @@ describe('trace', () => {
 })
 
 describe('log', () => {
-  test('tells the story with virtual times, and how much of it is missing', async () => {
+  test('lists lines with their virtual times, and reports how many were dropped', async () => {
     const scheduler = createScheduler()
     const log = createSimLog(scheduler, 3)
     const logger = log.logger('n1').with({ group: 1 })

@@ -1,19 +1,19 @@
 /**
- * Virtual time: one queue of events for the whole simulated world.
+ * Virtual time: one event queue for the whole simulation.
  *
- * Between two events every microtask is drained, however long its chain, so that a promise never
- * races with time: a run is a function of its seed. Events run one after the other in one real turn
- * (`drain` says how); another one is begun now and then, so that timeouts and signals still work.
+ * All microtasks are drained between two events, however long their chain, so a promise never races with time
+ * and a run is a function of its seed. Events run back to back within one real event loop turn (see `drain`).
+ * The scheduler occasionally yields, so that real timeouts and signals still work.
  *
- * The trace hash covers the time, kind and number of every event and whatever `trace` is given: two
- * runs of one seed that differ anywhere differ there.
+ * The trace hash covers the time, kind and number of every event, and the values passed to `trace`, so it
+ * detects any divergence between two runs of a seed.
  */
 import assert from 'node:assert/strict'
 import { EventHeap, type SimEvent } from './event-heap.ts'
 
-/** One more callback at the end of one turn means that they call each other forever. */
+/** More rounds of end-of-turn callbacks than this indicate an infinite loop. */
 const MAX_TURN_ROUNDS = 10_000
-/** Events without a step of time beyond this are a loop. */
+/** More events than this at one virtual time indicate an infinite loop. */
 const MAX_EVENTS_AT_ONE_TIME = 1_000_000
 const EVENTS_PER_REAL_TURN = 1_024
 
@@ -30,7 +30,7 @@ export interface Scheduler {
   /** Makes `value` part of the trace hash. */
   trace(value: number): void
   traceHash(): string
-  /** One at a time. Rejects with the error that an event threw. */
+  /** Only one run may be active. Rejects with the error that an event threw. */
   run(options?: RunOptions): Promise<RunEnd>
 }
 
@@ -71,15 +71,15 @@ export function eventTag(kind: string): EventTag {
   return hash as EventTag
 }
 
-/** `observe` sees every event before it runs: to find where two runs part. */
+/** `observe` sees every event before it runs, which helps to find where two runs diverge. */
 export function createScheduler(options: { readonly observe?: EventObserver } = {}): Scheduler {
   return new VirtualScheduler(options.observe ?? null)
 }
 
 /**
- * Runs all microtasks and ticks now, as Node itself does behind each callback of its event loop. That
- * function has no public name; to wait for it instead (a promise, then a tick, per event and per end of
- * turn) takes six times as long. Does nothing inside a microtask: `#work` is only ever called by the loop.
+ * Runs all pending microtasks and ticks, as Node.js does after each event loop callback. The function is not
+ * public, but awaiting a promise and a tick after every event and turn instead is six times slower. It does
+ * nothing inside a microtask, so `#work` is called only from the event loop.
  */
 const { _tickCallback: drain } = process as unknown as { readonly _tickCallback: () => void }
 assert(typeof drain === 'function', 'this version of Node keeps its function that runs microtasks to itself')
@@ -211,7 +211,7 @@ class VirtualScheduler implements Scheduler {
     return this.#turnRuns.length > 0
   }
 
-  /** Runs the next event and gives null, or says why the run is over. */
+  /** Runs the next event and returns null, or returns the reason why the run has ended. */
   #endOf(active: ActiveRun): RunEnd | null {
     if (active.until?.() === true) return 'condition'
     if (this.#eventCount >= active.eventLimit) return 'events'

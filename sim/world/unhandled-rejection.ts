@@ -1,6 +1,6 @@
 /**
- * A promise that nobody waits for and that fails ends a real process. Here it ends the run: the
- * first such failure is thrown by the scheduler as its next event.
+ * An unhandled rejection ends a real process. Here it ends the run: the scheduler throws the first one as its
+ * next event.
  */
 import { eventTag, type Scheduler } from './scheduler.ts'
 
