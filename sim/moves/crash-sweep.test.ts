@@ -17,7 +17,7 @@ const leaderOf = ({ cluster }: Story, gid: number): SimNode[] =>
     groupsOf(node).some((group) => group.gid === gid && group.local?.role === 'leader'),
   )
 
-/** Of all three groups together. */
+/** The total over all three groups. */
 function committedEntries({ cluster }: Story): number {
   const groups = cluster.nodes.flatMap(groupsOf)
   return [0, 1, 2].reduce(

@@ -1,8 +1,8 @@
 /**
- * A group of keys whose consensus is taken for granted: its log is an array, and who leads is decreed.
+ * A data group with idealised consensus: its log is an array, and the test appoints its leader.
  *
- * What remains is what consensus can't hide. Replicas apply the log late, with the product's own applier, store and
- * machine, and a leader believes that it leads until it hears of a later term.
+ * It keeps the effects that consensus cannot hide. Replicas apply the log late, using the product's applier,
+ * store and state machine, and a leader believes that it leads until it learns of a later term.
  */
 import { type Entry, EntryKind, makeLogIndex, makeTerm, type Term } from '../../src/base/log-entry.ts'
 import type { Clock } from '../../src/env/clock.ts'
@@ -21,7 +21,7 @@ import { type Held, readHeld } from '../checkers/engine-records.ts'
 
 const MACHINE = createKvMachine()
 const NO_MEMBERSHIP = new Uint8Array(0)
-/** Small: records that move lie in the overlay, the cache and the engine. */
+/** Small limits, so that moving records are spread over the overlay, the cache and the engine. */
 const STORE_LIMITS = { flushRecords: 16, flushBytes: 4_096, overlayBytesMax: 65_536, cacheBytes: 65_536 }
 
 export class IdealGroup {
@@ -53,7 +53,7 @@ export class IdealReplica implements MoveSource {
     this.#group = group
     this.#engine = engine
     this.#clock = clock
-    // As an event of its own: thrown here, it would pass for a step of a move that failed, and be tried again.
+    // Throw from a separate event. Thrown inline, the error would look like a failed move step and be retried.
     const onFailure = (error: unknown): void =>
       void clock.setTimer(0, () => {
         throw error
@@ -74,7 +74,7 @@ export class IdealReplica implements MoveSource {
     })
   }
 
-  /** Committed at once, whoever leads; answered when this replica has caught up with it. */
+  /** Commits at once, regardless of leadership, and replies once this replica has applied the entry. */
   commit(command: KvCommand, onReply: (reply: Reply) => void): void {
     const { entries, term } = this.#group
     const index = makeLogIndex(entries.length + 1)
@@ -93,7 +93,7 @@ export class IdealReplica implements MoveSource {
     this.isLeader = this.#group.leader === this
   }
 
-  /** Entries come with the term of whoever sends them. */
+  /** Receives the new entries, and with them the current term. */
   catchUp(): void {
     this.learnTerm()
     const news = this.#group.entries.slice(this.#received)
@@ -101,13 +101,13 @@ export class IdealReplica implements MoveSource {
     this.#applier.enqueue(news)
   }
 
-  /** All that it has applied, as its engine has it. */
+  /** All applied records, read from the engine. */
   async records(): Promise<Held['records']> {
     await this.store.flushAll()
     return (await readHeld('', this.#engine))?.records ?? new Map()
   }
 
-  /** Never asked for: no call is left open for so long. */
+  /** Never needed: no call stays open for long enough. */
   handOver(): boolean {
     return false
   }

@@ -1,8 +1,9 @@
 /**
- * Nodes that drive moves of slots, with the product's own service, between groups whose consensus is ideal.
+ * Nodes that drive slot moves with the product's move service, between groups with idealised consensus.
  *
- * Failure model: a command may be lost, or take effect any number of times, in any order and seconds late; its answer
- * may be lost. A node's catalog and replicas may be seconds behind, and it may stand still at any moment.
+ * Failure model: a command may be lost, or applied any number of times, in any order and seconds late, and
+ * its reply may be lost. A node's catalog and replicas may lag by seconds, and the node may stall at any
+ * moment.
  */
 import assert from 'node:assert/strict'
 import { type GroupId, makeGroupId } from '../../src/base/ids.ts'
@@ -22,12 +23,12 @@ import type { SimRandom } from '../world/random.ts'
 import type { Scheduler } from '../world/scheduler.ts'
 import { IdealGroup, IdealReplica } from './ideal-group.ts'
 
-/** Each the share of the occasions at which it happens. */
+/** The probability of each fault. */
 export type MoveFaults = {
   readonly loss: number
   readonly repeat: number
   readonly delay: number
-  /** These two: every `NEWS_MS`, for each node. */
+  /** `election` and `freeze` are drawn for each node every `NEWS_MS`. */
   readonly election: number
   readonly freeze: number
 }
@@ -40,7 +41,7 @@ export const DELAY_MS_MAX = 2_000
 const TIMEOUT_MS = 150
 const NEWS_MS = 50
 
-/** `newest` belongs to no node and is never behind: what clients ask, and what is checked. */
+/** `newest` belongs to no node and never lags. It serves the clients and the checks. */
 type KeyGroup = { readonly log: IdealGroup; readonly newest: IdealReplica; readonly founded: Scope }
 type Node = { readonly clock: SimClock; readonly replicas: Map<GroupId, IdealReplica>; catalog: Catalog }
 
@@ -48,7 +49,7 @@ export class MoveWorld {
   readonly clock: SimClock
   readonly log: SimLog
   readonly groups: readonly GroupId[]
-  /** As the control group has committed it. */
+  /** The catalog as the control group has committed it. */
   catalog: Catalog
   faults = NO_FAULTS
   readonly #scheduler: Scheduler
@@ -96,7 +97,7 @@ export class MoveWorld {
     }
   }
 
-  /** By the group's own word. */
+  /** The scope that the group itself has stored. */
   scopeOf(group: GroupId): Scope {
     const { newest, founded } = this.#groupOf(group)
     return scopeOf(newest.store.scope) ?? founded
@@ -106,10 +107,10 @@ export class MoveWorld {
     return this.#groupOf(group).newest.records()
   }
 
-  /** As a client; undefined: nobody knows what came of it. */
+  /** Sends a command as a client. Resolves to undefined if the outcome is unknown. */
   ask(group: GroupId, command: KvCommand): Promise<Reply | undefined> {
     const { newest, founded } = this.#groupOf(group)
-    // A group that has never given or taken a slot checks nothing: no gateway brings it the keys of others.
+    // A group that has never moved a slot does not check its scope, because gateways never send it other groups' keys.
     const refusal = newest.store.scope === '' ? outOfScope(founded, command) : null
     if (refusal !== null) return Promise.resolve(refusal)
     return new Promise((reply) =>
@@ -145,7 +146,7 @@ export class MoveWorld {
     })
   }
 
-  /** The node hears of what is new, one thing at a time; it may be elected, or stand still. */
+  /** Delivers one update to the node at a time, and may elect it or stall it. */
   #live(node: Node): void {
     const random = this.#random
     const [group, replica] = random.pick([...node.replicas])
@@ -163,7 +164,7 @@ export class MoveWorld {
     this.#groupOf(group).newest.catchUp()
   }
 
-  /** `carryOut` runs any number of times; the responder hears the first answer that arrives in time, or a failure. */
+  /** `carryOut` runs any number of times. The responder gets the first reply that arrives in time, or a failure. */
   #call<Answer>(
     clock: SimClock,
     responder: OperationResponder<Answer>,
@@ -197,7 +198,7 @@ export class MoveWorld {
     return this.#random.chance(this.faults.delay) ? this.#delayMs() : this.#random.next() * LATENCY_MS_MAX
   }
 
-  /** Every order of magnitude is as likely: past the next step, the next attempt, the next move. */
+  /** Log-uniform, so that a delay is equally likely to outlast the next step, the next attempt or the next move. */
   #delayMs(): number {
     return DELAY_MS_MAX ** this.#random.next()
   }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { runMoves } from './run-moves.ts'
 
-test('moves whose steps are lost, repeated and late leave each slot with one group, and each write there once', async () => {
+test('lost, repeated and late move steps leave each slot one owner and apply each write once', async () => {
   const total = { done: 0, givenUp: 0, acknowledged: 0 }
   for (let seed = 1; seed <= 8; seed++) {
     const result = await runMoves(seed).catch((cause: unknown) => {
@@ -18,6 +18,6 @@ test('moves whose steps are lost, repeated and late leave each slot with one gro
   )
 })
 
-test('a seed of moves is the same run each time', async () => {
+test('a slot move seed is deterministic', async () => {
   assert.deepEqual(await runMoves(9), await runMoves(9))
 })

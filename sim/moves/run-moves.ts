@@ -1,9 +1,10 @@
 /**
- * One seed of slots that move back and forth, and of little else: dozens of moves of the same few slots, under the faults
- * of move-world.ts. In a whole cluster a step of a move is seldom overtaken by the end of that move; here it is all the time.
+ * One seed that only moves slots: dozens of moves of the same few slots, under the faults of move-world.ts.
+ * In a full cluster a step rarely arrives after its move has ended; here that happens constantly.
  *
- * After every event no slot is served by two groups, and what clients append takes effect once. When the faults are over
- * every move ends, and each group has the slots that the catalog gives it, their keys, and nothing else.
+ * After every event, no slot may be served by two groups, and client appends take effect once. After the
+ * faults every move must end, and each group must hold exactly the slots that the catalog assigns to it, and
+ * their keys.
  */
 import assert from 'node:assert/strict'
 import { SLOT_COUNT } from '../../src/base/ids.ts'
@@ -43,7 +44,7 @@ const CLEARING_PAUSE_MS_MAX = 40
 const READ_SHARE = 0.2
 const REASONS_TO_BEGIN_AGAIN = /does not answer|another node leads|it was cancelled|rejected move/
 
-/** Throws, saying what broke. */
+/** Throws if an invariant is violated. */
 export function runMoves(seed: number): Promise<MovesResult> {
   const scheduler = createScheduler()
   return failOnUnhandledRejection(scheduler, () => new MovesRun(scheduler, createSimRandom(seed)).run())
@@ -94,7 +95,7 @@ class MovesRun {
     }
   }
 
-  /** Slots around those of the clients, so that moves overlap with those before them in every way. */
+  /** Moves ranges around the clients' slots, so that successive moves overlap in every way. */
   async #operate(cancelShare: number): Promise<void> {
     const [world, random] = [this.#world, this.#random]
     while (!this.#isEnding) {
@@ -109,7 +110,7 @@ class MovesRun {
     }
   }
 
-  /** What leaders do by themselves, for as long as there is time. */
+  /** Deletes the keys of slots that have moved away, as leaders do in the background, until the run ends. */
   async #clearSlots(): Promise<void> {
     const world = this.#world
     for (;;) {
@@ -146,7 +147,7 @@ class MovesRun {
     oracle.read(value)
   }
 
-  /** Asks any group, until one takes it for its own: whoever wrongly does will be found. */
+  /** Tries random groups until one accepts the command, which exposes any group that wrongly serves the slot. */
   async #insist(args: ClientCommand['args'], session: ClientCommand['session']): Promise<Reply> {
     for (;;) {
       if (this.#scheduler.nowMs > RUN_MS_MAX) assert.fail(`no group answers ${args.join(' ')}`)
@@ -179,7 +180,7 @@ class MovesRun {
     await this.#scheduler.run({ until, untilMs: this.#scheduler.nowMs + forMs })
   }
 
-  /** A move begins again whatever was thrown, so a bug might cost nothing but an attempt. */
+  /** A move is retried after any error, so a bug could otherwise go unnoticed. */
   #checkAttempts(): void {
     for (const { fields } of this.#world.log.lines) {
       const { error } = fields
