@@ -1,6 +1,6 @@
 /**
- * States that change at random, and their backups in a simulated store from a simulated disk, which can both
- * end at any call. Knows what each backup must hold.
+ * Randomly changing states, and their backups from a simulated disk to a simulated store. The process can
+ * crash at any call to either. The workload knows what each backup must contain.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../src/base/bytes.ts'
@@ -28,7 +28,7 @@ import { Mortality } from './mortal.ts'
 import { STILL_COMPRESSION } from './still-compression.ts'
 
 const PAGE_RECORDS = 7
-/** So short that a few dozen records make several pieces. */
+/** Small, so that a few dozen records fill several chunks. */
 const PIECE_BYTES = 250
 const GROUPS = [0, 1] as const
 const HOUR_MS = 3_600_000
@@ -37,7 +37,7 @@ const IMMORTAL = new Mortality(Number.POSITIVE_INFINITY, true)
 
 export type State = ReadonlyMap<ByteString, ByteString>
 
-/** Where the process ends: at this call of its disk or its store, which takes effect or does not. */
+/** The disk or store call at which the process crashes, and whether that call takes effect. */
 export type Crash = { readonly at: number; readonly takesEffect: boolean; readonly losesPower: boolean }
 
 export class BackupWorkload {
@@ -45,7 +45,7 @@ export class BackupWorkload {
   readonly disk: SimDisk
   readonly random: SimRandom
   readonly #key: BackupKey | null
-  /** What each backup that was ever begun would hold, by the state's hashes. */
+  /** The expected contents of every backup that was started, keyed by the state hashes. */
   readonly #states = new Map<string, readonly State[]>()
   readonly #current: Map<ByteString, ByteString>[] = GROUPS.map(() => new Map())
   nowMs = Date.UTC(2026, 0, 1)
@@ -53,7 +53,7 @@ export class BackupWorkload {
 
   readonly #connect: () => ObjectStore
 
-  /** `connect`: to another store than the simulated one. */
+  /** `connect` replaces the simulated store with another one. */
   constructor(seed: number | string, key: BackupKey | null = null, connect?: () => ObjectStore) {
     this.random = createSimRandom(seed)
     this.bucket = createSimObjectStore({ clock: this.#clock() })
@@ -62,7 +62,7 @@ export class BackupWorkload {
     this.#key = key
   }
 
-  /** Changes about this share of the records, and makes as many new ones. */
+  /** Changes about `share` of the records, and adds `fresh` new ones. */
   edit(share: number, fresh: number): void {
     for (const state of this.#current) {
       for (const key of [...state.keys()]) {
@@ -91,7 +91,7 @@ export class BackupWorkload {
     return createBackup(this.world(), { ...this.#request(), ...request })
   }
 
-  /** As `backup`, by a process that dies on the way. False: it was done before that. */
+  /** Like `backup`, but the process crashes on the way. False if the backup finished first. */
   async backupAndCrash(
     { at, takesEffect, losesPower }: Crash,
     request: Partial<BackupRequest> = {},
@@ -104,7 +104,7 @@ export class BackupWorkload {
       },
       () => undefined,
     )
-    // All that happens in this world happens in microtasks.
+    // All the work here runs in microtasks, so one event loop turn completes it.
     await new Promise((resolve) => setImmediate(resolve))
     if (losesPower) this.disk.crash()
     else this.disk.kill()
@@ -112,7 +112,7 @@ export class BackupWorkload {
     return isDone
   }
 
-  /** How many calls of disk and store a backup takes. */
+  /** The number of disk and store calls that a backup makes. */
   async countCalls(request: Partial<BackupRequest> = {}): Promise<number> {
     const counting = new Mortality(Number.POSITIVE_INFINITY, true)
     this.#mortality = counting
@@ -125,7 +125,7 @@ export class BackupWorkload {
     return listBackups(this.#connect())
   }
 
-  /** Every backup that is listed has one of the states that were saved, to the last byte. Returns them. */
+  /** Checks that every listed backup matches one of the saved states byte for byte, and returns their manifests. */
   async assertAllWhole(): Promise<readonly Manifest[]> {
     const store = this.#connect()
     const manifests: Manifest[] = []
@@ -162,7 +162,7 @@ export class BackupWorkload {
       const id = name.split('/')[1] as string
       counts.set(id, (counts.get(id) ?? 0) + 1)
     }
-    // Pieces with the same bytes are one object; the list is one more.
+    // Identical chunks share one object, and the chunk list is one more.
     return [...counts].filter(([id, count]) => count > (runs.get(id)?.pieces ?? -1) + 1).map(([id]) => id)
   }
 

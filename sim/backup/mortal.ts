@@ -1,6 +1,6 @@
 /**
- * A process that ends at one of its calls to the world: that call takes effect or does not, none after it
- * does, and none of them is ever answered.
+ * Crashes a process at one of its I/O calls. That call may or may not take effect, no later call does, and
+ * none of them ever settles.
  */
 
 export class Mortality {
@@ -17,7 +17,7 @@ export class Mortality {
     return this.calls >= this.#lastCall
   }
 
-  /** The same object, for this process. Files that it opens are its own too. */
+  /** Wraps an object for this process, including the files that are opened through it. */
   wrap<World extends object>(world: World): World {
     return new Proxy(world, {
       get: (target, name) => {

@@ -1,4 +1,4 @@
-/** Zstandard in place: nothing of a simulated run depends on threads. */
+/** Synchronous Zstandard, so that a simulated run does not depend on threads. */
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import type { Compression } from '../../src/env/compression.ts'
 
