@@ -1,7 +1,7 @@
 /**
- * A service as drivers see it, with everything that networks and servers do to single requests: answers that get lost,
- * requests that arrive late, after their caller has given up, or not at all, and failures that hide a success. It remembers all
- * that ever took effect, so that a test can hold what callers were told against what happened.
+ * An object storage service as drivers see it, with per-request faults: lost replies, requests that are lost
+ * or arrive after their caller has timed out, and errors that hide a success. It records every write that
+ * took effect, so that a test can compare the reported outcomes with the real ones.
  */
 import type { Buffer } from 'node:buffer'
 import { storageError } from '../../src/base/errors/errors.ts'
@@ -19,7 +19,7 @@ type Stored = StoredObject & { readonly bytes: Buffer }
 
 const FAULTS = ['none', 'lostRequest', 'lostAnswer', 'failedAfterwards', 'failedBefore', 'busy'] as const
 const LATENCY_MS_MAX = 50
-/** Some requests lie somewhere for that long, and then arrive all the same. */
+/** A request can be delayed this long and still arrive. */
 const LATE_MS_MAX = 20_000
 
 export class FlakyService implements ObjectDriver {
@@ -30,7 +30,7 @@ export class FlakyService implements ObjectDriver {
   readonly #random: SimRandom
   readonly #objects = new Map<string, Stored>()
   #versions = 0
-  /** Of requests that something happens to. */
+  /** The share of requests that get a fault. */
   faultRate: number
 
   constructor(clock: Clock, random: SimRandom, faultRate: number) {

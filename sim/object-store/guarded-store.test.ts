@@ -1,4 +1,4 @@
-/** What callers are told of their writes, held against what the service did, over many seeds. */
+/** Compares the reported outcomes of writes with what the service applied, over many seeds. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { describe, test } from 'node:test'
@@ -43,7 +43,7 @@ async function runSeed(
   const guard = new EndpointGuard('sim', world, GUARD_DEFAULTS, null)
   const store = createGuardedStore({ location: 'sim://a', prefix: 'p/', driver: service, guard, clock })
   const writes = await driveUntilSettled(scheduler, () => body(store, service))
-  // What still lies somewhere arrives now.
+  // Deliver the requests that are still delayed.
   await scheduler.run()
   for (const { text, told } of writes) {
     const times = service.history.filter((each) => each === text).length
@@ -59,8 +59,8 @@ function count(writes: readonly Write[], told: Told): number {
   return writes.filter((each) => each.told === told).length
 }
 
-describe('a guarded store on a service whose answers get lost', () => {
-  test('racing creations: one at most, and nobody is told otherwise than it was', async () => {
+describe('a guarded store on a service that loses replies', () => {
+  test('at most one racing create wins, and no caller gets a wrong outcome', async () => {
     let won = 0
     let unknown = 0
     for (let seed = 0; seed < SEEDS; seed++) {
@@ -77,7 +77,7 @@ describe('a guarded store on a service whose answers get lost', () => {
     assert(unknown < SEEDS * 5 * 0.05, `${unknown} writers were left in the dark`)
   })
 
-  test('replacements by version: none is lost, done twice, or denied', async () => {
+  test('no versioned replace is lost, applied twice, or wrongly reported as refused', async () => {
     let written = 0
     let unknown = 0
     for (let seed = 0; seed < SEEDS; seed++) {

@@ -22,7 +22,7 @@ const once = (fault: SimStoreFault) => {
 const IF_ABSENT = { kind: 'ifAbsent' } as const
 
 describe('faults of the simulated store', () => {
-  test('an error leaves no effect, a lost answer does', async () => {
+  test('a failed call has no effect, but a call whose reply is lost does', async () => {
     const bucket = createSimObjectStore({ faults: once({ kind: 'error', error: 'accessDenied' }) })
     const store = bucket.connect()
     await assert.rejects(store.put('a', Buffer.from('a')), named('accessDenied'))
@@ -36,7 +36,7 @@ describe('faults of the simulated store', () => {
     assert.equal(bucket.calls, 3)
   })
 
-  test('a store that ignores conditions is found out by the probe', async () => {
+  test('the probe detects a store that ignores conditions', async () => {
     const bucket = createSimObjectStore({ faults: () => ({ kind: 'ignoreCondition' }) })
     const abilities = await bucket.connect().probe()
     assert.deepEqual(
@@ -46,7 +46,7 @@ describe('faults of the simulated store', () => {
     assert.deepEqual(bucket.names(), [])
   })
 
-  test('rot and loss are there for readers', async () => {
+  test('readers see corrupted and lost objects', async () => {
     const bucket = createSimObjectStore()
     const store = bucket.connect()
     await store.put('a', Buffer.from([0, 0]))
@@ -56,7 +56,7 @@ describe('faults of the simulated store', () => {
     await assert.rejects(store.get('a'), named('objectMissing'))
   })
 
-  test('latency, delays and stalls pass on the clock of the run', async () => {
+  test('latency, delays and stalls use the simulated clock', async () => {
     const scheduler = createScheduler()
     const clock = createSimClock(scheduler)
     const bucket = createSimObjectStore({ clock, latencyMs: () => 5 })
@@ -76,7 +76,7 @@ describe('faults of the simulated store', () => {
     assert.deepEqual(answers, ['put@5', 'delayed@105', 'stalled@1005'])
   })
 
-  test('names that a folder could not hold side by side are a mistake of the caller', async () => {
+  test('names that would conflict in a file system fail an assertion', async () => {
     const store = createSimObjectStore().connect()
     await store.put('a/b', Buffer.from('x'))
     await assert.rejects(store.put('a', Buffer.from('x')), { name: 'AssertionError' })

@@ -1,10 +1,10 @@
 /**
- * An object store in memory that fails like a real one behind its client: the contract of
- * `env/object-store.ts` to the letter, and faults where the network and the other side have them.
+ * An in-memory object store that implements `env/object-store.ts` exactly, with the faults of a real network
+ * and service.
  *
- * Without a clock, calls settle in a microtask; with one, after the latency that `latencyMs` gives.
- * An effect happens at once, at the call; its answer comes after the latency, or never. All choices are
- * the caller's: `faults` is asked at each call and draws from the random of the run.
+ * Without a clock, calls settle in a microtask; with one, after `latencyMs`. A call takes effect at once, and
+ * its reply arrives after the latency, or never. The store makes no random choices: `faults` is consulted at
+ * each call, and draws from the run's generator.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -31,15 +31,18 @@ export type SimStoreCall = {
   /** Counts up from 1 over the life of the store. */
   readonly number: number
   readonly operation: 'put' | 'putStream' | 'get' | 'head' | 'list' | 'delete'
-  /** Of `list` the prefix, of `delete` the first of them. */
+  /** The object's name, the prefix for `list`, or the first name for `delete`. */
   readonly name: string
 }
 
 /**
- * What happens to a call. `error`: it fails and nothing happened. `loseAnswer`: it takes effect, and the
- * caller hears what a client says whose retries ended without an answer. `delay`: takes that much longer
- * (needs a clock). `stall`: no answer until `releaseStalls` or `close`. `ignoreCondition`: a put that does
- * not look at its condition, like stores that don't know them.
+ * The fault of one call.
+ *
+ * - `error`: the call fails without effect.
+ * - `loseAnswer`: the call takes effect, but fails like a client that ran out of retries without a reply.
+ * - `delay`: the call takes `delayMs` longer (needs a clock).
+ * - `stall`: no reply until `releaseStalls` or `close`.
+ * - `ignoreCondition`: a put ignores its condition, as in stores without conditional writes.
  */
 export type SimStoreFault =
   | { readonly kind: 'error'; readonly error: ErrorName }
@@ -56,17 +59,17 @@ export type SimObjectStoreOptions = {
   readonly faults?: SimStoreFaults
 }
 
-/** The other side. It outlives its clients, as a bucket does. */
+/** The server side. Like a bucket, it outlives its clients. */
 export interface SimObjectStore {
-  /** One more client of the same objects. */
+  /** Creates another client of the same objects. */
   connect(): ObjectStore
   setFaults(faults: SimStoreFaults | null): void
   releaseStalls(): void
-  /** All names there are, in order, without asking as a client. */
+  /** All object names, sorted. This does not count as a client call. */
   names(): readonly string[]
-  /** Rot at rest: the object keeps its version. */
+  /** Corrupts an object at rest, without changing its version. */
   flipBit(name: string, offset: number, bit: number): void
-  /** Somebody, or a retention rule, removes it behind everybody's back. */
+  /** Removes an object out of band, as an operator or a retention rule might. */
   lose(name: string): void
   /** Calls so far. */
   readonly calls: number
@@ -126,7 +129,7 @@ class Bucket implements SimObjectStore {
     assert(this.#objects.delete(name), `there is no ${name} to lose`)
   }
 
-  /** Does `effect` as the fault of this call says. */
+  /** Runs `effect`, subject to the fault that is drawn for this call. */
   async call<Result>(
     operation: SimStoreCall['operation'],
     name: string,
@@ -150,7 +153,7 @@ class Bucket implements SimObjectStore {
     if (condition?.kind === 'ifVersion' && present?.info.version !== condition.version)
       throw storageError('objectChanged', at(name))
     this.#assertNoFolder(name)
-    // As S3 does it: the version is that of the bytes, so that nobody relies on more.
+    // As in S3, the version is a hash of the content, so that no caller comes to rely on more.
     const version = createHash('md5').update(bytes).digest('hex')
     const modifiedMs = this.#clock?.wallMs() ?? ++this.#written
     const info = { name, sizeBytes: bytes.length, version, modifiedMs }
@@ -179,7 +182,7 @@ class Bucket implements SimObjectStore {
     for (const name of names) this.#objects.delete(name)
   }
 
-  /** A rule for callers that only folders enforce; found here, it costs nobody a backup. */
+  /** Only directory stores enforce this rule. Checking it here catches a violation before it breaks a real backup. */
   #assertNoFolder(name: string): void {
     for (const other of this.#objects.keys())
       assert(
