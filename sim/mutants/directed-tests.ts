@@ -62,7 +62,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   },
   'lost-log-accepted': {
     file: 'sim/regressions/cluster/lost-files.test.ts',
-    title: 'with the engines: refused all the same',
+    title: 'with the engines missing too',
   },
   'node-forgotten-while-it-votes': {
     file: 'src/server/control/group-reconciler.test.ts',

@@ -1,7 +1,7 @@
 /**
- * Golden scripts of the consensus core: `raft/*.txt` tell a story each (verbs in raft-world.ts).
- * A line that begins with `> ` is a command, the indented lines below it are what it must do, all
- * else is prose. `REWRITE=1` writes what the code does now into the scripts: read the difference.
+ * Golden scripts for the Raft core. Each of `raft/*.txt` is one scenario (the verbs are in raft-world.ts). A
+ * line that begins with `> ` is a command, the indented lines below it are its expected output, and all else
+ * is prose. `REWRITE=1` writes the current output into the scripts; review the diff.
  */
 import assert from 'node:assert/strict'
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -11,7 +11,7 @@ import { RaftWorld } from './raft-world.ts'
 const FOLDER = new URL('./raft/', import.meta.url)
 const scripts = readdirSync(FOLDER).filter((name) => name.endsWith('.txt'))
 
-test('there are scripts', () => assert(scripts.length >= 15))
+test('the golden scripts are found', () => assert(scripts.length >= 15))
 
 for (const name of scripts.sort()) {
   test(`raft script ${name}`, () => {

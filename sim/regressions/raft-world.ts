@@ -1,22 +1,22 @@
 /**
- * The world of the Raft scripts: replicas on simulated disks, packets that wait until they are
- * delivered, and one verb per thing that can happen. Every step is checked by sim/raft/raft-checker.ts.
+ * The interpreter of the Raft scripts: replicas on simulated disks, packets that are held until they are
+ * delivered, and one verb per kind of event. Every step is checked by sim/raft/raft-checker.ts.
  *
- *   nodes 3 [joiners=4,5] [voters=1,2,3] [learners=4] [option=value …]   begins the world
+ *   nodes 3 [joiners=4,5] [voters=1,2,3] [learners=4] [option=value …]   creates the replicas
  *   campaign N · tick N [times] · propose N TEXT [times] · read N CONTEXT · transfer N TO · resign N
  *   peer-closed N PEER · membership N voters=1,2 [learners=3] · checkpoint N [keepBytes]
  *   unreachable N PEER · snapshot-failed N PEER
- *   ready N                one Ready of N: its effects are shown and begun
+ *   ready N                processes one Ready of N and prints its effects
  *   persist N [times]      the oldest writes of N (or all) become durable
- *   deliver A->B [times]   or `deliver N`: all that waits for N
+ *   deliver A->B [times]   or `deliver N`: all packets for N
  *   drop A->B · double A->B (the oldest one again) · delay A->B (the oldest one goes last)
  *   cut 1 2 | 3            packets between the sides are lost from now on; `mend` ends it
- *   stabilize [N …]        work, write and deliver among these (or all) until nothing moves
+ *   stabilize [N …]        work, write and deliver among these (or all) until all are idle
  *   crash N [writes] [entries] · restart N · damage N from=INDEX [votes=COUNT] (while it is down)
- *   meet N                 the others notice that N is another process now
- *   restore N              the disk of N is as it was before the damage
+ *   meet N                 the others notice that N has restarted
+ *   restore N              undoes the corruption of N's disk
  *   status [N …] · progress N · log N · packets · repair N
- *   quietly VERB …         without telling
+ *   quietly VERB …         runs VERB without output
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -110,7 +110,7 @@ export class RaftWorld {
     packets: () => this.#say(...this.#packets.map(describePacket)),
   }
 
-  /** Runs one command; what it did, line by line. */
+  /** Runs one command and returns its output lines. */
   run(command: string): readonly string[] {
     if (command.startsWith('quietly ')) {
       this.run(command.slice('quietly '.length))
@@ -311,7 +311,7 @@ export class RaftWorld {
     this.#say(terms.join(' '))
   }
 
-  /** Says what changed on a replica since it was last looked at. */
+  /** Prints what changed on a replica since the last call. */
   #look(host: RaftHost): void {
     const { role, term, leader, commit } = host.raft
     const before = this.#seen.get(host.id)
@@ -340,7 +340,7 @@ function idsOf(list: string | undefined): ReplicaId[] {
   return list === undefined || list === '' ? [] : list.split(',').map(idOf)
 }
 
-/** `x*100` is a payload of a hundred x. */
+/** `x*100` is a payload of 100 `x` characters. */
 function expand(text: string): string {
   const [letter, times] = text.split('*')
   return times === undefined ? text : (letter as string).repeat(Number(times))

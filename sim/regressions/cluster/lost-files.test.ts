@@ -1,8 +1,8 @@
 /**
- * What a node does when files of its data directory are gone, damaged or of another time
- * (docs/internals/formats/recovery.md): it comes back with everything, or waits for its peers, or refuses and
- * says why; never a vote that forgets, never a second cluster. Refusals are repeated: a service
- * manager starts a node again and again.
+ * Startup with missing, corrupt or outdated files in the data directory (docs/internals/formats/recovery.md).
+ * The node recovers everything, waits for its peers, or refuses to start and says why. It never votes after
+ * losing data, and never bootstraps a second cluster. Refusals are tested repeatedly, because a service
+ * manager restarts the node.
  */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
@@ -34,12 +34,12 @@ type Forming = {
   readonly nodes: number
   readonly victim: number
   readonly writes: number
-  /** Until the log no longer begins with the first entry. */
+  /** Whether to write until the log has been compacted. */
   readonly cutsLog?: boolean
   readonly beforeCrash?: (victim: SimNode) => Promise<void>
 }
 
-/** A cluster that took `writes`, and whose node `victim` then died. */
+/** A cluster that has accepted `writes` writes, and whose node `victim` has then crashed. */
 async function formed(forming: Forming): Promise<Formed> {
   const { nodes, writes, cutsLog = false, beforeCrash = async () => {} } = forming
   const groupOptions = cutsLog ? { logBytesMax: 2_000, logKeepBytes: 500 } : {}
@@ -128,21 +128,21 @@ function isLog(path: string): boolean {
 }
 
 describe('identity', () => {
-  test('gone, with log and engines there: refused, nothing is founded', async () => {
+  test('missing while the WAL and engines exist: the start is refused, with no bootstrap', async () => {
     const lost = await formed({ nodes: 1, victim: 0, writes: 5 })
     lose(lost.victim, (path) => path === 'identity')
     await assertRefuses(lost, 'fileMissing', /identity/)
     assert(!lost.victim.disk.paths().includes('identity'))
   })
 
-  test('rotten: refused, everything stays', async () => {
+  test('corrupt: the start is refused, and no file changes', async () => {
     const lost = await formed({ nodes: 1, victim: 0, writes: 5 })
     lost.victim.disk.flipBit('identity', 20, 3)
     await assertRefuses(lost, 'checksumMismatch', /identity/)
   })
 })
 
-/** As a program would that did not look for what is missing. */
+/** Creates a new, empty WAL, as a binary that did not check for a missing one would. */
 async function beginEmptyLog({ cluster, victim }: Formed): Promise<void> {
   const { scheduler } = cluster
   const clock = createSimClock(scheduler)
@@ -156,9 +156,9 @@ async function beginEmptyLog({ cluster, victim }: Formed): Promise<void> {
   for (const path of disk.paths()) victim.disk.putFile(path, disk.bytes(path))
 }
 
-describe('a log that is gone', () => {
+describe('a missing WAL', () => {
   for (const nodes of [1, 3]) {
-    test(`of one of ${nodes}: refused at every start`, async () => {
+    test(`on one node of ${nodes}: every start is refused`, async () => {
       const lost = await formed({ nodes, victim: nodes - 1, writes: 5 })
       lose(lost.victim, isLog)
       await assertRefuses(lost, 'logDamaged', /WAL is missing/)
@@ -166,14 +166,14 @@ describe('a log that is gone', () => {
     })
   }
 
-  test('with the engines: refused all the same', async () => {
+  test('with the engines missing too: the start is still refused', async () => {
     const lost = await formed({ nodes: 3, victim: 2, writes: 5 })
     lose(lost.victim, isLog)
     lost.victim.loseEngines()
     await assertRefuses(lost, 'logDamaged', /WAL is missing/)
   })
 
-  test('but for the segment that was prepared: refused at every start', async () => {
+  test('with only the preallocated segment left: every start is refused', async () => {
     for (const losesEngines of [false, true]) {
       const lost = await formed({ nodes: 3, victim: 2, writes: 5 })
       const segments = logFiles(lost.victim).filter((path) => path.endsWith('.segment'))
@@ -184,14 +184,14 @@ describe('a log that is gone', () => {
     }
   })
 
-  test('and another one, whole but empty, in its place: refused', async () => {
+  test('replaced by a valid but empty WAL: the start is refused', async () => {
     const lost = await formed({ nodes: 3, victim: 2, writes: 5 })
     lose(lost.victim, isLog)
     await beginEmptyLog(lost)
     await assertRefuses(lost, 'logDamaged', /WAL is missing/)
   })
 
-  test('but for evidence of damage and a segment in preparation: refused', async () => {
+  test('with only quarantined and half-prepared segments left: the start is refused', async () => {
     const lost = await formed({
       nodes: 3,
       victim: 2,
@@ -208,16 +208,16 @@ describe('a log that is gone', () => {
   })
 })
 
-describe('engines that are gone', () => {
+describe('missing engines', () => {
   for (const nodes of [1, 3]) {
-    test(`on one of ${nodes}, with a log from the first entry: everything is applied again`, async () => {
+    test(`on one node of ${nodes}, with a complete log: every entry is applied again`, async () => {
       const lost = await formed({ nodes, victim: nodes - 1, writes: 20 })
       lost.victim.loseEngines()
       await assertComesBack(lost)
     })
   }
 
-  test('with a log that was cut: filled by a peer, and no vote before', async () => {
+  test('with a compacted log: the node does not vote until a peer has restored them', async () => {
     const lost = await formed({ nodes: 3, victim: 2, writes: 60, cutsLog: true })
     lost.victim.loseEngines()
     lost.victim.start()
@@ -228,14 +228,14 @@ describe('engines that are gone', () => {
     assert(firstIndex(lost.victim) > 1, 'from a snapshot')
   })
 
-  test('with a log that was cut, on the only node: refused, and nothing is thrown away', async () => {
+  test('with a compacted log on a single node: the start is refused, and nothing is deleted', async () => {
     const lost = await formed({ nodes: 1, victim: 0, writes: 60, cutsLog: true })
     lost.victim.loseEngines()
     await assertRefuses(lost, 'engineDamaged', /only one/, isLog)
   })
 })
 
-/** Of a frame in the midst of the first segment: then which groups it belonged to is unknown. */
+/** Corrupts a frame header in the middle of the first segment, so that the frame's groups are unknown. */
 function flipFrameHeader({ victim }: Formed): void {
   const [first] = logFiles(victim).filter((path) => path.endsWith('.segment'))
   assert(first !== undefined)
@@ -247,8 +247,8 @@ function flipFrameHeader({ victim }: Formed): void {
   victim.disk.flipBit(first, (frames[frames.length >> 1] ?? assert.fail()) + 30, 1)
 }
 
-describe('a log that is rotten', () => {
-  test('on one of three: no vote until its peers have filled it', async () => {
+describe('a corrupt WAL', () => {
+  test('on one node of three: the node does not vote until its peers have repaired it', async () => {
     const lost = await formed({ nodes: 3, victim: 2, writes: 60 })
     flipFrameHeader(lost)
     lost.victim.start()
@@ -258,7 +258,7 @@ describe('a log that is rotten', () => {
     await assertComesBack(lost)
   })
 
-  test('only the header of a prepared segment, and only when it is used: refused, and well again', async () => {
+  test('a misread header of a preallocated segment: the start is refused, and later succeeds', async () => {
     const lost = await formed({ nodes: 1, victim: 0, writes: 5 })
     const { disk } = lost.victim
     disk.setFaults(({ operation, offset, length }) => {
@@ -270,7 +270,7 @@ describe('a log that is rotten', () => {
     await assertComesBack(lost)
   })
 
-  test('all of it, while the engines are replaced: written again from memory (seed 549306)', async () => {
+  test('wholly corrupt while the engines are replaced: rewritten from memory (seed 549306)', async () => {
     const lost = await formed({
       nodes: 3,
       victim: 2,
@@ -292,7 +292,7 @@ describe('a log that is rotten', () => {
     await assertComesBack(lost)
   })
 
-  test('on the only node: nothing is served, at every start', async () => {
+  test('on a single node: nothing is served, at any start', async () => {
     const lost = await formed({ nodes: 1, victim: 0, writes: 60 })
     flipFrameHeader(lost)
     for (let attempt = 1; attempt <= REFUSALS; attempt++) {

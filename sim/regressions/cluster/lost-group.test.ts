@@ -1,4 +1,4 @@
-/** A lost file of the log held all that a node knew of a group, and nothing else on the node tells of that group. */
+/** A lost WAL segment held everything that a node knew about a group, so no other file shows that the group existed. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimCluster, formCluster, type SimCluster } from '../../../sim/cluster/sim-cluster.ts'
@@ -8,7 +8,7 @@ import { order } from './operator.ts'
 
 const PATIENCE_MS = 30_000
 
-/** Whether the replica asks its peers before it votes, at the moment that it is made. */
+/** Whether the new replica starts in repair, and so consults its peers before it votes. */
 async function beginsInDoubt(cluster: SimCluster, node: SimNode, group: number): Promise<boolean> {
   const replica = () => node.replicas.find((one) => one.group === group)
   await cluster.runUntil(`a replica of group ${group}`, () => replica() !== undefined, PATIENCE_MS)
@@ -18,11 +18,11 @@ async function beginsInDoubt(cluster: SimCluster, node: SimNode, group: number):
   return isInDoubt
 }
 
-test('a group that the log has lost begins in doubt also after restarts; later groups do not (seed 602846)', async () => {
+test('a group lost from the WAL needs repair, even after restarts; later ones do not (seed 602846)', async () => {
   const cluster = createSimCluster({ seed: 'lost group', nodes: 3 })
   await formCluster(cluster)
   const victim = cluster.nodes[2] as SimNode
-  // Each start begins a segment.
+  // Each start opens a new segment.
   victim.crash('reset', false)
   victim.start()
   await cluster.run(2_000)
@@ -39,7 +39,7 @@ test('a group that the log has lost begins in doubt also after restarts; later g
   victim.start()
   assert.equal(await beginsInDoubt(cluster, victim, 2), true)
 
-  // A doubt that stayed would wait for every voter: this node could never take the place of a dead one.
+  // If later groups also started in repair they would wait for every voter, so this node could never replace a dead one.
   victim.crash('reset', true)
   victim.start()
   await cluster.run(2_000)

@@ -1,7 +1,7 @@
 /**
- * A node whose program is older than the version that its groups have gone on to: wherever it meets that, it ends and says
- * why, before it has answered anything from such a state (the simulated node watches for that). With the newer program it
- * has all there is.
+ * A node whose binary is older than the version of its groups. Wherever it meets the newer version, it exits
+ * with the reason before serving from that state, which the simulated node checks. After an upgrade it has
+ * all the data.
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -20,7 +20,7 @@ import { forceNewCluster } from '../../../src/server/quorum-loss/force-new-clust
 
 const KEYS = makeGroupId(1)
 const PATIENCE_MS = 30_000
-/** Logs are cut all the time, and the engine has every write at once. */
+/** Logs are compacted constantly, and every write is flushed to the engine at once. */
 const SHORT_LOGS = {
   store: { ...DEFAULT_GROUP_OPTIONS.store, flushRecords: 1, cacheBytes: 0 },
   logBytesMax: 100,
@@ -29,7 +29,7 @@ const SHORT_LOGS = {
 
 type Upgrade = { readonly cluster: SimCluster; readonly old: SimNode; readonly written: number[] }
 
-/** Three nodes with the newest program, all groups at the current version. `old` leads none of them. */
+/** Three nodes on the newest release, with all groups at the current version. `old` leads none of them. */
 async function begin(groupOptions: Partial<GroupOptions> = {}): Promise<Upgrade> {
   const cluster = createSimCluster({ seed: 'old program', nodes: 3, node: { groupOptions } })
   for (const node of cluster.nodes) node.release = NEWEST_RELEASE
@@ -80,7 +80,7 @@ async function assertEndsAndComesBack({ cluster, old, written }: Upgrade, group:
   assert.deepEqual(missing, [])
 }
 
-test('an old program ends at the entry that raises the version', async () => {
+test('an old binary exits at the entry that raises the version', async () => {
   const upgrade = await begin()
   restart(upgrade.old, CURRENT)
   await write(upgrade)
@@ -88,14 +88,14 @@ test('an old program ends at the entry that raises the version', async () => {
   await assertEndsAndComesBack(upgrade, KEYS)
 })
 
-test('an old program does not open what a newer one left in an engine', async () => {
+test('an old binary does not open an engine that a newer one wrote', async () => {
   const upgrade = await begin(SHORT_LOGS)
   await raise(upgrade, KEYS)
   restart(upgrade.old, CURRENT)
   await assertEndsAndComesBack(upgrade, KEYS)
 })
 
-test('an old program takes no snapshot of a newer version', async () => {
+test('an old binary does not install a snapshot of a newer version', async () => {
   const upgrade = await begin(SHORT_LOGS)
   upgrade.old.crash('reset', false)
   await raise(upgrade, KEYS)
@@ -103,12 +103,12 @@ test('an old program takes no snapshot of a newer version', async () => {
   await assertEndsAndComesBack(upgrade, KEYS)
 })
 
-test('an old program does not replace a damaged engine by a state of a newer version', async () => {
+test('an old binary does not replace a corrupt engine with state of a newer version', async () => {
   const upgrade = await begin(SHORT_LOGS)
   const { cluster, old } = upgrade
   restart(old, CURRENT)
   await write(upgrade)
-  // It applies nothing, and gets no new engine before the others have gone on.
+  // The node applies nothing, and cannot open a new engine until the others have raised the version.
   old.rotEngines(1)
   old.failEngine('EIO', new Set(['open']))
   await write(upgrade)
@@ -120,7 +120,7 @@ test('an old program does not replace a damaged engine by a state of a newer ver
   await assertEndsAndComesBack(upgrade, KEYS)
 })
 
-test('an old program does not go on alone with what a newer one left, in an engine or in the log', async () => {
+test("an old binary cannot force a new cluster from a newer version's engine or WAL", async () => {
   for (const [group, groupOptions] of [
     [KEYS, SHORT_LOGS],
     [CONTROL_GROUP, {}],

@@ -1,11 +1,11 @@
-/** What an operator does to a simulated cluster. */
+/** Operator commands for a simulated cluster. */
 import { RedisClient } from '../../../sim/cluster/redis-client.ts'
 import type { SimCluster } from '../../../sim/cluster/sim-cluster.ts'
 import { REDIS_PORT } from '../../../sim/cluster/sim-node.ts'
 import { createSimClock } from '../../../sim/world/clock.ts'
 import { driveUntilSettled } from '../../../sim/world/drive.ts'
 
-/** `HOLDFAST.PLACEMENT` at the first node; the reply as JSON. */
+/** Sends `HOLDFAST.PLACEMENT` to the first node, and returns the reply as JSON. */
 export async function order(cluster: SimCluster, words: readonly string[]): Promise<string> {
   const client = new RedisClient(
     cluster.network.attach(`operator-${cluster.scheduler.nowMs}`, createSimClock(cluster.scheduler)),

@@ -1,9 +1,9 @@
 /**
- * What whole clusters once did wrong in runs from random seeds, as stories of their own: a seed tells
- * another story as soon as anything that is drawn changes.
+ * Bugs that random seeds found, as explicit scenarios: a seed stops reproducing its bug as soon as any random
+ * draw changes.
  *
- * Told elsewhere: a founder that crashes early (sim/seeds/start-crashes.test.ts); logs and engines that are
- * lost (lost-files.test.ts); damage of frames and logs (beside their sources).
+ * See also sim/seeds/start-crashes.test.ts for crashes during bootstrap, and lost-files.test.ts for lost WALs
+ * and engines. Tests of corrupt frames and WALs are beside their sources.
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -25,7 +25,7 @@ import type { RunningNode } from '../../../src/server/node-options.ts'
 import { CollectionClient } from '../../../test/support/vector/collection-client.ts'
 
 const SERVING_MS = 20_000
-/** Nothing fits: whatever is not being written right now is read from the engine. */
+/** Disables the cache, so every record that is not being written is read from the engine. */
 const NO_CACHE = { store: { ...DEFAULT_GROUP_OPTIONS.store, flushRecords: 1, cacheBytes: 0 } }
 
 async function write(cluster: SimCluster, count: number): Promise<readonly number[]> {
@@ -48,7 +48,7 @@ function leaderOf(cluster: SimCluster): SimNode {
   return leader
 }
 
-test('a catalog too large for the cache is read all the same', async () => {
+test('a catalog that is too large for the cache can still be read', async () => {
   const cluster = createSimCluster({ seed: 'large catalog', nodes: 7, node: { groupOptions: NO_CACHE } })
   await formCluster(cluster)
   const numbers = await write(cluster, 20)
@@ -65,7 +65,7 @@ test('after a cold start the members find each other', async () => {
   for (const node of cluster.nodes) await assertServes(cluster, node, numbers)
 })
 
-test('a write that is on its way to a leader that dies is answered', async () => {
+test('a write in flight to a leader that dies still gets a reply', async () => {
   const cluster = createSimCluster({ seed: 'gone leader', nodes: 3 })
   await formCluster(cluster)
   for (let round = 0; round < 5; round++) {
@@ -83,7 +83,7 @@ test('a write that is on its way to a leader that dies is answered', async () =>
   }
 })
 
-test('a node whose engines are all rotten at its start serves as soon as they are replaced, though nothing changes', async () => {
+test('a node that starts with corrupt engines serves once they are replaced, on an idle cluster', async () => {
   const groupOptions = { ...NO_CACHE, logBytesMax: 100, logKeepBytes: 0 }
   const cluster = createSimCluster({ seed: 'rotten start', nodes: 3, node: { groupOptions } })
   await formCluster(cluster)
@@ -93,7 +93,7 @@ test('a node whose engines are all rotten at its start serves as soon as they ar
   victim.rotEngines(1)
   victim.crash('reset', true)
   victim.start()
-  // It has long told the others where it is when the new engines take their places.
+  // Delay the replacement until long after the node has announced itself to its peers.
   victim.failEngine('EIO', new Set(['quarantine']))
   await cluster.run(10_000)
   victim.failEngine(null)
@@ -101,7 +101,7 @@ test('a node whose engines are all rotten at its start serves as soon as they ar
   await assertServes(cluster, victim, numbers)
 })
 
-test('of the reads through a node whose replica is far behind, only the first waits for it', async () => {
+test('only the first read through a node waits for its lagging replica', async () => {
   const story = await beginStory({ seed: 'far behind', nodes: 3, node: { groupOptions: NO_CACHE } })
   const { cluster } = story
   const client = new CollectionClient(story)
@@ -121,7 +121,7 @@ test('of the reads through a node whose replica is far behind, only the first wa
   assert.deepEqual(await read(), { rows: 30, hasWaited: false })
 })
 
-test('a node that has not heard that a name means another collection writes to that one, and reads from it', async () => {
+test("a node with a stale catalog writes to and reads from the name's current collection", async () => {
   const story = await beginStory({ seed: 'swapped names', nodes: 3 })
   const { cluster, settle } = story
   const client = new CollectionClient(story)

@@ -1,4 +1,7 @@
-/** A node that was taken out of the cluster while it was away or cut off learns of it when it comes back, whatever it has lost. */
+/**
+ * A node that was removed while it was down or partitioned learns of its removal when it returns, whatever
+ * data it has lost.
+ */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimCluster, formCluster, type SimCluster } from '../../../sim/cluster/sim-cluster.ts'
@@ -10,7 +13,7 @@ import { order } from './operator.ts'
 const PATIENCE_MS = 30_000
 const CALLS = 40
 
-/** Changes of the catalog, until the log of the control group does not begin with the first entry. */
+/** Changes the catalog until the control group's log has been compacted. */
 async function cutControlLog(cluster: SimCluster, victim: SimNode): Promise<void> {
   const isCut = (): boolean =>
     (victim.replicas.find(({ group }) => group === CONTROL_GROUP)?.raft.status().firstIndex ?? 0) > 1
@@ -49,13 +52,13 @@ test('a node that was removed while it was cut off learns of it without a restar
   const cluster = createSimCluster({ seed: 'cut off', nodes: 4 })
   await formCluster(cluster)
   const victim = cluster.nodes[3] as SimNode
-  // Until it has announced itself: the answer to that would tell it too.
+  // Wait until the node has announced itself, because the reply to that would also reveal the removal.
   await cluster.run(1_000)
   for (const { host } of cluster.nodes.slice(0, 3)) {
     cluster.network.block(host, victim.host)
     cluster.network.block(victim.host, host)
   }
-  // Until the connections are given up: in them the news would wait, and arrive after all.
+  // Wait until the connections time out, or the removal would be buffered in them and delivered later.
   await cluster.run(10_000)
   await remove(cluster, victim)
   await cluster.run(1_000)

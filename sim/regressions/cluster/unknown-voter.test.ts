@@ -1,4 +1,4 @@
-/** A node was away while another joined and became a voter. The two are a majority, and only one of them knows it. */
+/** A node was down while another joined and became a voter. The two form a majority, but only one of them knows it. */
 import { test } from 'node:test'
 import { createSimCluster, formCluster } from '../../../sim/cluster/sim-cluster.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'

@@ -1,4 +1,7 @@
-/** One clock of five is wrong by hours or years. Nothing expires for that, all nodes serve, and nothing is left of it afterwards. */
+/**
+ * One clock of five is wrong by hours or years. No key may expire because of it, all nodes must serve, and no
+ * effect may remain.
+ */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { ClientReply } from '../../../sim/cluster/redis-client.ts'
@@ -21,7 +24,7 @@ async function ask(story: Story, node: SimNode, ...words: readonly string[]): Pr
   return reply
 }
 
-/** Two of the nodes have no replica of the keys, and write by sessions. */
+/** Two of the nodes have no replica of the data group, and so write through sessions. */
 async function begin(): Promise<{ story: Story; leader: SimNode }> {
   const story = await beginStory({ seed: 'wrong clock', nodes: 5 })
   const leader = story.cluster.nodes.find(leadsKeys) ?? assert.fail()
@@ -69,14 +72,14 @@ test('a node starts with a clock that is a year ahead, and leads', async () => {
   await assertTimeIsRight(story)
 })
 
-test('all clocks jump ahead, as after a sleep: what is written in that moment lives as long as it should', async () => {
+test('when all clocks jump ahead, as after a suspend, a key written then gets its full TTL', async () => {
   const { story, leader } = await begin()
   for (const { clock } of story.cluster.nodes) clock?.jump(8 * HOUR_MS)
   assert.deepEqual(await ask(story, leader, 'SET', 'lasting', 'there', 'EX', '3600'), OK)
   await assertTimeIsRight(story)
 })
 
-test('a node that starts two hours ahead writes by a session that is not refused', async () => {
+test('a node that starts two hours ahead can still write through a session', async () => {
   const { story } = await begin()
   const gateway = story.cluster.nodes.find(({ replicas }) => replicas.length === 1) ?? assert.fail()
   gateway.crash('reset', false)
