@@ -17,6 +17,12 @@ import { slotsOf } from './request-route.ts'
 /** The backoff between attempts. No group serves a migrating slot for a few milliseconds. */
 const PAUSE_MS_MIN = 1
 const PAUSE_MS_MAX = 50
+/**
+ * Each attempt of a write takes a place in the log, as do the steps of the migration that it waits for. An attempt that took this
+ * long shows a congested group, so the next one waits twice as long as that attempt took.
+ */
+const CONGESTED_MS = 250
+const CONGESTED_PAUSE_MS_MAX = 1_500
 /** After this timeout the command fails. */
 const PATIENCE_MS = 10_000
 
@@ -50,6 +56,7 @@ export class MovedCommands implements RedirectQueue {
   #commands: Moved[] = []
   /** The first command is in flight or scheduled, and no other is. */
   #isSending = false
+  #sentMs = 0
   /** By slot: the serial of the last write executed since the first refusal. */
   #carriedOut = new Map<number | 'all', number>()
 
@@ -74,8 +81,10 @@ export class MovedCommands implements RedirectQueue {
     first.to = { peer: first.to.peer === null ? peer : null, marked }
     first.refusal = refusal
     first.pauseMs = Math.max(PAUSE_MS_MIN, backoff(first.pauseMs, PAUSE_MS_MAX, 1))
-    if (clock.monotonicMs() >= first.untilMs) this.#giveUp(first)
-    else this.#sendFirst()
+    const nowMs = clock.monotonicMs()
+    const tookMs = nowMs - this.#sentMs
+    if (nowMs >= first.untilMs) this.#giveUp(first)
+    else this.#sendFirst(tookMs < CONGESTED_MS ? 0 : Math.min(2 * tookMs, CONGESTED_PAUSE_MS_MAX))
   }
 
   /** Call when any command of the connection is answered. */
@@ -108,9 +117,13 @@ export class MovedCommands implements RedirectQueue {
     this.#carriedOut.set(slot, Math.max(serial, this.#carriedOut.get(slot) ?? 0))
   }
 
-  #sendFirst(): void {
+  #sendFirst(pauseMsMin = 0): void {
+    const { clock, submit } = this.#options
     const { command, to, pauseMs } = this.#commands[0] as Moved
-    this.#options.clock.setTimer(pauseMs, () => this.#options.submit(command, to))
+    clock.setTimer(Math.max(pauseMs, pauseMsMin), () => {
+      this.#sentMs = clock.monotonicMs()
+      submit(command, to)
+    })
   }
 
   /** A tagged command may have executed before its slots moved, so its outcome is unknown. */
