@@ -75,7 +75,7 @@ async function versionOf(node: UpgradeNode): Promise<number | undefined> {
 }
 
 function untilBlockedBy(node: UpgradeNode, reason: string): Promise<void> {
-  return until(reason, async () => (await node.status()).upgrade?.blockers.join() === reason)
+  return until(reason, async () => (await node.status()).upgrade?.blockers.toSorted().join() === reason)
 }
 
 async function upgradeInTurn(t: TestContext, previous: PreviousRelease): Promise<void> {
@@ -119,6 +119,7 @@ async function upgradeAndRollBack(t: TestContext, previous: PreviousRelease): Pr
   const cluster = await startLoadedCluster(t, previous)
   const [n1, n2, n3] = cluster.nodes
   await cluster.restart(n1, 'SIGTERM', 'current')
+  await untilBlockedBy(n1, 'n2 runs an older release,n3 runs an older release')
   assert.match(await n1.cli('upgrade', 'hold'), /n1 has a hold/)
   for (const node of [n2, n3]) await cluster.restart(node, 'SIGTERM', 'current')
   // Release 0.1 has no stored holds.
