@@ -78,7 +78,7 @@ export class RaftWorld {
     return this.hosts.filter((host) => host.isRunning && host.id !== this.paused)
   }
 
-  /** Of the replicas that believe they are leader, the one with the latest term. */
+  /** The leader with the highest term; a deposed leader may still be in that role. */
   get leader(): RaftHost {
     const leaders = this.hosts.filter((host) => host.isRunning && host.raft.role === 'leader')
     const [latest] = leaders.sort((left, right) => right.raft.term - left.raft.term)

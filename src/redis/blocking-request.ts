@@ -43,7 +43,7 @@ function streamRequestOf(command: ParsedCommand): BlockingRequest | null {
 
 type StreamOptions = Pick<BlockingRequest, 'keys' | 'consumerGroup'> & { readonly timeoutMs: number | null }
 
-/** Of XREAD and XREADGROUP. Null if the arguments are malformed. */
+/** Parses the options of XREAD and XREADGROUP. Null if the arguments are malformed. */
 export function streamOptionsOf(args: readonly ByteString[]): StreamOptions | null {
   let timeoutMs: number | null = null
   let consumerGroup: ByteString | null = null

@@ -27,7 +27,7 @@ const FETCHES_MAX = 150
 const machine = createKvMachine()
 const lua = new NodeLua()
 after(() => lua.close())
-/** Time stands still, so a slow host cannot reach a time limit. */
+/** The monotonic clock never advances, so a slow host cannot reach a time limit. */
 const FROZEN_CLOCK: Clock = { ...createNodeClock(), monotonicMs: () => 0 }
 
 type Group = {

@@ -13,7 +13,7 @@ import { connectRespClient } from './resp-client.ts'
 
 const SEEDS = [1, 2, 3, 4, 5, 6]
 const PIPELINES = 300
-/** Of all seeds; a longer run: `node test/compatibility/differential/compare.ts --commands 500000`. */
+/** The total over all seeds. A longer run: `node test/compatibility/differential/compare.ts --commands 500000`. */
 const CALLS_MIN = 20_000
 /** Compared in another way, or only between our own nodes. */
 const WITHOUT_GENERATOR = new Set([

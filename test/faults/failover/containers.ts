@@ -29,7 +29,7 @@ export type ContainerSpec = {
 export type Container = {
   readonly address: string
   start(): void
-  /** Of all its processes so far. */
+  /** The output of all processes that the container has run. */
   output(): string
   /** Resolves with the exit code. Signal 0 only waits. */
   stop(signal: NodeJS.Signals | 0): Promise<number | null>
