@@ -1,4 +1,4 @@
-/** Generates the tables and the plot of docs/performance.md from the saved results: `npm run bench:render`. */
+/** Generates the tables and the plot of docs/reference/performance.md from the saved results: `npm run bench:render`. */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
@@ -61,9 +61,9 @@ const blocks = {
   geo: geo.map(renderGeo).join(''),
   host: describeHosts(runs),
 }
-let page = readFileSync(join(DOCS, 'performance.md'), 'utf8')
+let page = readFileSync(join(DOCS, 'reference/performance.md'), 'utf8')
 for (const [name, text] of Object.entries(blocks)) page = fillBlock(page, name, text)
-mkdirSync(join(values.output, 'images'), { recursive: true })
-writeFileSync(join(values.output, 'performance.md'), page)
+for (const folder of ['images', 'reference']) mkdirSync(join(values.output, folder), { recursive: true })
+writeFileSync(join(values.output, 'reference/performance.md'), page)
 writeFileSync(join(values.output, 'images/recall-throughput.svg'), renderPlot(vectors))
 console.log(blocks.targets)

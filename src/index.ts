@@ -1,4 +1,4 @@
-/** The library: `import { connect, open } from 'holdfast'`. See docs/library.md. */
+/** The library: `import { connect, open } from 'holdfast'`. See docs/guide/library.md. */
 
 import type { ConnectOptions, Database, OpenOptions } from './api/api.ts'
 import { HoldfastError } from './api/holdfast-error.ts'

@@ -1,4 +1,4 @@
-/** docs/dependencies.md lists exactly the packages of package.json, and all of them are pinned. */
+/** docs/internals/dependencies.md lists exactly the packages of package.json, and all of them are pinned. */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
@@ -11,7 +11,7 @@ type Manifest = {
 }
 
 const manifest = JSON.parse(readFileSync(path.join(PROJECT_ROOT, 'package.json'), 'utf8')) as Manifest
-const page = readFileSync(path.join(PROJECT_ROOT, 'docs/dependencies.md'), 'utf8')
+const page = readFileSync(path.join(PROJECT_ROOT, 'docs/internals/dependencies.md'), 'utf8')
 
 it('the dependencies page has exactly one row per package, under the right heading', () => {
   const [, atRunTime = '', forDevelopment = ''] = page.split(/^## .*$/m)

@@ -54,7 +54,7 @@ export const CLOCK_FAULTS: Performers = {
 
 /**
  * The node has seen another clock, and is no group's only voter
- * (docs/internals/design/0020-the-time-of-a-cluster.md).
+ * (docs/internals/design/cluster-time.md).
  */
 function isOutvoted({ host, running, replicas }: SimNode): boolean {
   const hasHeard = running?.status().nodes.some(({ id, state }) => id !== host && state !== 'unreachable')

@@ -1,4 +1,4 @@
-/** Bugs in write forwarding through followers: docs/internals/design/0008-writes-through-followers.md. */
+/** Bugs in write forwarding through followers: docs/internals/design/writes-through-followers.md. */
 import { edit, type Mutant } from './mutant.ts'
 
 const SENT = 'src/replica/forwarding/sent-proposals.ts'

@@ -194,7 +194,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'repair-without-hearing-the-voters',
-    source: 'docs/internals/design/0005-lost-votes.md: a forgotten vote is given twice',
+    source: 'docs/internals/design/voting-after-corruption.md: a forgotten vote is given twice',
     edits: [
       edit('src/raft/repair.ts', '    if (votersToHear(core, core.lostVote).length > 0) return\n', ''),
       edit('src/raft/repair.ts', '    core.vote ??= core.id\n', ''),

@@ -1,4 +1,4 @@
-/** The types of `db.atomic()`. Part of the public API: see docs/atomic.md. */
+/** The types of `db.atomic()`. Part of the public API: see docs/guide/atomic.md. */
 
 import type { Selection } from './schema-types.ts'
 import type { Argument, CommandReply, Id, Row } from './value-types.ts'

@@ -1,4 +1,4 @@
-/** The types that a collection's `schema` option infers. Part of the public API: see docs/library.md. */
+/** The types that a collection's `schema` option infers. Part of the public API: see docs/guide/library.md. */
 import type {
   CollectionOptions,
   Filter,

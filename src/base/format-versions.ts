@@ -2,7 +2,7 @@
  * Every format version that Holdfast stores or sends. Codecs import their number from here.
  *
  * A format change needs a new number, a fixture in the old format and a rolling-upgrade path. Until the cluster version
- * rises, a node must write only what the previous release can read: that keeps a rollback possible (docs/upgrades.md).
+ * rises, a node must write only what the previous release can read: that keeps a rollback possible (docs/operations/upgrades.md).
  */
 
 /**

@@ -1,7 +1,7 @@
 /**
  * Latency histograms by operation and status. Every command records one, so recording takes nanoseconds: it
  * finds the bucket by counting leading zeros and allocates nothing
- * (docs/internals/design/0013-monitoring.md).
+ * (docs/internals/design/monitoring.md).
  *
  * Bucket bounds are powers of two in microseconds, from 16 µs to 34 s, so a quantile is accurate to a factor
  * of two.

@@ -1,4 +1,4 @@
-/** The failover client: `import { connectRedis, connectMilvus } from 'holdfast/client'`. See docs/client.md. */
+/** The failover client: `import { connectRedis, connectMilvus } from 'holdfast/client'`. See docs/guide/client.md. */
 export { FailoverError, type FailoverErrorCode } from './failover-error.ts'
 export type { FailoverEvents, HostState } from './host-pool.ts'
 export { connectMilvus, type FailoverMilvus, type MilvusClientOptions } from './milvus-client.ts'

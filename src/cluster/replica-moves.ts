@@ -1,5 +1,5 @@
 /**
- * The catalog's record of replicas that move between nodes (docs/internals/design/0017-groups-on-some-of-the-nodes.md).
+ * The catalog's record of replicas that move between nodes (docs/internals/design/replica-placement.md).
  *
  * A move assigns the target at once and lists the source as retiring. The group's leader reports when Raft has replaced the
  * source, and the source reports when it has deleted its data. Every command names its move, so a repeat or a late report

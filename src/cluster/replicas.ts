@@ -1,6 +1,6 @@
 /**
  * Which nodes hold the replicas of each group: placement of new groups and of replacement replicas
- * (docs/internals/design/0017-groups-on-some-of-the-nodes.md). `replica-moves.ts` changes an existing placement.
+ * (docs/internals/design/replica-placement.md). `replica-moves.ts` changes an existing placement.
  */
 import type { GroupId, ReplicaId } from '../base/ids.ts'
 import type { Catalog, GroupRecord, NodeRecord } from './catalog.ts'

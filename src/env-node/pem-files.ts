@@ -84,7 +84,7 @@ function parseKey({ path, text }: PemFile): KeyObject {
 function invalid(message: string, cause?: unknown): StorageError {
   return storageError('invalidConfiguration', {
     message,
-    hint: 'docs/security.md describes the TLS files and how to create them.',
+    hint: 'docs/operations/security.md describes the TLS files and how to create them.',
     ...(cause === undefined ? {} : { cause }),
   })
 }

@@ -73,7 +73,7 @@ export interface Connection {
   destroy(): void
 }
 
-/** The limits of docs/limits.md, as refusals and metrics name them. */
+/** The limits of docs/operations/limits.md, as refusals and metrics name them. */
 export type LimitName =
   | 'max-connections'
   | 'max-unauthenticated-connections'

@@ -1,6 +1,6 @@
 /**
  * MULTI … EXEC as one log entry: checks the watched keys, then runs the commands in order, each on the writes
- * of the earlier ones. The writes take effect atomically (docs/internals/design/0006-watch.md).
+ * of the earlier ones. The writes take effect atomically (docs/internals/design/watch.md).
  *
  * A single command that runs in parts (parts.ts) takes the same path.
  */

@@ -14,7 +14,7 @@ export type ValueType = (typeof ValueType)[keyof typeof ValueType]
 export type AggregateType = Exclude<ValueType, typeof ValueType.string>
 const { string: STRING, hash: HASH, stream: LAST_TYPE } = ValueType
 
-/** A tombstone: the key does not exist, but a client watches it (docs/internals/design/0006-watch.md). */
+/** A tombstone: the key does not exist, but a client watches it (docs/internals/design/watch.md). */
 const TRACE = 0
 const TYPE_MASK = 0x0f
 const HAS_EXPIRY = 0x10

@@ -66,7 +66,7 @@ export type RaftState = {
   /**
    * The lost records may include the latest term and vote. The repair then also waits until every other voter
    * has reported its term, and this replica votes only in later terms
-   * (docs/internals/design/0005-lost-votes.md).
+   * (docs/internals/design/voting-after-corruption.md).
    */
   readonly isVoteLost: boolean
 }

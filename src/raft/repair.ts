@@ -1,5 +1,5 @@
 /**
- * Restores a replica that lost part of its log to full membership (docs/internals/design/0005-lost-votes.md).
+ * Restores a replica that lost part of its log to full membership (docs/internals/design/voting-after-corruption.md).
  *
  * While `mayVoteFrom` is non-null, the replica does not vote and counts towards no quorum. The repair ends
  * when both of these hold:

@@ -1,6 +1,6 @@
 /**
  * Tracks a replica's health and which functions remain available after each kind of fault
- * (docs/internals/design/0009-storage-trouble.md). Health never improves: recovery creates a new replica.
+ * (docs/internals/design/storage-failures.md). Health never improves: recovery creates a new replica.
  */
 import type { StorageError } from '../base/errors/errors.ts'
 import type { GroupHealth } from './group-contract.ts'

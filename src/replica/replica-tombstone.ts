@@ -1,6 +1,6 @@
 /**
  * What a node remembers of a replica that moved away, so that it can host the group again under the same replica ID
- * (docs/internals/design/0017-groups-on-some-of-the-nodes.md).
+ * (docs/internals/design/replica-placement.md).
  *
  * A returning replica starts one term above its tombstone, so none of its earlier votes and acknowledgements counts in a term
  * that it takes part in. It does not vote until it holds everything that a leader of such a term has committed.

@@ -1,4 +1,4 @@
-/** The disk space of this node and its peers, as a replica sees it (docs/disk-space.md). */
+/** The disk space of this node and its peers, as a replica sees it (docs/operations/disk-space.md). */
 
 import type { StorageError } from '../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../base/ids.ts'

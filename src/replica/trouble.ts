@@ -1,6 +1,6 @@
 /**
  * Classifies the faults that keep a replica from using its engine, as distinct from bugs
- * (docs/internals/design/0009-storage-trouble.md).
+ * (docs/internals/design/storage-failures.md).
  */
 import { type StorageError, storageError, toStorageError } from '../base/errors/errors.ts'
 import { EngineFault } from '../env/engine.ts'

@@ -1,5 +1,5 @@
 /**
- * Explains in one sentence why Holdfast cannot run on this host (docs/install.md).
+ * Explains in one sentence why Holdfast cannot run on this host (docs/guide/install.md).
  *
  * This file is plain JavaScript in the syntax of Node.js 12, because it must load on the versions that it rejects.
  * Callers run it before they import the rest of the program.

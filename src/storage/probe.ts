@@ -1,6 +1,6 @@
 /**
  * Checks whether the data directory is writable again by writing, syncing, reading back, comparing and
- * removing a test file (docs/internals/design/0009-storage-trouble.md). The next `sweep` removes files left
+ * removing a test file (docs/internals/design/storage-failures.md). The next `sweep` removes files left
  * by a failed removal or a crash.
  */
 import { Buffer } from 'node:buffer'

@@ -1,4 +1,4 @@
-/** Admin commands against a cluster with client TLS: docs/security.md. */
+/** Admin commands against a cluster with client TLS: docs/operations/security.md. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'

@@ -1,4 +1,4 @@
-/** Client libraries against nodes with client TLS: docs/security.md. */
+/** Client libraries against nodes with client TLS: docs/operations/security.md. */
 import assert from 'node:assert/strict'
 import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'

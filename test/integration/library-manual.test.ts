@@ -7,7 +7,7 @@ import { test } from 'node:test'
 import { readManualProgram } from './library-manual.ts'
 
 for (const page of ['library.md', 'atomic.md'])
-  test(`the examples of docs/${page} give the results that they show`, (t) => {
+  test(`the examples of docs/guide/${page} give the results that they show`, (t) => {
     const cwd = mkdtempSync(join(tmpdir(), 'holdfast-manual-'))
     t.after(() => rmSync(cwd, { recursive: true }))
     const source = JSON.stringify(new URL('../../src/index.ts', import.meta.url))

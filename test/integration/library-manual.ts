@@ -1,10 +1,10 @@
-/** The examples of a page in docs/ as one program. */
+/** The examples of a page in docs/guide as one program. */
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 
 /** Each line of the form `expression // => value` becomes an assertion. */
 export function readManualProgram(name = 'library.md'): string {
-  const page = readFileSync(new URL(`../../docs/${name}`, import.meta.url), 'utf8')
+  const page = readFileSync(new URL(`../../docs/guide/${name}`, import.meta.url), 'utf8')
   const code = [...page.matchAll(/^```ts\n(.*?)^```$/gms)].map(([, block]) => block).join('\n')
   const program = code.replace(/^(.*) \/\/ => (.*)$/gm, 'assert.deepEqual($1, $2)')
   assert.notEqual(program, code, 'the manual has no example with a result')

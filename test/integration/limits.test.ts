@@ -1,4 +1,4 @@
-/** Every row of docs/limits.md against real nodes: what the client is told, what is counted, and that nothing stays allocated. */
+/** Every row of docs/operations/limits.md against real nodes: what the client is told, what is counted, and that nothing stays allocated. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { type ClientHttp2Session, type ClientHttp2Stream } from 'node:http2'

@@ -48,7 +48,7 @@ for (const [fixture, contents] of Object.entries(FIXTURES)) {
     const words = ['backup', 'restore', '--from', from, '--data-dir', data]
     const { code, err } = await runHoldfast(t, words, options)
     assert.equal(code, 0, err)
-    // A backup has only the records of snapshots; docs/backups.md tells the operator to copy their objects.
+    // A backup has only the records of snapshots; docs/operations/backups.md tells the operator to copy their objects.
     const snapshots = join(await extract(t, fixture, 'data'), 'snapshots')
     if (existsSync(snapshots)) cpSync(snapshots, join(data, 'snapshots'), { recursive: true })
     await startNodeProcess(t, data, [], options)

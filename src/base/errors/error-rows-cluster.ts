@@ -130,7 +130,7 @@ export const CLUSTER_ERRORS = {
     redis: 'TRYAGAIN',
     httpStatus: 503,
     what: 'Some shards of the collection applied the write and others rejected it.',
-    hint: 'Retry the whole request. With autoID, use a request id to avoid duplicate rows (docs/write-retries.md).',
+    hint: 'Retry the whole request. With autoID, use a request id to avoid duplicate rows (docs/guide/write-retries.md).',
     inheritsType: true,
   },
   crossGroup: {
@@ -248,7 +248,7 @@ export const CLUSTER_ERRORS = {
     redis: 'ERR',
     httpStatus: 501,
     what: 'This feature is not supported.',
-    hint: 'See docs/concepts.md for the limits of Holdfast.',
+    hint: 'See docs/guide/concepts.md for the limits of Holdfast.',
   },
   clusterVersionTooLow: {
     code: 9011,

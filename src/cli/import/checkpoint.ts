@@ -1,5 +1,5 @@
 /**
- * The progress of one import into one collection, kept in the user's state directory (docs/import.md).
+ * The progress of one import into one collection, kept in the user's state directory (docs/guide/import.md).
  *
  * Failure model: a save replaces the file atomically and durably. It lags behind the collection, which is safe because every write is
  * an upsert whose keys were saved before it was sent.

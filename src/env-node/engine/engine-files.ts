@@ -8,7 +8,7 @@
  * table must match its checksum.
  *
  * A witness that fails its own checksum is ignored with a warning and rewritten; a single fault is survivable
- * without it. `docs/internals/design/0001` describes what a witness cannot detect.
+ * without it. docs/internals/design/storage-engine.md describes what a witness cannot detect.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'

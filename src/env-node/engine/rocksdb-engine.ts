@@ -1,5 +1,5 @@
 /**
- * The on-disk engine: RocksDB, through `rocksdb-native`. `docs/internals/design/0001-storage-engine.md`
+ * The on-disk engine: RocksDB, through `rocksdb-native`. `docs/internals/design/storage-engine.md`
  * explains the choice.
  *
  * Durability. Writes go to RocksDB's WAL without a sync. A process crash loses nothing, and a power failure

@@ -1,5 +1,5 @@
 /**
- * How RocksDB uses disk space (docs/disk-space.md). The binding exposes none of its compaction settings, so the
+ * How RocksDB uses disk space (docs/operations/disk-space.md). The binding exposes none of its compaction settings, so the
  * constants here are RocksDB's defaults.
  */
 

@@ -1,4 +1,4 @@
-/** The limits of the listeners (docs/limits.md): their values, and what a refused client is told. */
+/** The limits of the listeners (docs/operations/limits.md): their values, and what a refused client is told. */
 import type { LimitName } from '../../env/network.ts'
 
 const KIB = 1024

@@ -5,7 +5,7 @@
  *
  * The shares grow with each attempt, so a lost packet costs little and a merely slow service still gets
  * enough time. A call waits for an open breaker if its deadline allows, and otherwise fails immediately.
- * docs/internals/design/0011-object-stores.md explains the numbers.
+ * docs/internals/design/object-stores.md explains the numbers.
  */
 import { backoff } from '../../base/backoff.ts'
 import {

@@ -1,6 +1,6 @@
 /**
  * Decides whether this replica follows its leader closely enough for the local gateway to learn the outcome
- * of forwarded commands from the local log (docs/internals/design/0008-writes-through-followers.md).
+ * of forwarded commands from the local log (docs/internals/design/writes-through-followers.md).
  */
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Raft } from '../../raft/raft.ts'

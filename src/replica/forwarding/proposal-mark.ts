@@ -1,7 +1,7 @@
 /**
  * Proposal marks record which commands of a log entry were forwarded by another node's gateway, so that the
  * gateway recognises its own commands when it applies the entry
- * (docs/internals/design/0008-writes-through-followers.md, docs/internals/formats/entry-payload.md).
+ * (docs/internals/design/writes-through-followers.md, docs/internals/formats/entry-payload.md).
  */
 import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'

@@ -1,6 +1,6 @@
 /**
  * The leader's record of the commands that other nodes' gateways have forwarded, so that each stream position
- * is accepted only once (docs/internals/design/0008-writes-through-followers.md). A stream belongs to one
+ * is accepted only once (docs/internals/design/writes-through-followers.md). A stream belongs to one
  * term, so this state is not needed after a restart.
  */
 import type { ReplicaId } from '../../base/ids.ts'

@@ -1,6 +1,6 @@
 /**
  * Tracks the commands that this replica's gateway forwarded to the leader until the log shows their outcome:
- * the gateway side of docs/internals/design/0008-writes-through-followers.md.
+ * the gateway side of docs/internals/design/writes-through-followers.md.
  *
  * Outcomes come from the log, never from the leader's responses. The one exception is that a leader that
  * closes a stream accepts no further commands from it.

@@ -1,5 +1,5 @@
 /**
- * The gateway and leader of docs/internals/design/0008-writes-through-followers.md, with the network and the
+ * The gateway and leader of docs/internals/design/writes-through-followers.md, with the network and the
  * log controlled by the test.
  */
 import assert from 'node:assert/strict'

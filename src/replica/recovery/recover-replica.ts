@@ -1,5 +1,5 @@
 /**
- * One attempt to recover a replica without a process restart (docs/internals/design/0009-storage-trouble.md).
+ * One attempt to recover a replica without a process restart (docs/internals/design/storage-failures.md).
  *
  * An engine that rejected writes is reopened once the disk accepts them. A corrupt or diverged engine is quarantined
  * and replaced with the leader's state; a sole voter's is replaced with a copy of itself, or rebuilt from the WAL. The

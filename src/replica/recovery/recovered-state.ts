@@ -1,5 +1,5 @@
 /**
- * The state from which a replica recovers without a process restart (docs/internals/design/0009-storage-trouble.md).
+ * The state from which a replica recovers without a process restart (docs/internals/design/storage-failures.md).
  *
  * Peers rely on everything that the replica has acknowledged, and only a process restart tells them that it may have
  * lost data. So its log must hold everything that it wrote (`lossIn`), and the engine at least the compacted entries.

@@ -1,6 +1,6 @@
 /**
  * Schedules the recovery of replicas that cannot use their engine: with exponential backoff, or at once on an
- * operator's request (docs/internals/design/0009-storage-trouble.md).
+ * operator's request (docs/internals/design/storage-failures.md).
  *
  * Failure model: a failed attempt leaves the replica unchanged, without a state, or closed, and is retried. After
  * `attemptsMax` attempts an operator is needed; 0 means no limit.

@@ -1,6 +1,6 @@
 /**
  * A node's wall clock, kept close to that of the cluster's majority
- * (docs/internals/design/0020-the-time-of-a-cluster.md). A leader's timestamps are irreversible, so a single wrong
+ * (docs/internals/design/cluster-time.md). A leader's timestamps are irreversible, so a single wrong
  * clock must not determine them. Timers and monotonic time are the host's.
  */
 import { storageError } from '../../base/errors/errors.ts'

@@ -264,7 +264,7 @@ export const OPTIONS = {
     summary: 'Directory with tls.crt and tls.key; requires TLS on the Redis, Milvus, HTTP and eRaft ports',
     detail:
       'Health probes are also answered without TLS. Renewed files are reloaded within seconds. See ' +
-      '[Security](../security.md#client-tls).',
+      '[Security](../operations/security.md#client-tls).',
     section: 'Security',
   }),
   'client-ca-file': option({
@@ -354,7 +354,7 @@ export const OPTIONS = {
     summary: 'Disk space to keep free beyond what the WAL, flushes and compaction need',
     detail:
       'With less, writes that add data are rejected; reads and deletes continue. Capped at 5% of the ' +
-      'file system. docs/disk-space.md describes the whole budget.',
+      'file system. docs/operations/disk-space.md describes the whole budget.',
     section: 'Limits',
   }),
   'resume-interval': option({
@@ -396,7 +396,7 @@ export const OPTIONS = {
     kind: serviceNameKind,
     default: DEFAULT_SENTINEL_NAME,
     summary: 'Service name for Redis Sentinel clients',
-    detail: 'Set the same name on all nodes. See [Failover](../failover.md#sentinel-clients).',
+    detail: 'Set the same name on all nodes. See [Failover](../operations/failover.md#sentinel-clients).',
     section: 'Cluster',
   }),
   'notify-keyspace-events': option({
@@ -444,7 +444,7 @@ export const OPTIONS = {
     default: null,
     summary: 'Interval between uploads of the log to `backup-to`; enables point-in-time restore',
     detail:
-      'Try 5s. Nothing is uploaded while nothing is written. See [Backups](../backups.md#continuous-backup).',
+      'Try 5s. Nothing is uploaded while nothing is written. See [Backups](../operations/backups.md#continuous-backup).',
     section: 'Backups',
   }),
   'backup-verify': option({
@@ -474,7 +474,8 @@ export const OPTIONS = {
     default: false,
     summary:
       'On a single node, replace corrupt data with the newest verified backup and the archive, losing later writes',
-    detail: 'Requires `backup-to`. See [Backups](../backups.md#automatic-restore-after-corruption).',
+    detail:
+      'Requires `backup-to`. See [Backups](../operations/backups.md#automatic-restore-after-corruption).',
     section: 'Backups',
   }),
   'snapshot-store': option({

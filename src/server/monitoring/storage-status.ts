@@ -1,4 +1,4 @@
-/** The storage faults of a node by part, and whether each heals by itself (docs/internals/design/0009-storage-trouble.md). */
+/** The storage faults of a node by part, and whether each heals by itself (docs/internals/design/storage-failures.md). */
 import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { DurationSummary } from '../../base/recent-durations.ts'

@@ -1,6 +1,6 @@
 /**
  * Forces a new cluster from one node of a cluster that has permanently lost its quorum
- * (docs/operations/lost-majority.md).
+ * (docs/operations/quorum-loss.md).
  *
  * One WAL append makes the node the only member of all its groups. Its uncommitted entries then commit, and entries
  * that it never received are lost. The cluster ID is changed first, so that no node of the old cluster can connect.

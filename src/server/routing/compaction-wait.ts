@@ -1,5 +1,5 @@
 /**
- * On a full disk, a command that rewrites values waits for a compaction (docs/disk-space.md), which can outlast the request
+ * On a full disk, a command that rewrites values waits for a compaction (docs/operations/disk-space.md), which can outlast the request
  * timeout. Such a write, and the writes queued behind it on its connection, get more time.
  */
 import type { Operation } from './operation.ts'

@@ -1,6 +1,6 @@
 /**
  * Encodes the writes that a gateway streams to a leader and tracks in its own log (request kind `propose`,
- * docs/internals/design/0008-writes-through-followers.md).
+ * docs/internals/design/writes-through-followers.md).
  *
  *   request  = group varint, term varint, incarnation varint, stream varint, first varint,
  *              count varint, count × (0 | 1, command in the machine's encoding); 0: an empty position

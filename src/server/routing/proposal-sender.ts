@@ -1,6 +1,6 @@
 /**
  * Streams writes to the leader that this node's replica follows, and accepts such streams from other nodes. The sender
- * learns each write's outcome from its own log: docs/internals/design/0008-writes-through-followers.md.
+ * learns each write's outcome from its own log: docs/internals/design/writes-through-followers.md.
  *
  * Writes for one leader in one event loop iteration share a request. After a broken connection or a timeout, the
  * unacknowledged writes are retransmitted as long as the leader's term lasts. Stream positions deduplicate them.

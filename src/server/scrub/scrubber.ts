@@ -1,6 +1,6 @@
 /**
  * Periodically rereads all of a node's storage, so that corruption is found and repaired before the data is
- * needed (docs/internals/design/0014-scrubbing.md).
+ * needed (docs/internals/design/scrubbing.md).
  *
  * Each part (the identity, the WAL, each engine) is due one interval after its last scrub, even across
  * restarts. Parts are scrubbed one at a time.

@@ -1,5 +1,5 @@
 /**
- * Measures the disk against the space budget (docs/disk-space.md), admits writes against it, and maintains the reserve file.
+ * Measures the disk against the space budget (docs/operations/disk-space.md), admits writes against it, and maintains the reserve file.
  *
  * Failure model: a measurement that fails rejects and leaves the previous one in force.
  */

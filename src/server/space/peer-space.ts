@@ -1,5 +1,5 @@
 /**
- * What the members of a group do when their disks fill at different times (docs/disk-space.md). A follower stores whatever its
+ * What the members of a group do when their disks fill at different times (docs/operations/disk-space.md). A follower stores whatever its
  * leader accepts, so a local budget alone would not protect it.
  *
  * A node whose disk is full sends a report to its peers, and each replies with its own. It keeps reporting until a

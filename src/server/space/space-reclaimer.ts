@@ -1,5 +1,5 @@
 /**
- * Returns the space of deleted data to the filesystem (docs/disk-space.md). RocksDB compacts only as new data arrives, and a
+ * Returns the space of deleted data to the filesystem (docs/operations/disk-space.md). RocksDB compacts only as new data arrives, and a
  * full disk admits none, so the node requests compactions itself: on every replica, one engine at a time.
  *
  * Failure model: a compaction that fails makes its replica reopen the engine. The next attempt is delayed with backoff.

@@ -1,4 +1,4 @@
-/** Connects the storage monitor, WAL trimming, peer reports and space reclamation to a node's replicas (docs/disk-space.md). */
+/** Connects the storage monitor, WAL trimming, peer reports and space reclamation to a node's replicas (docs/operations/disk-space.md). */
 
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'

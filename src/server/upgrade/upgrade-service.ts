@@ -1,5 +1,5 @@
 /**
- * Tracks the cluster version and, on the control leader, raises it once every member agrees (docs/upgrades.md).
+ * Tracks the cluster version and, on the control leader, raises it once every member agrees (docs/operations/upgrades.md).
  *
  * The cluster version is the state machine version of the control group. No other group runs ahead of it, so any version
  * that a node sees in a replica or a join reply is a lower bound, and a safe one to act on.

@@ -1,5 +1,5 @@
 /**
- * A ballast file that holds disk space for recovery (docs/disk-space.md). When the filesystem runs out, a running node
+ * A ballast file that holds disk space for recovery (docs/operations/disk-space.md). When the filesystem runs out, a running node
  * releases half of it and a starting node the rest, so a restart still finds space after another process has taken the first half.
  *
  * Failure model: the file holds no data and is never synced. Any length is valid, and so is its absence.

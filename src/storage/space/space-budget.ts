@@ -1,5 +1,5 @@
 /**
- * The node's disk space budget (docs/disk-space.md): how much must stay free so that the WAL, flushes and compaction never
+ * The node's disk space budget (docs/operations/disk-space.md): how much must stay free so that the WAL, flushes and compaction never
  * meet ENOSPC. Pure arithmetic.
  *
  * Each consumer is budgeted at its peak, less what it occupies now. The balance therefore stays level while WAL segments and

@@ -1,4 +1,4 @@
-/** The procedures of docs/upgrades.md, with real nodes of each earlier release (tools/previous-release.ts). */
+/** The procedures of docs/operations/upgrades.md, with real nodes of each earlier release (tools/previous-release.ts). */
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { CLUSTER_VERSION_MAX as NEWEST } from '../../../src/base/format-versions.ts'

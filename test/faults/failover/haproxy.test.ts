@@ -1,4 +1,4 @@
-/** Three real nodes behind a real HAProxy with the shipped configuration, and the client settings of docs/failover.md. */
+/** Three real nodes behind a real HAProxy with the shipped configuration, and the client settings of docs/operations/failover.md. */
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'

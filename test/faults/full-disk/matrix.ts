@@ -1,5 +1,5 @@
 /**
- * Runs the full-disk cycles for every combination of filesystem size, workload and cluster size (docs/disk-space.md): three
+ * Runs the full-disk cycles for every combination of filesystem size, workload and cluster size (docs/operations/disk-space.md): three
  * cycles without a restart, then one with SIGTERM and one with SIGKILL while full. Needs root.
  *
  *   node test/faults/full-disk/matrix.ts [--mib 512,2048] [--data keys,vectors] [--nodes 1,3] [--filesystem tmpfs|ext4] [--logs DIR]

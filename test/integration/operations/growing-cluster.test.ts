@@ -1,4 +1,4 @@
-/** A real cluster grows and shrinks while clients increment counters: docs/operations/growing.md, step by step. */
+/** A real cluster grows and shrinks while clients increment counters: docs/operations/scaling.md, step by step. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { connectResp } from '../../faults/nemesis/resp-connection.ts'

@@ -1,4 +1,4 @@
-/** Two of three real nodes are lost permanently: docs/operations/lost-majority.md, step by step. */
+/** Two of three real nodes are lost permanently: docs/operations/quorum-loss.md, step by step. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { connectResp } from '../../faults/nemesis/resp-connection.ts'

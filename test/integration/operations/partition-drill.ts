@@ -1,5 +1,5 @@
 /**
- * docs/operations/trouble.md, "Network partition", on three real nodes, one of which only clients can reach. `holdfast
+ * docs/operations/troubleshooting.md, "Network partition", on three real nodes, one of which only clients can reach. `holdfast
  * doctor` must report it, the other two must keep serving, and the cluster must recover once the partition heals.
  *
  *   node test/integration/operations/partition-drill.ts

@@ -1,4 +1,4 @@
-/** Runs the commands of docs/operations/trouble.md on a real cluster that has the described faults. */
+/** Runs the commands of docs/operations/troubleshooting.md on a real cluster that has the described faults. */
 import assert from 'node:assert/strict'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'

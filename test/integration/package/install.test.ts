@@ -1,5 +1,5 @@
 /**
- * Installs Holdfast as docs/install.md describes and uses it on each supported Node.js version.
+ * Installs Holdfast as docs/guide/install.md describes and uses it on each supported Node.js version.
  * Needs Linux and an npm registry. The git URL installs HEAD, without uncommitted changes.
  */
 import assert from 'node:assert/strict'

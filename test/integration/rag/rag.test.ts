@@ -32,7 +32,7 @@ function run(...args: string[]): Promise<{ stdout: string; stderr: string }> {
 test('the three printed passages answer the questions, embedded and through a server', async (t) => {
   const directory = await temporaryDirectory(t)
   const embedded = await run('--data-dir', directory, ...QUESTIONS.map(([question]) => question))
-  assert.match(embedded.stderr, /Ingested growing\.md, version 1.*Linked growing\.md/s)
+  assert.match(embedded.stderr, /Ingested scaling\.md, version 1.*Linked scaling\.md/s)
   const answers = embedded.stdout.split(/^Question: /m).slice(1)
   const headings = answers.map((text) =>
     [...text.matchAll(/^\[.+; see also .+\]\n(.*)/gm)].map((match) => match[1]),

@@ -94,7 +94,7 @@ export function databaseOf({ database }: Pick<Call, 'database'>, { db_name }: Of
 
 /**
  * Resolves the name by a linearizable read. Another node may just have reassigned the name, and rows written
- * to its previous collection would be lost (docs/internals/design/0019-names-of-collections.md).
+ * to its previous collection would be lost (docs/internals/design/collection-names.md).
  */
 export async function describedCollection(call: Call, request: OfCollection): Promise<Collection> {
   return findCollection(await call.catalog.read(), call, request)

@@ -38,7 +38,7 @@ const WEIGHTS: Readonly<Record<FileKind, number>> = {
   advice: 1,
 }
 const BLOCK_BYTES = 4096
-/** A newer table may have no checksum yet, so only a read detects its corruption (docs/internals/design/0014-scrubbing.md). */
+/** A newer table may have no checksum yet, so only a read detects its corruption (docs/internals/design/scrubbing.md). */
 const SUMMED_MS = 3_000
 const WINDOW_BYTES = 1024 * 1024
 

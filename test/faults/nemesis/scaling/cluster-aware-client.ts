@@ -26,7 +26,7 @@ export class ClusterAwareClient {
 
   constructor(name: string, endpoints: readonly Endpoint[]) {
     this.#name = name
-    // The client gets no redirects, so it discovers new nodes only by refreshing its slots (docs/operations/growing.md).
+    // The client gets no redirects, so it discovers new nodes only by refreshing its slots (docs/operations/scaling.md).
     this.#cluster = new Cluster([...endpoints], { slotsRefreshInterval: REFRESH_MS })
     // Ignore the errors of single connections; only the results of commands matter.
     this.#cluster.on('error', () => undefined)

@@ -46,7 +46,7 @@ export type IndexThresholds = {
   readonly searchCostOf: Proposer['costOf']
 }
 
-/** The measurements are in docs/internals/design/0018-vectors-as-records-of-a-group.md. */
+/** The measurements are in docs/internals/design/vector-records.md. */
 const THRESHOLDS: IndexThresholds = {
   restNumbersMin: 1_000_000,
   stepRows: 131_072,
