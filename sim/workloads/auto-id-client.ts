@@ -8,7 +8,8 @@ import { sleep } from '../../src/env/clock.ts'
 import { AutoIdOracle } from '../checkers/auto-id-oracle.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { SimRandom } from '../world/random.ts'
-import { type AdminWorld, CollectionAdmin } from './collection-admin.ts'
+import type { AdminWorld } from './collection-admin.ts'
+import { CollectionWorkload } from './collection-workload.ts'
 import {
   deleteRequest,
   insertRequest,
@@ -41,22 +42,16 @@ export type AutoIdWorkload = {
 
 export type AutoIdWorld = AdminWorld & { readonly nextSerial: () => number }
 
-export class AutoIdClient {
-  readonly #world: AutoIdWorld
+export class AutoIdClient extends CollectionWorkload<AutoIdWorld> {
   readonly #workload: AutoIdWorkload
-  readonly #random: SimRandom
-  readonly #admin: CollectionAdmin
   readonly #oracle = new AutoIdOracle()
   #name: string | null = null
   #written = 0
-  #isStopping = false
   readonly done: Promise<void>
 
   constructor(world: AutoIdWorld, workload: AutoIdWorkload, random: SimRandom) {
-    this.#world = world
+    super(world, 'auto', random)
     this.#workload = workload
-    this.#random = random
-    this.#admin = new CollectionAdmin(world, 'auto', random)
     this.done = this.#run()
   }
 
@@ -64,48 +59,43 @@ export class AutoIdClient {
     return this.#oracle.acknowledged + this.#oracle.reads
   }
 
-  stop(): void {
-    this.#isStopping = true
-    this.#admin.stop()
-  }
-
   /** Reads all rows from `node`, retrying until it answers. */
   async readAll(node: SimNode): Promise<void> {
     while (this.#name !== null && !(await this.#read(this.#name, node)))
-      await sleep(this.#world.clock, PERSISTENT_PAUSE_MS)
+      await sleep(this.world.clock, PERSISTENT_PAUSE_MS)
     for (let count = 0; this.#name !== null && count < LAST_SEARCHES; count++)
       await this.#search(this.#name, node)
   }
 
   async #run(): Promise<void> {
     const { pauseMsMax, burstMax } = this.#workload
-    while (!this.#isStopping) {
+    while (!this.isStopping) {
       this.#name ??=
-        (await this.#admin.create({ shardCount: 1, isKeyed: false, isAutoId: true }))?.name ?? null
-      if (this.#name !== null) await this.#use(this.#name, this.#random.between(1, burstMax))
-      await sleep(this.#world.clock, this.#random.next() * pauseMsMax)
+        (await this.admin.create({ shardCount: 1, isKeyed: false, isAutoId: true }))?.name ?? null
+      if (this.#name !== null) await this.#use(this.#name, this.random.between(1, burstMax))
+      await sleep(this.world.clock, this.random.next() * pauseMsMax)
     }
   }
 
   async #use(name: string, burst: number): Promise<void> {
-    const { nodes } = this.#world
-    const node = this.#random.pick(nodes)
-    if (this.#random.chance(READ_SHARE)) await this.#read(name, node)
-    else if (this.#random.chance(SEARCH_SHARE)) await this.#search(name, node)
-    else if (this.#random.chance(DELETE_SHARE)) await this.#delete(name, node)
+    const { nodes } = this.world
+    const node = this.random.pick(nodes)
+    if (this.random.chance(READ_SHARE)) await this.#read(name, node)
+    else if (this.random.chance(SEARCH_SHARE)) await this.#search(name, node)
+    else if (this.random.chance(DELETE_SHARE)) await this.#delete(name, node)
     else if (this.#written < WRITTEN_MAX)
-      await Promise.all(Array.from({ length: burst }, () => this.#write(name, this.#random.pick(nodes))))
+      await Promise.all(Array.from({ length: burst }, () => this.#write(name, this.random.pick(nodes))))
   }
 
   async #write(name: string, node: SimNode): Promise<void> {
-    const count = this.#random.between(1, ROWS_MAX)
+    const count = this.random.between(1, ROWS_MAX)
     // All in the first partition.
-    const serials = Array.from({ length: count }, () => this.#world.nextSerial() * PARTITIONS)
+    const serials = Array.from({ length: count }, () => this.world.nextSerial() * PARTITIONS)
     this.#written += count
     this.#oracle.write(serials)
     const request = insertRequest(name, serials)
-    const { milvus, nodes } = this.#world
-    const answer = await (this.#random.chance(REQUEST_ID_SHARE)
+    const { milvus, nodes } = this.world
+    const answer = await (this.random.chance(REQUEST_ID_SHARE)
       ? milvus.callWithId(nodes, serials.join(), 'Insert', request, readKeysReply)
       : milvus.call(node, 'Insert', request, readKeysReply))
     if (answer.kind === 'done') this.#oracle.written(serials, answer.reply)
@@ -113,20 +103,20 @@ export class AutoIdClient {
   }
 
   async #delete(name: string, node: SimNode): Promise<void> {
-    const keys = this.#random.shuffle([...this.#oracle.keys]).slice(0, this.#random.between(1, DELETED_MAX))
+    const keys = this.random.shuffle([...this.#oracle.keys]).slice(0, this.random.between(1, DELETED_MAX))
     if (keys.length === 0) return
     this.#oracle.delete(keys)
-    const answer = await this.#world.milvus.call(node, 'Delete', deleteRequest(name, keys), () => null)
+    const answer = await this.world.milvus.call(node, 'Delete', deleteRequest(name, keys), () => null)
     if (answer.kind === 'done') this.#oracle.deleted(keys)
   }
 
   /** No row nearer than the last hit may be missing, whichever indexes exist. */
   async #search(name: string, node: SimNode): Promise<void> {
-    const near = vectorOfSerial(this.#random.below(1_000))
-    const limit = this.#random.between(1, HITS_MAX)
+    const near = vectorOfSerial(this.random.below(1_000))
+    const limit = this.random.between(1, HITS_MAX)
     const answered = this.#oracle.read()
     const request = searchRequest(name, null, near, limit)
-    const answer = await this.#world.milvus.call(node, 'Search', request, readSearchReply)
+    const answer = await this.world.milvus.call(node, 'Search', request, readSearchReply)
     if (answer.kind !== 'done') return
     const { rows, scores } = answer.reply
     for (const [at, [, serial]] of rows.entries()) {
@@ -140,7 +130,7 @@ export class AutoIdClient {
   /** False when there was no answer. */
   async #read(name: string, node: SimNode): Promise<boolean> {
     const answered = this.#oracle.read()
-    const answer = await this.#world.milvus.call(node, 'Query', queryRequest(name, null), readQueryReply)
+    const answer = await this.world.milvus.call(node, 'Query', queryRequest(name, null), readQueryReply)
     if (answer.kind !== 'done') return false
     answered(answer.reply)
     return true

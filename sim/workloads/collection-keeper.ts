@@ -4,7 +4,8 @@
  */
 import { sleep } from '../../src/env/clock.ts'
 import type { SimRandom } from '../world/random.ts'
-import { type AdminWorld, CollectionAdmin } from './collection-admin.ts'
+import type { AdminWorld } from './collection-admin.ts'
+import { CollectionWorkload } from './collection-workload.ts'
 import { RowHistory } from './row-history.ts'
 import { ofCollection } from './row-messages.ts'
 
@@ -26,20 +27,14 @@ export type UsedCollection = {
 
 export type KeeperWorld = AdminWorld & { readonly nowMs: () => number }
 
-export class CollectionKeeper {
-  readonly #world: KeeperWorld
+export class CollectionKeeper extends CollectionWorkload<KeeperWorld> {
   readonly #unknownWritesMax: number
-  readonly #random: SimRandom
-  readonly #admin: CollectionAdmin
   readonly collections: UsedCollection[] = []
-  #isStopping = false
   readonly done: Promise<void>
 
   constructor(world: KeeperWorld, unknownWritesMax: number, random: SimRandom) {
-    this.#world = world
+    super(world, 'rows', random)
     this.#unknownWritesMax = unknownWritesMax
-    this.#random = random
-    this.#admin = new CollectionAdmin(world, 'rows', random)
     this.done = this.#run()
   }
 
@@ -49,39 +44,34 @@ export class CollectionKeeper {
     return last === undefined || last.isOver ? null : last
   }
 
-  stop(): void {
-    this.#isStopping = true
-    this.#admin.stop()
-  }
-
   async #run(): Promise<void> {
-    while (!this.#isStopping) {
+    while (!this.isStopping) {
       const { current } = this
       if (current === null) await this.#create()
-      else if (this.#random.chance(DROP_SHARE) || current.history.unknownWrites > this.#unknownWritesMax)
+      else if (this.random.chance(DROP_SHARE) || current.history.unknownWrites > this.#unknownWritesMax)
         await this.#drop(current)
-      else if (this.#random.chance(RELOAD_SHARE)) await this.#reload(current)
-      await sleep(this.#world.clock, this.#random.next() * LOOK_MS)
+      else if (this.random.chance(RELOAD_SHARE)) await this.#reload(current)
+      await sleep(this.world.clock, this.random.next() * LOOK_MS)
     }
   }
 
   async #create(): Promise<void> {
-    const shardCount = this.#random.pick([1, 1, 2, 3])
-    const isKeyed = this.#random.chance(0.5)
-    const created = await this.#admin.create({ shardCount, isKeyed, isAutoId: false })
+    const shardCount = this.random.pick([1, 1, 2, 3])
+    const isKeyed = this.random.chance(0.5)
+    const created = await this.admin.create({ shardCount, isKeyed, isAutoId: false })
     if (created === null) return
     const keyCount = 3 + 2 * shardCount
-    const history = new RowHistory(shardCount, keyCount, this.#world.nowMs)
+    const history = new RowHistory(shardCount, keyCount, this.world.nowMs)
     this.collections.push({ ...created, shardCount, keyCount, isKeyed, history, isOver: false })
   }
 
   async #drop(collection: UsedCollection): Promise<void> {
     collection.isOver = true
-    await this.#admin.insist('DropCollection', ofCollection(collection.name))
+    await this.admin.insist('DropCollection', ofCollection(collection.name))
   }
 
   async #reload({ name }: UsedCollection): Promise<void> {
-    await this.#admin.insist('ReleaseCollection', ofCollection(name))
-    await this.#admin.insist('LoadCollection', ofCollection(name))
+    await this.admin.insist('ReleaseCollection', ofCollection(name))
+    await this.admin.insist('LoadCollection', ofCollection(name))
   }
 }

@@ -7,38 +7,28 @@ import assert from 'node:assert/strict'
 import { sleep } from '../../src/env/clock.ts'
 import type { MilvusAnswer } from '../cluster/milvus-client.ts'
 import type { SimRandom } from '../world/random.ts'
-import { type AdminWorld, CollectionAdmin } from './collection-admin.ts'
+import type { AdminWorld } from './collection-admin.ts'
+import { CollectionWorkload } from './collection-workload.ts'
 import { deleteRequest, queryRequest, renameRequest, writeRequest } from './row-messages.ts'
 
 const PAUSE_MS_MAX = 4_000
 
-export class RenamingClient {
-  readonly #world: AdminWorld
-  readonly #random: SimRandom
-  readonly #admin: CollectionAdmin
+export class RenamingClient extends CollectionWorkload {
   #name: string | null = null
   #renames = 0
-  #isStopping = false
   readonly done: Promise<void>
 
   constructor(world: AdminWorld, random: SimRandom) {
-    this.#world = world
-    this.#random = random
-    this.#admin = new CollectionAdmin(world, 'unnamed', random)
+    super(world, 'unnamed', random)
     this.done = this.#run()
-  }
-
-  stop(): void {
-    this.#isStopping = true
-    this.#admin.stop()
   }
 
   async #run(): Promise<void> {
     const shape = { shardCount: 1, isKeyed: true, isAutoId: false }
-    while (!this.#isStopping) {
-      if (this.#name === null) this.#name = (await this.#admin.create(shape))?.name ?? null
+    while (!this.isStopping) {
+      if (this.#name === null) this.#name = (await this.admin.create(shape))?.name ?? null
       else await this.#rename(this.#name)
-      if (!this.#isStopping) await sleep(this.#world.clock, this.#random.next() * PAUSE_MS_MAX)
+      if (!this.isStopping) await sleep(this.world.clock, this.random.next() * PAUSE_MS_MAX)
     }
   }
 
@@ -46,7 +36,7 @@ export class RenamingClient {
     const after = `renamed_${this.#renames}`
     const { kind } = await this.#ask('RenameCollection', renameRequest(before, after))
     // `notThere` means that an earlier attempt has already renamed it.
-    if ((kind !== 'done' && kind !== 'notThere') || this.#isStopping) return
+    if ((kind !== 'done' && kind !== 'notThere') || this.isStopping) return
     this.#name = after
     this.#renames += 1
     const uses = {
@@ -63,7 +53,7 @@ export class RenamingClient {
   }
 
   #ask(method: string, request: object): Promise<MilvusAnswer<null>> {
-    const { milvus, nodes } = this.#world
-    return milvus.call(this.#random.pick(nodes), method, request, () => null)
+    const { milvus, nodes } = this.world
+    return milvus.call(this.random.pick(nodes), method, request, () => null)
   }
 }

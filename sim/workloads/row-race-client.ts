@@ -6,7 +6,8 @@ import assert from 'node:assert/strict'
 import { sleep } from '../../src/env/clock.ts'
 import { isSerializable, type RaceOutcome, type RaceWrite } from '../checkers/row-race-oracle.ts'
 import type { SimRandom } from '../world/random.ts'
-import { type AdminWorld, CollectionAdmin } from './collection-admin.ts'
+import type { AdminWorld } from './collection-admin.ts'
+import { CollectionWorkload } from './collection-workload.ts'
 import { deleteWhereRequest, longsOf, ofCollection, queryRequest, updateRequest } from './row-messages.ts'
 
 const SIDES = ['left', 'right'] as const
@@ -17,37 +18,26 @@ const PAUSE_MS_MAX = 500
 /** Compaction rewrites the records that conflict detection reads. */
 const COMPACTION_SHARE = 0.2
 
-export class RowRaceClient {
-  readonly #world: AdminWorld
-  readonly #random: SimRandom
-  readonly #admin: CollectionAdmin
+export class RowRaceClient extends CollectionWorkload {
   #serial = 0
-  #isStopping = false
   readonly done: Promise<void>
 
   constructor(world: AdminWorld, random: SimRandom) {
-    this.#world = world
-    this.#random = random
-    this.#admin = new CollectionAdmin(world, 'races', random)
+    super(world, 'races', random)
     this.done = this.#run()
   }
 
-  stop(): void {
-    this.#isStopping = true
-    this.#admin.stop()
-  }
-
   async #run(): Promise<void> {
-    const { clock, milvus, nodes } = this.#world
-    const shape = { shardCount: this.#random.between(1, 2), isKeyed: false, isAutoId: false, counters: SIDES }
+    const { clock, milvus, nodes } = this.world
+    const shape = { shardCount: this.random.between(1, 2), isKeyed: false, isAutoId: false, counters: SIDES }
     let collection: { readonly name: string; readonly id: number } | null = null
-    for (let key = 0; !this.#isStopping; key++) {
-      await sleep(clock, this.#random.next() * PAUSE_MS_MAX)
-      collection ??= await this.#admin.create(shape)
+    for (let key = 0; !this.isStopping; key++) {
+      await sleep(clock, this.random.next() * PAUSE_MS_MAX)
+      collection ??= await this.admin.create(shape)
       if (collection === null) continue
       const compaction = { ...ofCollection(collection.name), collectionID: String(collection.id) }
-      if (this.#random.chance(COMPACTION_SHARE))
-        await milvus.call(this.#random.pick(nodes), 'ManualCompaction', compaction, () => null)
+      if (this.random.chance(COMPACTION_SHARE))
+        await milvus.call(this.random.pick(nodes), 'ManualCompaction', compaction, () => null)
       await this.#race(collection.name, key)
     }
   }
@@ -55,14 +45,14 @@ export class RowRaceClient {
   async #race(name: string, key: number): Promise<void> {
     const [created] = await this.#send(name, key, { kind: 'upsert', value: INITIAL })
     if (created?.count !== 1) return
-    const writes = Array.from({ length: this.#random.between(2, WRITES_MAX) }, (_, at): RaceWrite => {
-      const kind = this.#random.pick(['upsert', 'partialUpsert', 'partialUpsert', 'deleteIf'] as const)
-      return { kind, side: this.#random.pick(SIDES), value: kind === 'deleteIf' ? INITIAL : INITIAL + 1 + at }
+    const writes = Array.from({ length: this.random.between(2, WRITES_MAX) }, (_, at): RaceWrite => {
+      const kind = this.random.pick(['upsert', 'partialUpsert', 'partialUpsert', 'deleteIf'] as const)
+      return { kind, side: this.random.pick(SIDES), value: kind === 'deleteIf' ? INITIAL : INITIAL + 1 + at }
     })
     const outcomes = (await Promise.all(writes.map((write) => this.#send(name, key, write)))).flat()
-    const { milvus, nodes } = this.#world
+    const { milvus, nodes } = this.world
     const request = { ...queryRequest(name, null), expr: `id == ${key}`, output_fields: SIDES }
-    const answer = await milvus.call(this.#random.pick(nodes), 'Query', request, ({ fields_data }) =>
+    const answer = await milvus.call(this.random.pick(nodes), 'Query', request, ({ fields_data }) =>
       SIDES.flatMap((side) => longsOf(fields_data, side)),
     )
     if (answer.kind !== 'done') return
@@ -76,8 +66,8 @@ export class RowRaceClient {
 
   /** Empty if the write was refused. */
   async #send(name: string, key: number, write: RaceWrite): Promise<readonly RaceOutcome[]> {
-    const { clock, milvus, nodes } = this.#world
-    await sleep(clock, this.#random.next() * STAGGER_MS_MAX)
+    const { clock, milvus, nodes } = this.world
+    await sleep(clock, this.random.next() * STAGGER_MS_MAX)
     const serial = ++this.#serial
     const { kind, value } = write
     const counters = kind === 'upsert' ? { left: value, right: value } : { [write.side]: value }

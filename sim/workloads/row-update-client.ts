@@ -10,7 +10,8 @@ import { unpackLongs } from '../../src/milvus/packed.ts'
 import { type ArrayWrite, arrayViolation } from '../checkers/array-oracle.ts'
 import type { MilvusAnswer } from '../cluster/milvus-client.ts'
 import type { SimRandom } from '../world/random.ts'
-import { type AdminWorld, CollectionAdmin } from './collection-admin.ts'
+import type { AdminWorld } from './collection-admin.ts'
+import { CollectionWorkload } from './collection-workload.ts'
 import {
   deleteWhereRequest,
   expiryRequest,
@@ -35,42 +36,31 @@ const RELEASE_SHARE = 0.2
 
 type Columns = { readonly fields_data: readonly FieldDataMessage[] }
 
-export class RowUpdateClient {
-  readonly #world: AdminWorld
-  readonly #random: SimRandom
-  readonly #admin: CollectionAdmin
+export class RowUpdateClient extends CollectionWorkload {
   /** Whether each key must be visible. A key whose renewal had an unknown outcome is absent. */
   readonly #isVisible = new Map<number, boolean>()
   #serial = 0
-  #isStopping = false
   readonly done: Promise<void>
 
   constructor(world: AdminWorld, random: SimRandom) {
-    this.#world = world
-    this.#random = random
-    this.#admin = new CollectionAdmin(world, 'updates', random)
+    super(world, 'updates', random)
     this.done = this.#run()
-  }
-
-  stop(): void {
-    this.#isStopping = true
-    this.#admin.stop()
   }
 
   async #run(): Promise<void> {
     const shape = {
-      shardCount: this.#random.between(1, 2),
+      shardCount: this.random.between(1, 2),
       isKeyed: false,
       isAutoId: false,
       hasItemsAndExpiry: true,
     }
     let name: string | undefined
-    for (let key = 0; !this.#isStopping; key += 3) {
-      await sleep(this.#world.clock, this.#random.next() * PAUSE_MS_MAX)
-      name ??= (await this.#admin.create(shape))?.name
+    for (let key = 0; !this.isStopping; key += 3) {
+      await sleep(this.world.clock, this.random.next() * PAUSE_MS_MAX)
+      name ??= (await this.admin.create(shape))?.name
       if (name === undefined) continue
       await Promise.all([this.#raceArray(name, key), this.#expire(name, key + 1)])
-      if (!this.#random.chance(RELEASE_SHARE)) continue
+      if (!this.random.chance(RELEASE_SHARE)) continue
       await this.#deleteWhileReleased(name, key + 2)
       await this.#indexJsonPaths(name)
     }
@@ -78,25 +68,25 @@ export class RowUpdateClient {
 
   /** Only a delete that names the row's partition removes it. The next round checks the result. */
   async #deleteWhileReleased(name: string, key: number): Promise<void> {
-    const { milvus, nodes } = this.#world
+    const { milvus, nodes } = this.world
     const [, partition] = PARTITION_NAMES
     if ((await this.#upsert(itemsRequest(name, partition, this.#row(key), 'replace', INITIAL))) !== 'done')
       return
-    await this.#admin.insist('ReleaseCollection', ofCollection(name))
-    const named = this.#random.pick(PARTITION_NAMES)
+    await this.admin.insist('ReleaseCollection', ofCollection(name))
+    const named = this.random.pick(PARTITION_NAMES)
     const request = { ...deleteWhereRequest(name, `id in [${key}]`), partition_name: named }
     const { kind } = await milvus.callWithId(nodes, String(++this.#serial), 'Delete', request, () => null)
     if (named !== partition || kind !== 'unknown')
       this.#isVisible.set(key, named !== partition || kind !== 'done')
-    await this.#admin.insist('LoadCollection', ofCollection(name))
+    await this.admin.insist('LoadCollection', ofCollection(name))
   }
 
   /** A further path may be refused only for the cluster version, which the client asserts. */
   async #indexJsonPaths(name: string): Promise<void> {
-    const { milvus, nodes } = this.#world
-    if ((await this.#admin.insist('CreateIndex', jsonIndexRequest(name, 'a'))) === null) return
-    const request = jsonIndexRequest(name, this.#random.pick(['b', 'c']))
-    await milvus.call(this.#random.pick(nodes), 'CreateIndex', request, () => null)
+    const { milvus, nodes } = this.world
+    if ((await this.admin.insist('CreateIndex', jsonIndexRequest(name, 'a'))) === null) return
+    const request = jsonIndexRequest(name, this.random.pick(['b', 'c']))
+    await milvus.call(this.random.pick(nodes), 'CreateIndex', request, () => null)
   }
 
   async #raceArray(name: string, key: number): Promise<void> {
@@ -104,10 +94,10 @@ export class RowUpdateClient {
     if ((await this.#upsert(itemsRequest(name, partition, this.#row(key), 'replace', INITIAL))) !== 'done')
       return
     const writes = await Promise.all(
-      Array.from({ length: this.#random.between(2, WRITES_MAX) }, async (_, at): Promise<ArrayWrite> => {
-        const operation = this.#random.pick(['append', 'append', 'remove'] as const)
-        const item = operation === 'append' ? INITIAL.length + 1 + at : this.#random.pick(INITIAL)
-        await sleep(this.#world.clock, this.#random.next() * STAGGER_MS_MAX)
+      Array.from({ length: this.random.between(2, WRITES_MAX) }, async (_, at): Promise<ArrayWrite> => {
+        const operation = this.random.pick(['append', 'append', 'remove'] as const)
+        const item = operation === 'append' ? INITIAL.length + 1 + at : this.random.pick(INITIAL)
+        await sleep(this.world.clock, this.random.next() * STAGGER_MS_MAX)
         return {
           operation,
           item,
@@ -135,8 +125,8 @@ export class RowUpdateClient {
   async #expire(name: string, key: number): Promise<void> {
     if ((await this.#upsert(expiryRequest(name, this.#row(key), PAST))) !== 'done') return
     this.#isVisible.set(key, false)
-    if (this.#random.chance(RENEW_SHARE)) {
-      await sleep(this.#world.clock, this.#random.next() * PAUSE_MS_MAX)
+    if (this.random.chance(RENEW_SHARE)) {
+      await sleep(this.world.clock, this.random.next() * PAUSE_MS_MAX)
       const outcome = await this.#upsert(expiryRequest(name, this.#row(key), FUTURE))
       if (outcome === 'unknown') this.#isVisible.delete(key)
       else this.#isVisible.set(key, outcome === 'done')
@@ -160,12 +150,12 @@ export class RowUpdateClient {
   }
 
   async #upsert(request: object): Promise<ArrayWrite['outcome']> {
-    const { milvus, nodes } = this.#world
+    const { milvus, nodes } = this.world
     const { kind } = await milvus.callWithId(nodes, String(++this.#serial), 'Upsert', request, () => null)
     return kind === 'notThere' ? 'refused' : kind
   }
 
   #query<Reply>(request: object, read: (reply: Columns) => Reply): Promise<MilvusAnswer<Reply>> {
-    return this.#world.milvus.call(this.#random.pick(this.#world.nodes), 'Query', request, read)
+    return this.world.milvus.call(this.random.pick(this.world.nodes), 'Query', request, read)
   }
 }

@@ -9,7 +9,8 @@ import { sleep } from '../../src/env/clock.ts'
 import { DataType } from '../../src/vector/schema.ts'
 import { assertBestHits, bm25Scores, productScores } from '../checkers/text-oracle.ts'
 import type { SimRandom } from '../world/random.ts'
-import { type AdminWorld, CollectionAdmin } from './collection-admin.ts'
+import type { AdminWorld } from './collection-admin.ts'
+import { CollectionWorkload } from './collection-workload.ts'
 import {
   createRequest,
   deleteWhereRequest,
@@ -32,34 +33,22 @@ const DELETE_SHARE = 0.2
 const COLLECTIONS_MAX = 4
 const SHAPE = { isKeyed: false, isAutoId: false }
 
-export class TextClient {
-  readonly #world: AdminWorld
-  readonly #random: SimRandom
-  readonly #admin: CollectionAdmin
+export class TextClient extends CollectionWorkload {
   readonly #texts = new Map<number, string>()
   #serial = 0
-  #isStopping = false
   readonly done: Promise<void>
 
   constructor(world: AdminWorld, random: SimRandom) {
-    this.#world = world
-    this.#random = random
-    this.#admin = new CollectionAdmin(world, 'texts', random)
+    super(world, 'texts', random)
     this.done = this.#run()
-  }
-
-  stop(): void {
-    this.#isStopping = true
-    this.#admin.stop()
   }
 
   async #run(): Promise<void> {
     let name: string | undefined
-    for (let abandoned = 0; !this.#isStopping && abandoned < COLLECTIONS_MAX; ) {
-      await sleep(this.#world.clock, this.#random.next() * PAUSE_MS_MAX)
-      name ??= (
-        await this.#admin.create({ ...SHAPE, shardCount: this.#random.between(1, 3) }, textCollection)
-      )?.name
+    for (let abandoned = 0; !this.isStopping && abandoned < COLLECTIONS_MAX; ) {
+      await sleep(this.world.clock, this.random.next() * PAUSE_MS_MAX)
+      name ??= (await this.admin.create({ ...SHAPE, shardCount: this.random.between(1, 3) }, textCollection))
+        ?.name
       if (name === undefined) continue
       if (await this.#write(name)) await this.#read(name)
       else {
@@ -72,16 +61,13 @@ export class TextClient {
 
   /** False if the outcome is unknown. */
   async #write(name: string): Promise<boolean> {
-    const { milvus, nodes } = this.#world
-    const node = this.#random.pick(nodes)
+    const { milvus, nodes } = this.world
+    const node = this.random.pick(nodes)
     if (node.running === null) return true
-    const word = this.#random.pick(WORDS)
-    const isDelete = this.#random.chance(DELETE_SHARE)
+    const word = this.random.pick(WORDS)
+    const isDelete = this.random.chance(DELETE_SHARE)
     const rows = new Map(
-      Array.from({ length: this.#random.between(1, ROWS_MAX) }, () => [
-        this.#random.below(KEYS),
-        this.#text(),
-      ]),
+      Array.from({ length: this.random.between(1, ROWS_MAX) }, () => [this.random.below(KEYS), this.#text()]),
     )
     const [method, request] = isDelete
       ? ['Delete', deleteWhereRequest(name, `text_match(text, "${word}")`)]
@@ -96,9 +82,9 @@ export class TextClient {
   }
 
   async #read(name: string): Promise<void> {
-    const { milvus, nodes } = this.#world
-    const [node, query, limit] = [this.#random.pick(nodes), this.#text(), this.#random.between(1, HITS_MAX)]
-    const kind = this.#random.pick(['terms', 'terms', 'counts', 'phrase'] as const)
+    const { milvus, nodes } = this.world
+    const [node, query, limit] = [this.random.pick(nodes), this.#text(), this.random.between(1, HITS_MAX)]
+    const kind = this.random.pick(['terms', 'terms', 'counts', 'phrase'] as const)
     if (kind === 'phrase') {
       const request = { ...queryRequest(name, null), expr: `phrase_match(text, "${query}")` }
       const answer = await milvus.call(node, 'Query', request, readQueryReply)
@@ -119,9 +105,7 @@ export class TextClient {
   }
 
   #text(): string {
-    return Array.from({ length: this.#random.between(1, WORDS_MAX) }, () => this.#random.pick(WORDS)).join(
-      ' ',
-    )
+    return Array.from({ length: this.random.between(1, WORDS_MAX) }, () => this.random.pick(WORDS)).join(' ')
   }
 }
 
