@@ -6,6 +6,7 @@
  * state that ends before the start of the replica's log is rejected. After a leader change, the request is repeated. A
  * replica that has left consensus learns of no leader, so it asks the members in turn.
  */
+
 import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
@@ -21,6 +22,7 @@ import { RequestKind } from '../request-kinds.ts'
 import { SnapshotReceiver } from '../snapshot/snapshot-receiver.ts'
 import { StateStore, type StateStoreLimits } from '../state/state-store.ts'
 import { StoredHash } from '../state/stored-hash.ts'
+import { timedRequest } from '../transport/timed-request.ts'
 import type { Transport } from '../transport/transport.ts'
 
 const LOOK_MS = 50
@@ -132,18 +134,12 @@ export class StateTransfer {
     const inTurn = [...known, ...others]
     const member = inTurn[refusals % inTurn.length]
     if (member === undefined) return false
-    const { clock, transport } = this.#world
-    return new Promise((resolve) => {
-      const timer = clock.setTimer(ANSWER_TIMEOUT_MS, () => resolve(false))
-      transport.request(
-        RequestKind.sendState,
-        member,
-        (writer) => writer.varint(group),
-        (answer) => {
-          timer.cancel()
-          resolve(answer !== null)
-        },
-      )
+    return timedRequest(this.#world, member, {
+      kind: RequestKind.sendState,
+      write: (writer) => writer.varint(group),
+      read: (body) => body !== null,
+      timeoutMs: ANSWER_TIMEOUT_MS,
+      timeoutResult: false,
     })
   }
 }

@@ -6,6 +6,7 @@
  * connection or a timeout. After `ATTEMPTS_MAX` consecutive attempts without progress it is abandoned, and
  * Raft requests another.
  */
+
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import type { ByteString } from '../../base/bytes.ts'
@@ -26,6 +27,7 @@ import {
 } from '../state/engine-records.ts'
 import type { StateStore } from '../state/state-store.ts'
 import { StoredHash } from '../state/stored-hash.ts'
+import { timedRequest } from '../transport/timed-request.ts'
 import type { Transport } from '../transport/transport.ts'
 import { type SnapshotId, writeBegin, writeChunk, writeEnd } from './snapshot-codec.ts'
 
@@ -204,13 +206,12 @@ class Sending {
 
   /** Resolves to null on a rejection, a broken connection or a timeout. */
   #request(kind: number, write: (writer: ByteWriter) => void, bytes = 0): Promise<ByteReader | null> {
-    const { transport, clock } = this.#dependencies
-    return new Promise((resolve) => {
-      const timer = clock.setTimer(ANSWER_TIMEOUT_MS + bytes / BYTES_PER_MS_MIN, () => resolve(null))
-      transport.request(kind, this.#to, write, (answer) => {
-        timer.cancel()
-        resolve(answer)
-      })
+    return timedRequest(this.#dependencies, this.#to, {
+      kind,
+      write,
+      read: (body) => body,
+      timeoutMs: ANSWER_TIMEOUT_MS + bytes / BYTES_PER_MS_MIN,
+      timeoutResult: null,
     })
   }
 }

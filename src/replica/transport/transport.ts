@@ -2,8 +2,8 @@
  * Connections to the other nodes: one persistent outgoing connection per peer, and the incoming ones.
  *
  * Delivery is best effort. A message to a disconnected or slow peer is dropped and reported (`onUnreachable`). Requests
- * fail at once or when their connection closes, so none outlives its connection. Timeouts are the caller's
- * responsibility.
+ * fail at once or when their connection closes, so none outlives its connection. `timedRequest` adds a
+ * timeout.
  */
 
 import assert from 'node:assert/strict'

@@ -2,6 +2,7 @@
  * The peer request `report`, with which the node that serves the dashboard collects the status of the others. The request
  * has no body, and the response is a `NodeReport` as JSON. A node of an earlier release rejects it.
  */
+
 import { MalformedBytes } from '../../base/byte-reader.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { OperationLatencies, TimedOperation } from '../../base/operation-latencies.ts'
@@ -9,6 +10,7 @@ import { LATENCY_BOUNDS_SECONDS } from '../../base/operation-latencies.ts'
 import type { Traffic } from '../../dashboard/state.ts'
 import type { Clock } from '../../env/clock.ts'
 import { RequestKind } from '../../replica/request-kinds.ts'
+import { timedRequest } from '../../replica/transport/timed-request.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 import type { NodeStatus } from '../monitoring/node-status.ts'
 
@@ -30,18 +32,15 @@ export function serveReports(transport: Transport, report: () => NodeReport): vo
 
 export function requestReport(transport: Transport, clock: Clock, peer: ReplicaId): Promise<ReportOutcome> {
   if (!transport.isConnected(peer)) return Promise.resolve('disconnected')
-  return new Promise((resolve) => {
-    const timeout = clock.setTimer(TIMEOUT_MS, () => resolve('timeout'))
-    transport.request(
-      RequestKind.report,
-      peer,
-      () => {},
-      (body) => {
-        if (body !== null) resolve(parseReport(body.bytes()))
-        else resolve(transport.isConnected(peer) ? 'unsupported' : 'disconnected')
-        timeout.cancel()
-      },
-    )
+  return timedRequest<ReportOutcome>({ transport, clock }, peer, {
+    kind: RequestKind.report,
+    write: () => {},
+    read: (body) => {
+      if (body !== null) return parseReport(body.bytes())
+      return transport.isConnected(peer) ? 'unsupported' : 'disconnected'
+    },
+    timeoutMs: TIMEOUT_MS,
+    timeoutResult: 'timeout',
   })
 }
 

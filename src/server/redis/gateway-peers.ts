@@ -4,6 +4,7 @@
  *
  * Failure model: a call is made once. An unreachable peer, or one of an earlier release, gives no response.
  */
+
 import { MalformedBytes } from '../../base/byte-reader.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { ReplicaId } from '../../base/ids.ts'
@@ -11,6 +12,7 @@ import type { Clock } from '../../env/clock.ts'
 import type { Reply } from '../../kv/reply.ts'
 import { decodeReply, encodeReply } from '../../kv/reply-codec.ts'
 import { RequestKind } from '../../replica/request-kinds.ts'
+import { timedRequest } from '../../replica/transport/timed-request.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 
 const TIMEOUT_MS = 1_000
@@ -72,19 +74,13 @@ export class GatewayPeers {
 
   /** Resolves with undefined if there is no response. `to` may be this node. */
   call(to: ReplicaId, method: Method, args: readonly Reply[]): Promise<Reply | undefined> {
-    const { clock, transport, self } = this.#options
-    if (to === self()) return Promise.resolve(this.#handlers.get(method)?.(args, to))
-    return new Promise((resolve) => {
-      const timeout = clock.setTimer(TIMEOUT_MS, () => resolve(undefined))
-      transport.request(
-        RequestKind.gateway,
-        to,
-        (writer) => encodeReply([method, ...args], writer),
-        (body) => {
-          resolve(body === null ? undefined : decodeReply(body))
-          timeout.cancel()
-        },
-      )
+    if (to === this.#options.self()) return Promise.resolve(this.#handlers.get(method)?.(args, to))
+    return timedRequest(this.#options, to, {
+      kind: RequestKind.gateway,
+      write: (writer) => encodeReply([method, ...args], writer),
+      read: (body) => (body === null ? undefined : decodeReply(body)),
+      timeoutMs: TIMEOUT_MS,
+      timeoutResult: undefined,
     })
   }
 

@@ -7,12 +7,14 @@
  * Readers ignore trailing bytes, so a later release can append fields. The first release refuses the request, as it does any
  * unknown kind, and that refusal identifies it.
  */
+
 import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import { FIRST_RELEASE_VERSIONS, type VersionRange } from '../../base/format-versions.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Clock } from '../../env/clock.ts'
 import { RequestKind } from '../../replica/request-kinds.ts'
+import { timedRequest } from '../../replica/transport/timed-request.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
 
 const ACTIONS = ['report', 'hold', 'release'] as const
@@ -47,17 +49,18 @@ export function requestVersions(
   { action, version }: VersionRequest,
 ): Promise<VersionReport | null> {
   if (!transport.isConnected(peer)) return Promise.resolve(null)
-  return new Promise((resolve) => {
-    const timeout = clock.setTimer(TIMEOUT_MS, () => resolve(null))
-    const write = (writer: ByteWriter): void => {
+  return timedRequest({ transport, clock }, peer, {
+    kind: RequestKind.versions,
+    write: (writer) => {
       writer.u8(ACTIONS.indexOf(action))
       writer.varint(version)
-    }
-    transport.request(RequestKind.versions, peer, write, (body) => {
-      if (body !== null) resolve(readReport(body))
-      else resolve(transport.isConnected(peer) ? FIRST_RELEASE : null)
-      timeout.cancel()
-    })
+    },
+    read: (body) => {
+      if (body !== null) return readReport(body)
+      return transport.isConnected(peer) ? FIRST_RELEASE : null
+    },
+    timeoutMs: TIMEOUT_MS,
+    timeoutResult: null,
   })
 }
 
