@@ -9,14 +9,24 @@
  */
 import assert from 'node:assert/strict'
 import { type ErrorRow, type ErrorType, TYPE_ADVICE } from './error-row.ts'
+import { AUTH_ERRORS } from './error-rows-auth.ts'
+import { BACKUP_ERRORS } from './error-rows-backup.ts'
 import { CLUSTER_ERRORS } from './error-rows-cluster.ts'
 import { NETWORK_ERRORS } from './error-rows-network.ts'
+import { NODE_ERRORS } from './error-rows-node.ts'
+import { OBJECT_STORE_ERRORS } from './error-rows-object-store.ts'
+import { REQUEST_ERRORS } from './error-rows-requests.ts'
 import { STORAGE_ERRORS } from './error-rows-storage.ts'
 
 export const ERROR_CATALOGUE = {
   ...STORAGE_ERRORS,
   ...NETWORK_ERRORS,
+  ...AUTH_ERRORS,
+  ...OBJECT_STORE_ERRORS,
+  ...REQUEST_ERRORS,
+  ...BACKUP_ERRORS,
   ...CLUSTER_ERRORS,
+  ...NODE_ERRORS,
 } as const satisfies Record<string, ErrorRow>
 
 export type ErrorName = keyof typeof ERROR_CATALOGUE
@@ -70,7 +80,16 @@ function indexCodes(): ReadonlyMap<number, ErrorName> {
   }
   assert.equal(
     index.size,
-    [STORAGE_ERRORS, NETWORK_ERRORS, CLUSTER_ERRORS].reduce((sum, rows) => sum + Object.keys(rows).length, 0),
+    [
+      STORAGE_ERRORS,
+      NETWORK_ERRORS,
+      AUTH_ERRORS,
+      OBJECT_STORE_ERRORS,
+      REQUEST_ERRORS,
+      BACKUP_ERRORS,
+      CLUSTER_ERRORS,
+      NODE_ERRORS,
+    ].reduce((sum, rows) => sum + Object.keys(rows).length, 0),
     'an error name is defined twice',
   )
   return index

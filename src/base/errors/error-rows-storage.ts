@@ -1,6 +1,5 @@
 /**
- * Errors of the data (1xxx) and of the host's disk, memory and file descriptors (2xxx). See `error-row.ts`
- * for what the columns mean.
+ * Errors of stored data (1xxx), of the host's disk, memory and file descriptors (2xxx), and of the storage probe (7xxx).
  */
 import type { ErrorRow } from './error-row.ts'
 
@@ -239,5 +238,32 @@ export const STORAGE_ERRORS = {
     httpStatus: 503,
     what: 'Automatic storage recovery has stopped.',
     hint: 'Fix the cause shown by holdfast status, then send RESUME or run holdfast resume.',
+  },
+  healthWriteFailed: {
+    code: 7001,
+    type: 'temporary',
+    healsByItself: true,
+    redis: 'MISCONF',
+    httpStatus: 503,
+    what: 'The storage probe could not write.',
+    hint: 'Fix the cause. The probe is retried automatically, or immediately with RESUME.',
+  },
+  healthReadFailed: {
+    code: 7002,
+    type: 'temporary',
+    healsByItself: true,
+    redis: 'MISCONF',
+    httpStatus: 503,
+    what: 'The storage probe could not read back what it had written.',
+    hint: 'Fix the cause. The probe is retried automatically, or immediately with RESUME.',
+  },
+  healthMismatch: {
+    code: 7003,
+    type: 'corruption',
+    healsByItself: false,
+    redis: 'MISCONF',
+    httpStatus: 500,
+    what: 'The storage probe read back different data than it wrote.',
+    hint: 'The disk, controller or memory is faulty. Move the node to another host.',
   },
 } as const satisfies Record<string, ErrorRow>
