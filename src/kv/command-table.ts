@@ -3,17 +3,20 @@
  * routing, documentation and executor. There is no other registry of commands.
  */
 import type { KvCommandSpec } from './command-spec.ts'
-import { clusterCountkeysinslotCommand } from './commands/cluster-countkeysinslot.ts'
-import { clusterGetkeysinslotCommand } from './commands/cluster-getkeysinslot.ts'
-import { dbsizeCommand } from './commands/dbsize.ts'
-import { flushallCommand } from './commands/flushall.ts'
-import { flushdbCommand } from './commands/flushdb.ts'
-import { holdfastKeyspaceCommand } from './commands/holdfast-keyspace.ts'
-import { holdfastRevisionsCommand } from './commands/holdfast-revisions.ts'
-import { holdfastWatchCommand } from './commands/holdfast-watch.ts'
-import { memoryUsageCommand } from './commands/memory-usage.ts'
+import {
+  dbsizeCommand,
+  flushallCommand,
+  flushdbCommand,
+  holdfastKeyspaceCommand,
+  swapdbCommand,
+} from './commands/databases.ts'
 import { publishCommand, spublishCommand } from './commands/publish.ts'
-import { swapdbCommand } from './commands/swapdb.ts'
+import {
+  clusterCountkeysinslotCommand,
+  clusterGetkeysinslotCommand,
+  memoryUsageCommand,
+} from './commands/subcommands.ts'
+import { holdfastRevisionsCommand, holdfastWatchCommand } from './commands/watch.ts'
 import { SCRIPT_COMMANDS } from './script/script-commands.ts'
 import { BITMAP_COMMANDS } from './types/bitmap/bitmap-commands.ts'
 import { GENERIC_COMMANDS } from './types/generic/generic-commands.ts'

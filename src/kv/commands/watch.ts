@@ -1,0 +1,74 @@
+/** The command table rows with which gateways implement WATCH. */
+import type { KvCommandSpec } from '../command-spec.ts'
+import { NO_EXPIRY } from '../record.ts'
+import { reclaimFields } from '../types/hash/hashes.ts'
+
+/**
+ * HOLDFAST.REVISIONS key [key …]
+ *
+ * Gateways use it to implement WATCH. Replies with the revision of each key, or null for an absent key
+ * without one or a hash that still stores expired fields; HOLDFAST.WATCH assigns one.
+ */
+export const holdfastRevisionsCommand: KvCommandSpec = {
+  info: {
+    name: 'holdfast.revisions',
+    arity: -2,
+    flags: ['readonly', 'fast'],
+    keys: { first: 1, last: -1, step: 1 },
+    categories: ['@keyspace'],
+    docs: {
+      summary: 'The revisions of keys, for gateways that watch them.',
+      since: '7.0.0',
+      group: 'transactions',
+      complexity: 'O(N) where N is the number of keys',
+    },
+  },
+  execute(transaction, args) {
+    const entries = transaction.openAll(args.slice(1))
+    return entries?.map((entry) => {
+      if (entry.live !== null) return transaction.isDue(entry) ? null : entry.revision
+      const isTraced = entry.traceExpireMs !== NO_EXPIRY && !transaction.isTraceOld(entry)
+      return isTraced ? entry.revision : null
+    })
+  },
+}
+
+/** With a larger backlog, EXEC aborts until maintenance has caught up. */
+const RECLAIMED_FIELDS_MAX = 1_000
+
+/**
+ * HOLDFAST.WATCH key [key …]
+ *
+ * As HOLDFAST.REVISIONS, but assigns a revision to an absent key by storing a tombstone. EXEC then detects
+ * that the key was created, even if it was deleted again. It also deletes the expired fields of a hash, which
+ * would otherwise abort the EXEC.
+ */
+export const holdfastWatchCommand: KvCommandSpec = {
+  info: {
+    name: 'holdfast.watch',
+    arity: -2,
+    flags: ['write', 'fast'],
+    keys: { first: 1, last: -1, step: 1 },
+    categories: ['@keyspace'],
+    docs: {
+      summary: 'The revisions of keys, also of those that do not exist, for gateways that watch them.',
+      since: '7.0.0',
+      group: 'transactions',
+      complexity: 'O(N) where N is the number of keys',
+    },
+  },
+  execute(transaction, args) {
+    const entries = transaction.openAll(args.slice(1))
+    if (entries === undefined) return undefined
+    // A tombstone needs the revision counter, which must be read before the first write.
+    if (transaction.lastRevision() === undefined) return undefined
+    const revisions = new Map<unknown, number>()
+    for (const entry of new Set(entries)) {
+      if (entry.live === null) revisions.set(entry, transaction.trace(entry) as number)
+      else if (!transaction.isDue(entry)) revisions.set(entry, entry.revision)
+      else if (reclaimFields(transaction, entry, RECLAIMED_FIELDS_MAX) === undefined) return undefined
+      else revisions.set(entry, transaction.revision() as number)
+    }
+    return entries.map((entry) => revisions.get(entry) as number)
+  },
+}
