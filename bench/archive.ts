@@ -47,16 +47,16 @@ const seconds = numberOption('--seconds', values.seconds)
 const measureMs = seconds * 1_000
 const keys = numberOption('--keys', values.keys)
 
-type Mark = { readonly timeMs: number; readonly commands: number }
+type Checkpoint = { readonly timeMs: number; readonly commands: number }
 
 /** The longest time for which a write was acknowledged and not restorable while `work` ran. */
 async function longestRiskMs({ directory }: NodeProcess, work: Promise<unknown>): Promise<number> {
   const startMs = Date.now()
-  let [longestMs, isOver] = [0, false]
+  let [longestMs, isFinished] = [0, false]
   void work.finally(() => {
-    isOver = true
+    isFinished = true
   })
-  while (!isOver) {
+  while (!isFinished) {
     const coveredMs = (await archiveStatusOf(directory))?.restorableUntilMs ?? 0
     longestMs = Math.max(longestMs, Date.now() - Math.max(coveredMs, startMs))
     await sleep(POLL_MS)
@@ -64,14 +64,14 @@ async function longestRiskMs({ directory }: NodeProcess, work: Promise<unknown>)
   return longestMs
 }
 
-async function markOf(node: NodeProcess): Promise<Mark> {
+async function takeCheckpoint(node: NodeProcess): Promise<Checkpoint> {
   const connection = await connectResp(node.redis)
   const stats = String(await connection.call('INFO', 'commandstats'))
   connection.close()
   return { timeMs: Date.now(), commands: Number(/cmdstat_set:calls=(\d+)/.exec(stats)?.[1] ?? 0) }
 }
 
-async function restore(folder: string, { timeMs, commands }: Mark): Promise<ArchiveRestore> {
+async function restore(folder: string, { timeMs, commands }: Checkpoint): Promise<ArchiveRestore> {
   const directory = join(folder, 'restored')
   const words = [
     'backup',
@@ -104,7 +104,7 @@ async function measure(
   await untilArchived(archiving.directory)
   for (const node of [plain, archiving]) await fill(client, node, keys)
   const loads = PIPELINES.map((pipeline) => ({ pipeline, rounds: [] as ArchiveRound[] }))
-  const marks: Mark[] = []
+  const checkpoints: Checkpoint[] = []
   let riskMs = 0
   const load = async (node: NodeProcess, pipeline: number): Promise<number> => {
     const running = client.run(
@@ -125,13 +125,13 @@ async function measure(
           : { archiving: await load(archiving, pipeline), plain: await load(plain, pipeline) },
       )
     }
-    marks.push(await markOf(archiving))
+    checkpoints.push(await takeCheckpoint(archiving))
   }
-  const small = marks[Math.floor(rounds / SIZE_FACTOR)] as Mark
-  let large = marks.at(-1) as Mark
+  const small = checkpoints[Math.floor(rounds / SIZE_FACTOR)] as Checkpoint
+  let large = checkpoints.at(-1) as Checkpoint
   while (large.commands < SIZE_FACTOR * small.commands) {
     await fill(client, archiving, keys)
-    large = await markOf(archiving)
+    large = await takeCheckpoint(archiving)
   }
   await untilArchived(archiving.directory)
   // A gap starts a backup, so the restore would replay fewer SETs than were counted.

@@ -71,13 +71,13 @@ async function backUp(connection: TestConnection, url: string, ...more: string[]
 
 /** The highest GET latency while `work` runs. */
 async function slowestGet(connection: TestConnection, work: Promise<unknown>): Promise<number> {
-  let isOver = false
+  let isFinished = false
   const end = (): void => {
-    isOver = true
+    isFinished = true
   }
   work.then(end, end)
   let longestMs = 0
-  for (let key = 0; !isOver; key = (key + 7_919) % keys) {
+  for (let key = 0; !isFinished; key = (key + 7_919) % keys) {
     const beginMs = performance.now()
     await connection.call('GET', `key:${key}`)
     longestMs = Math.max(longestMs, performance.now() - beginMs)
@@ -98,7 +98,7 @@ async function compareAll(connection: TestConnection): Promise<void> {
 }
 
 /** Kills the node halfway through a full backup, restarts it, and runs another backup. */
-async function killAmid(node: NodeProcess, url: string, fullBytes: number): Promise<FinishedBackup> {
+async function killDuringBackup(node: NodeProcess, url: string, fullBytes: number): Promise<FinishedBackup> {
   const before = await connectResp(node.redis)
   await before.call('HOLDFAST.BACKUP', 'CREATE', 'TO', url, 'FULL')
   while (((await statusOf(before)).running?.storedBytes ?? 0) < fullBytes / 2) await sleep(POLL_MS)
@@ -143,37 +143,37 @@ async function measure(node: NodeProcess, folder: string, probe: string): Promis
   await sleep(2_000)
   const other = await connectResp(node.redis)
   await resetProbe(probe)
-  const usualMs = await slowestGet(other, sleep(QUIET_MS))
-  const usual = await readProbe(probe)
+  const baselineMs = await slowestGet(other, sleep(QUIET_MS))
+  const baseline = await readProbe(probe)
   await resetProbe(probe)
-  const making = backUp(connection, url)
-  const slowestMs = await slowestGet(other, making)
-  const first = await making
+  const backingUp = backUp(connection, url)
+  const slowestMs = await slowestGet(other, backingUp)
+  const first = await backingUp
   const reading = await readProbe(probe)
   const chosen = all.filter(isChanged)
   await write(connection, chosen, 2)
   const second = await backUp(connection, url)
   const share = second.storedBytes / first.storedBytes
-  assert(!second.isFull && share <= SHARE_MAX, `the second one wrote ${(share * 100).toFixed(1)} %`)
+  assert(!second.isFull && share <= SHARE_MAX, `the incremental backup wrote ${(share * 100).toFixed(1)} %`)
   connection.close()
   other.close()
-  const again = await killAmid(node, url, first.storedBytes)
+  const again = await killDuringBackup(node, url, first.storedBytes)
   const restoreMs = await restoreAndCompare(folder, url)
   const seconds = (ms: number): string => `${(ms / 1_000).toFixed(1)} s`
   return [
     [`first backup of ${keys} keys`, '', `${first.storedBytes} bytes in ${seconds(first.tookMs)}`],
-    ['main loop before, longest stretch', '', describeReading(usual)],
-    ['slowest GET before', '', `${usualMs.toFixed(1)} ms`],
-    ['main loop meanwhile, longest stretch', '5 ms CPU', describeReading(reading)],
+    ['longest event loop stall before the backup', '', describeReading(baseline)],
+    ['slowest GET before', '', `${baselineMs.toFixed(1)} ms`],
+    ['longest event loop stall during the backup', '5 ms CPU', describeReading(reading)],
     ['slowest GET meanwhile', '', `${slowestMs.toFixed(1)} ms`],
     [
-      `second, ${chosen.length} keys changed`,
+      `incremental backup, ${chosen.length} keys changed`,
       `≤ ${SHARE_MAX * 100} % of the first`,
       `${second.storedBytes} bytes (${(share * 100).toFixed(2)} %) in ${seconds(second.tookMs)}`,
     ],
     [
-      'goes on after kill -9 amid a full one',
-      'only the rest',
+      'full backup resumed after kill -9',
+      'only the remainder',
       `${again.storedBytes} bytes in ${seconds(again.tookMs)}`,
     ],
     ['restore; every key compared', 'all equal', `all equal, ${seconds(restoreMs)}`],

@@ -9,7 +9,7 @@
  */
 import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
-import { distribution } from '../test/faults/nemesis/gap-watch.ts'
+import { distribution } from '../test/faults/nemesis/gap-meter.ts'
 import type { NodeProcess } from '../test/faults/nemesis/node-process.ts'
 import { connectResp, type TestConnection } from '../test/faults/nemesis/resp-connection.ts'
 import { CAN_LIMIT_MEMORY, createMemoryCgroup } from '../test/support/memory-cgroup.ts'
@@ -125,7 +125,7 @@ async function run(node: NodeProcess, isEnforced: boolean): Promise<readonly Row
   return [
     written,
     ...reads,
-    ['kill -9, until it serves', '', `${start.toFixed(0)} ms`],
+    ['restart time after kill -9', '', `${start.toFixed(0)} ms`],
     [
       'resident memory',
       `≤ ${limitMib} MiB`,

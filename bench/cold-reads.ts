@@ -31,7 +31,7 @@ const valueBytes = numberOption('--value-bytes', values['value-bytes'])
 const measureMs = numberOption('--seconds', values.seconds) * 1_000
 
 /** Evicts all files below a directory from the page cache. The files may change concurrently. */
-function forgetFiles(directory: string): void {
+function evictFromPageCache(directory: string): void {
   for (const entry of readdirSync(directory, { recursive: true, withFileTypes: true })) {
     if (!entry.isFile()) continue
     const file = join(entry.parentPath, entry.name)
@@ -43,11 +43,11 @@ const rows = await withLoad((client) =>
   withNode({ flags: [`--max-memory=${values['max-memory']}`, '--max-value-size=1MiB'] }, async (node) => {
     await fill(client, node, keys, { valueBytes })
     const found: Row[] = []
-    for (const from of ['files in memory of the kernel', 'the disk'] as const) {
+    for (const from of ['files in the page cache', 'the disk'] as const) {
       for (const pipeline of [1, PIPELINE]) {
         // Restart the node, so that its own caches are cold.
         await node.terminate()
-        if (from === 'the disk') forgetFiles(node.directory)
+        if (from === 'the disk') evictFromPageCache(node.directory)
         await node.start()
         const extent = { warmUpMs: WARM_UP_MS, measureMs }
         const figures = await client.run(taskFor(node, { test: 'get', keys, valueBytes, pipeline, extent }))

@@ -10,7 +10,7 @@ import { resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 import { numberOption } from '../tools/number-option.ts'
 import { withLoad, withNode } from './own-node.ts'
-import { loadInTurn, parseLoads, printPairs } from './paired-nodes.ts'
+import { parseLoads, printPairs, runInterleaved } from './paired-nodes.ts'
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
@@ -21,7 +21,7 @@ const { values, positionals } = parseArgs({
   },
 })
 const [before] = positionals
-assert(before !== undefined, 'which checkout is this one compared with?')
+assert(before !== undefined, 'specify the checkout to compare with')
 const loads = parseLoads(values.loads)
 const extent = {
   rounds: numberOption('--rounds', values.rounds),
@@ -31,7 +31,7 @@ const extent = {
 
 await withLoad((client) =>
   withNode({ program: resolve(before, 'src/cli/main.js') }, (old) =>
-    withNode({}, (present) => loadInTurn(client, [old, present], loads, extent)),
+    withNode({}, (present) => runInterleaved(client, [old, present], loads, extent)),
   ),
 )
 printPairs(loads, [

@@ -12,7 +12,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs, promisify } from 'node:util'
-import { distribution } from '../test/faults/nemesis/gap-watch.ts'
+import { distribution } from '../test/faults/nemesis/gap-meter.ts'
 import { numberOption } from '../tools/number-option.ts'
 import { describeReading, probeEnvironment, readProbe, resetProbe } from './loop-reading.ts'
 import { printRows, type Row, withNode } from './own-node.ts'
@@ -56,7 +56,7 @@ async function measureLoop(requests: string): Promise<readonly Row[]> {
         const { stdout } = await run('redis-benchmark', words)
         const perSecond = Math.round(Number(/: ([\d.]+) requests per second/.exec(stdout)?.[1]))
         rows.push([
-          `main loop, redis-benchmark ${test} -P 16 (${perSecond}/s)`,
+          `event loop, redis-benchmark ${test} -P 16 (${perSecond}/s)`,
           '≤ 20 ms CPU',
           describeReading(await readProbe(file)),
         ])

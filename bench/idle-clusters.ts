@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Subject } from './subjects.ts'
 
 /** After the election, the nodes' connections, caches and clocks also need time to recover. */
-const CALM_MS = 500
+const SETTLE_MS = 500
 
 export class IdleClusters {
   readonly #subjects: readonly Subject[]
@@ -25,9 +25,9 @@ export class IdleClusters {
     const wasStopped = subject.pids.some((pid) => this.#stopped.has(pid))
     for (const pid of subject.pids) this.#continue(pid)
     if (!wasStopped) return
-    await sleep(CALM_MS)
+    await sleep(SETTLE_MS)
     await subject.settle?.()
-    await sleep(CALM_MS)
+    await sleep(SETTLE_MS)
   }
 
   #stop(pid: number): void {

@@ -17,7 +17,7 @@ import { cpuMicroseconds, residentMib } from './process-usage.ts'
 
 const IDLE_MS = 5_000
 const BYTES_PER_MIB = 1_048_576
-const AT_ONCE = 100
+const CONNECT_BATCH = 100
 const SPARE_CONNECTIONS = 100
 
 const { values } = parseArgs({ options: { connections: { type: 'string', default: '10000' } } })
@@ -37,7 +37,7 @@ const rows = await withNode({ flags: [`--max-connections=${count + SPARE_CONNECT
   const before = residentMib([node.pid])
   const sockets: Socket[] = []
   while (sockets.length < count) {
-    const batch = Math.min(AT_ONCE, count - sockets.length)
+    const batch = Math.min(CONNECT_BATCH, count - sockets.length)
     sockets.push(...(await Promise.all(Array.from({ length: batch }, () => connect(node.redis)))))
   }
   await sleep(IDLE_MS)
@@ -54,7 +54,7 @@ const rows = await withNode({ flags: [`--max-connections=${count + SPARE_CONNECT
       '≤ 300 MB',
       `${megabytes(after)} MB (before: ${megabytes(before)} MB, so ${each} kB each)`,
     ],
-    ['processor time beside them', '', `${cpuMsPerSecond.toFixed(1)} ms/s`],
+    ['CPU time with the idle connections', '', `${cpuMsPerSecond.toFixed(1)} ms/s`],
   ] as const
 })
 printRows(rows)

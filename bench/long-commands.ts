@@ -62,7 +62,11 @@ async function during(parts: Parts, what: string, command: () => Promise<string>
   const outcome = await command()
   const slowestMs = Math.max(0, ...(await others).map(({ maxMs }) => maxMs))
   const reading = describeReading(await readProbe(file))
-  const row: Row = [what, TARGET, `${reading}; others waited ${slowestMs.toFixed(0)} ms at most; ${outcome}`]
+  const row: Row = [
+    what,
+    TARGET,
+    `${reading}; other clients waited ${slowestMs.toFixed(0)} ms at most; ${outcome}`,
+  ]
   console.error(row.join('  '))
   return row
 }

@@ -45,10 +45,10 @@ export function fillHash(fields: number): readonly (readonly string[])[] {
 export function longReads({ many, largeBytes }: Sizes): readonly LongWork[] {
   return [
     once('KEYS *', ['KEYS', '*']),
-    once('KEYS of a pattern that nothing matches', ['KEYS', '*no*such*key*']),
+    once('KEYS with a pattern that matches nothing', ['KEYS', '*no*such*key*']),
     once('SCAN COUNT 100000', ['SCAN', '0', 'COUNT', '100000']),
     once('HGETALL', ['HGETALL', HASH]),
-    once('HRANDFIELD of half of it', ['HRANDFIELD', HASH, String(many / 2), 'WITHVALUES']),
+    once('HRANDFIELD of half of a hash', ['HRANDFIELD', HASH, String(many / 2), 'WITHVALUES']),
     once('DUMP of a hash', ['DUMP', HASH]),
     once(`MGET of ${many} keys`, ['MGET', ...numbers(many).map((at) => NUMBERED('bench:key', at))]),
     once(`HMGET of ${many} fields`, ['HMGET', HASH, ...numbers(many).map((at) => NUMBERED('field', at))]),

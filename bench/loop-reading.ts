@@ -29,7 +29,7 @@ export function describeReading(reading: LoopReading): string {
   const { cpuMsMax, gcMsOfMax, wallMsMax, cpuOver20Ms, stretches, callbackCpuMsMax, callbacksOver20Ms } =
     reading
   return (
-    `${cpuMsMax.toFixed(1)} ms CPU (${gcMsOfMax.toFixed(1)} collecting garbage), ${wallMsMax.toFixed(1)} ms by the clock, ` +
+    `${cpuMsMax.toFixed(1)} ms CPU (${gcMsOfMax.toFixed(1)} in GC), ${wallMsMax.toFixed(1)} ms wall time, ` +
     `${cpuOver20Ms} of ${stretches} over 20 ms CPU; ` +
     `longest callback ${callbackCpuMsMax.toFixed(1)} ms CPU, ${callbacksOver20Ms} over 20 ms`
   )

@@ -32,8 +32,8 @@ const IDLE_MS = 2_000
 /** Time for startup work to finish: file preallocation, JIT compilation and garbage collection. */
 const SETTLE_MS = 8_000
 const DISK_MS = 500
-const WARM_UP_PART = 0.2
-const PROCESSOR_MS_PER_S = 1_000
+const WARM_UP_SHARE = 0.2
+const CPU_MS_PER_S = 1_000
 
 type Settings = {
   readonly rounds: number
@@ -56,7 +56,7 @@ async function main(settings: Settings): Promise<void> {
     const disk = await measureRounds({ client, idle, subjects, settings, rounds })
     const crossChecks: CrossCheck[] = []
     for (const subject of subjects) {
-      say(`the same with another client: ${subject.name}`)
+      logProgress(`cross-check with another client: ${subject.name}`)
       await idle.runOnly(subject)
       const common = { clients: CLIENTS, valueBytes: VALUE_BYTES, keys: settings.keys }
       crossChecks.push(
@@ -75,7 +75,7 @@ async function main(settings: Settings): Promise<void> {
       rounds: rounds.toJSON(),
     }
     process.stdout.write(renderReport(run))
-    say(`saved in ${saveRun(settings.results, 'keys', run)}`)
+    logProgress(`saved in ${saveRun(settings.results, 'keys', run)}`)
   } finally {
     client.close()
     await stop()
@@ -108,7 +108,7 @@ async function measureRounds(run: Run): Promise<readonly DiskRate[]> {
         const figures = await measure(run, subject, test, pipeline)
         if (round > 0) rounds.add({ subject: subject.name, test, pipeline }, figures)
         const { requestsPerSecond, cpuUsPerRequest, p99Ms, ownLoad } = figures
-        say(
+        logProgress(
           `round ${round} of ${settings.rounds}, ${test}, pipeline ${pipeline}: ${subject.name} ` +
             `${requestsPerSecond.toFixed(0)}/s, p99 ${p99Ms.toFixed(2)} ms, ${cpuUsPerRequest.toFixed(1)} µs, loop ${(ownLoad * 100).toFixed(0)} %`,
         )
@@ -134,28 +134,28 @@ async function measure(
     valueBytes: VALUE_BYTES,
     keys: settings.keys,
     order: 'random',
-    extent: { warmUpMs: settings.measureMs * WARM_UP_PART, measureMs: settings.measureMs },
+    extent: { warmUpMs: settings.measureMs * WARM_UP_SHARE, measureMs: settings.measureMs },
     pids: subject.pids,
     ...(subject.fence === undefined || test === 'get' ? {} : { fence: subject.fence }),
   })
 }
 
 async function measureIdle(subjects: readonly Subject[]): Promise<KeyRun['idleCpuMs']> {
-  say(`what each uses without load, in ${IDLE_MS / 1_000} s`)
+  logProgress(`idle resource usage over ${IDLE_MS / 1_000} s`)
   await sleep(SETTLE_MS)
   const before = subjects.map(({ pids }) => cpuMicroseconds(pids))
   await sleep(IDLE_MS)
   return Object.fromEntries(
     subjects.map(({ name, pids }, at) => {
       const usedMs = (cpuMicroseconds(pids) - (before[at] as number)) / 1_000
-      return [name, (usedMs / IDLE_MS) * PROCESSOR_MS_PER_S]
+      return [name, (usedMs / IDLE_MS) * CPU_MS_PER_S]
     }),
   )
 }
 
 /** Writes the keys, so that every GET is a hit. */
 async function fill(client: LoadClient, subject: Subject, { keys }: Settings): Promise<void> {
-  say(`filling ${subject.name} with ${keys} keys`)
+  logProgress(`filling ${subject.name} with ${keys} keys`)
   await client.run({
     protocol: subject.protocol,
     ...(await subject.address()),
@@ -181,7 +181,7 @@ function peerVersions(subjects: readonly Subject[]): readonly string[] {
   ]
 }
 
-function say(what: string): void {
+function logProgress(what: string): void {
   process.stderr.write(`${what}\n`)
 }
 

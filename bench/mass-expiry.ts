@@ -8,10 +8,10 @@ import type { LoadClient } from './load/load-client.ts'
 import { fill } from './own-node.ts'
 
 /** All keys must be written before they expire, even if the host slows down, so allow this multiple of the measured time. */
-const PATIENCE = 5
+const LEAD_TIME_FACTOR = 5
 const LEAD_MS_MIN = 5_000
 const POLL_MS = 20
-const GONE_MS_MAX = 120_000
+const EXPIRY_TIMEOUT_MS = 120_000
 
 export type MassExpiry = {
   readonly atMs: number
@@ -27,17 +27,17 @@ export async function expireAtOnce(
   writesPerSecond: number,
 ): Promise<MassExpiry> {
   const before = await countKeys(node)
-  const leadMs = LEAD_MS_MIN + (keys / writesPerSecond) * 1_000 * PATIENCE
+  const leadMs = LEAD_MS_MIN + (keys / writesPerSecond) * 1_000 * LEAD_TIME_FACTOR
   const atMs = Math.ceil(Date.now() + leadMs)
   await fill(client, node, keys, { test: ['SET', `bench:expiring:${KEY_DIGITS}`, 'x', 'PXAT', String(atMs)] })
-  assert(Date.now() < atMs, `${keys} keys were not written in ${leadMs} ms: the machine is too busy`)
+  assert(Date.now() < atMs, `${keys} keys were not written in ${leadMs} ms: the host is too busy`)
   const countLeft = async (): Promise<string> => {
     await sleep(Math.max(0, atMs - Date.now()))
-    const untilMs = atMs + GONE_MS_MAX
+    const untilMs = atMs + EXPIRY_TIMEOUT_MS
     // Other clients add and remove keys too, so allow a margin of 1%.
     const most = before + keys / 100
     while ((await countKeys(node)) > most && Date.now() < untilMs) await sleep(POLL_MS)
-    return `${(await countKeys(node)) - before} more keys than before after ${Date.now() - atMs} ms`
+    return `${(await countKeys(node)) - before} keys had not expired after ${Date.now() - atMs} ms`
   }
   return { atMs, countLeft }
 }

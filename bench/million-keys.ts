@@ -9,7 +9,7 @@
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import { distribution } from '../test/faults/nemesis/gap-watch.ts'
+import { distribution } from '../test/faults/nemesis/gap-meter.ts'
 import type { NodeProcess } from '../test/faults/nemesis/node-process.ts'
 import { connectResp } from '../test/faults/nemesis/resp-connection.ts'
 import { numberOption } from '../tools/number-option.ts'
@@ -45,10 +45,10 @@ async function measure(node: NodeProcess, client: LoadClient): Promise<readonly 
   }
   return [
     [`${keys} keys of 128 bytes written`, '', `${filled.requestsPerSecond.toFixed(0)}/s`],
-    ['resident memory, just written', '', megabytes(full)],
+    ['resident memory after the writes', '', megabytes(full)],
     [`resident memory, ${IDLE_MS / 1_000} s later`, '≤ 450 MB', megabytes(idle)],
-    ['kill -9 when idle, until it serves', READY_TARGET, times(starts.idle)],
-    ['kill -9 while it writes, until it serves', READY_TARGET, times(starts.writing)],
+    ['restart time after kill -9 when idle', READY_TARGET, times(starts.idle)],
+    ['restart time after kill -9 during writes', READY_TARGET, times(starts.writing)],
   ]
 }
 
@@ -68,7 +68,7 @@ async function killAndStart(node: NodeProcess): Promise<number> {
 async function killWhileWriting(node: NodeProcess, client: LoadClient): Promise<number> {
   const extent = { warmUpMs: 0, measureMs: WRITING_MS * 2 }
   const writing = client.run(taskFor(node, { test: 'set', keys, pipeline: 16, extent })).then(
-    () => assert.fail('the load should have lost its server'),
+    () => assert.fail('the load should have failed when the server was killed'),
     (error: unknown) => {
       if (!/closed a connection|ECONNRESET|EPIPE/.test(String(error))) throw error
     },

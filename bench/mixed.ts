@@ -99,7 +99,7 @@ function phasesOf(cluster: RealCluster, client: LoadClient, writesPerSecond: num
     return `${error ?? `${bytes} bytes`} after ${milliseconds.toFixed(0)} ms`
   }
   return [
-    { name: 'the load alone', run: () => sleep(PHASE_MS - LEAD_MS * 2, 'for comparison') },
+    { name: 'baseline load', run: () => sleep(PHASE_MS - LEAD_MS * 2, 'for comparison') },
     { name: `KEYS * over ${keys} keys`, run: () => answered('KEYS', '*') },
     { name: 'a follower gets a snapshot', run: () => reseed(cluster) },
     {
@@ -115,7 +115,7 @@ async function reseed(cluster: RealCluster): Promise<string> {
   const leader = await cluster.leader()
   const [first] = cluster.nodes as readonly [NodeProcess]
   const lost = cluster.nodes.find((node) => node !== leader && node !== first && node !== cluster.nodes[1])
-  if (lost === undefined) return 'none was lost: the third node leads'
+  if (lost === undefined) return 'skipped: the third node is the leader'
   await lost.kill()
   await rm(lost.directory, { recursive: true, force: true })
   const beginMs = performance.now()
@@ -125,7 +125,7 @@ async function reseed(cluster: RealCluster): Promise<string> {
   await resetProbe(probeFile(lost.directory))
   await isUp
   await cluster.untilSettled()
-  return `whole again after ${(performance.now() - beginMs).toFixed(0)} ms`
+  return `recovered after ${(performance.now() - beginMs).toFixed(0)} ms`
 }
 
 async function run(cluster: RealCluster, loads: Loads, client: LoadClient): Promise<readonly Row[]> {
@@ -147,7 +147,7 @@ async function run(cluster: RealCluster, loads: Loads, client: LoadClient): Prom
   return [...worst].map(([name, { reading, rounds, slowestMs, outcomes }]) => [
     name,
     TARGET,
-    `${describeReading(reading)}; ${rounds} rounds; others waited ${slowestMs.toFixed(0)} ms at most; ${outcomes.at(-1)}`,
+    `${describeReading(reading)}; ${rounds} rounds; other clients waited ${slowestMs.toFixed(0)} ms at most; ${outcomes.at(-1)}`,
   ])
 }
 

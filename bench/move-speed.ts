@@ -30,17 +30,17 @@ await withNode({ flags: ['--groups', '2'] }, async (node) => {
   const cpuBefore = cpuMicroseconds(pids)
   const residentBefore = residentMib(pids)
   let residentMax = residentBefore
-  const beganMs = performance.now()
+  const startedAtMs = performance.now()
   await ask('MOVE', '0', '8191', '2')
   while (!(await ask('SHOW')).includes('"moves":[]')) {
     residentMax = Math.max(residentMax, residentMib(pids))
     await new Promise((resolve) => setTimeout(resolve, POLL_MS))
   }
-  const seconds = (performance.now() - beganMs) / 1_000
+  const seconds = (performance.now() - startedAtMs) / 1_000
   const moved = keys / 2
   printRows([
-    ['values moved in a second', '≥ 50 MB', `${((moved * valueBytes) / MB / seconds).toFixed(1)} MB`],
-    ['processor time of a key', '-', `${((cpuMicroseconds(pids) - cpuBefore) / moved).toFixed(0)} µs`],
-    ['memory beyond that before', '≤ 64 MiB', `${(residentMax - residentBefore).toFixed(0)} MiB`],
+    ['values moved per second', '≥ 50 MB', `${((moved * valueBytes) / MB / seconds).toFixed(1)} MB`],
+    ['CPU time per key', '-', `${((cpuMicroseconds(pids) - cpuBefore) / moved).toFixed(0)} µs`],
+    ['additional memory', '≤ 64 MiB', `${(residentMax - residentBefore).toFixed(0)} MiB`],
   ])
 })

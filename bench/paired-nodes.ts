@@ -15,7 +15,7 @@ export type PairedLoad = {
   readonly figures: readonly [before: LoadFigures[], after: LoadFigures[]]
 }
 
-export type PairedExtent = { readonly rounds: number; readonly measureMs: number; readonly keys: number }
+export type PairedRunSize = { readonly rounds: number; readonly measureMs: number; readonly keys: number }
 
 /** Parses a list such as `get:1,set:16`, where each item is a test and a pipeline length. */
 export function parseLoads(text: string): readonly PairedLoad[] {
@@ -25,11 +25,11 @@ export function parseLoads(text: string): readonly PairedLoad[] {
   })
 }
 
-export async function loadInTurn(
+export async function runInterleaved(
   client: LoadClient,
   nodes: readonly [before: NodeProcess, after: NodeProcess],
   loads: readonly PairedLoad[],
-  { rounds, measureMs, keys }: PairedExtent,
+  { rounds, measureMs, keys }: PairedRunSize,
 ): Promise<void> {
   for (const node of nodes) await fill(client, node, keys)
   for (let round = 0; round < WARM_UP_ROUNDS + rounds; round++) {

@@ -20,13 +20,13 @@ export function residentMib(pids: readonly number[]): number {
 }
 
 /** CPU time of a server with a process per connection: the parent, its children, and those that it has reaped. */
-export function familyCpuMicroseconds(parent: number): number {
+export function processTreeCpuMicroseconds(parent: number): number {
   const fields = [statFields(parent), ...readChildren(parent, statFields)]
   return fields.reduce((sum, one) => sum + ticksIn(one) * MICROSECONDS_PER_TICK, 0)
 }
 
 /** The sum of PSS, which counts once the memory that a parent and its children share. */
-export function familyMib(parent: number): number {
+export function processTreeMib(parent: number): number {
   const pssMib = (pid: number): number =>
     Number(/^Pss:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${pid}/smaps_rollup`, 'utf8'))?.[1] ?? 0) / 1_024
   return readChildren(parent, pssMib).reduce((sum, mib) => sum + mib, pssMib(parent))
@@ -53,7 +53,7 @@ export function peakMib(pid: number): number {
 
 function memoryMib(pid: number, what: 'VmRSS' | 'VmHWM'): number {
   const found = new RegExp(`^${what}:\\s+(\\d+) kB$`, 'm').exec(readFileSync(`/proc/${pid}/status`, 'utf8'))
-  assert(found !== null, `process ${pid} has no resident memory: it has ended`)
+  assert(found !== null, `process ${pid} has no resident memory: it has exited`)
   return Number(found[1]) / 1_024
 }
 

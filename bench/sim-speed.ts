@@ -72,7 +72,7 @@ function table(figures: readonly Figure[]): string {
     `  seed   virtual s  events/s  answered  µs/event    ratio  slowest run`,
     ...rows,
     '',
-    `virtual time / processor time of ${figures.length} seeds with ${NODES} nodes: ${all.toFixed(0)}× in all;`,
+    `virtual time / CPU time of ${figures.length} seeds with ${NODES} nodes: ${all.toFixed(0)}× overall;`,
     `median ${at(0.5)}×, slowest ${at(0)}×, a tenth below ${at(0.1)}×, a tenth above ${at(0.9)}×, fastest ${at(1)}×`,
   ].join('\n')}\n`
 }

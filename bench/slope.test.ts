@@ -7,7 +7,7 @@ test('fits a line and reports the uncertainty of its slope', () => {
   assert.deepEqual([exact.mean, exact.slope], [8, 2])
   assert(exact.uncertainty < 1e-9)
   const noisy = fitLine([0, 1, 2, 3, 4, 5].map((at) => ({ at, value: 100 + (at % 2) * 10 })))
-  assert(Math.abs(noisy.slope) < noisy.uncertainty, 'noise is no growth')
+  assert(Math.abs(noisy.slope) < noisy.uncertainty, 'noise must not count as growth')
 })
 
 test('rejects points that do not determine a line', () => {

@@ -85,7 +85,7 @@ function inMib(bytes: number): string {
   return `${(bytes / BYTES_PER_MIB).toFixed(1)} MiB`
 }
 
-function judge(found: readonly Window[]): readonly Row[] {
+function checkGrowth(found: readonly Window[]): readonly Row[] {
   const steady = found.slice(Math.floor(found.length * WARM_UP_SHARE))
   const lineOf = (of: (window: Window) => number) =>
     fitLine(steady.map((window) => ({ at: window.atMinutes / MINUTES_PER_HOUR, value: of(window) })))
@@ -97,18 +97,18 @@ function judge(found: readonly Window[]): readonly Row[] {
   ): Row => {
     const { mean, slope, uncertainty } = lineOf(of)
     const verdict = slope - uncertainty > growthMax(mean) ? 'GROWS' : 'does not grow'
-    const growth = `${slope.toFixed(2)} ± ${uncertainty.toFixed(2)} ${unit} in an hour`
+    const growth = `${slope.toFixed(2)} ± ${uncertainty.toFixed(2)} ${unit} per hour`
     return [
       what,
-      `≤ ${growthMax(mean).toFixed(1)} ${unit} in an hour`,
+      `≤ ${growthMax(mean).toFixed(1)} ${unit} per hour`,
       `${mean.toFixed(1)} ${unit}, ${growth}: ${verdict}`,
     ]
   }
   const hours = minutes / MINUTES_PER_HOUR
   const share = (mean: number): number => mean * GROWTH_PER_HOUR_MAX
   return [
-    row('resident memory after a collection', (window) => window.residentBytes / BYTES_PER_MIB, share, 'MiB'),
-    row('heap after a collection', (window) => window.heapBytes / BYTES_PER_MIB, share, 'MiB'),
+    row('resident memory after GC', (window) => window.residentBytes / BYTES_PER_MIB, share, 'MiB'),
+    row('heap after GC', (window) => window.heapBytes / BYTES_PER_MIB, share, 'MiB'),
     row(
       'open descriptors',
       (window) => window.descriptors,
@@ -134,7 +134,7 @@ try {
   const rows = await withLoads(LOADS.length, (clients) =>
     withNode({ environment }, async (node) => {
       await fill(clients[0] as LoadClient, node, keys)
-      return judge(await measure(node, clients, file))
+      return checkGrowth(await measure(node, clients, file))
     }),
   )
   printRows(rows)

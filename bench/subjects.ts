@@ -84,7 +84,8 @@ export async function startSubjects(wanted: readonly SubjectName[]): Promise<Sta
         : names.some((name) => name.startsWith('etcd-'))
           ? etcdMissing()
           : undefined
-      if (missing !== undefined) throw new Error(`${names.join(', ')} ${missing}; --only chooses others`)
+      if (missing !== undefined)
+        throw new Error(`${names.join(', ')} ${missing}; select other subjects with --only`)
       started.push(await start())
     }
   } catch (error) {
@@ -179,7 +180,7 @@ async function startThreeNodes(): Promise<Started> {
   const follower = async (): Promise<Address> => {
     const leader = await cluster.leader()
     const found = cluster.nodes.find((node) => node !== leader)
-    return found?.redis ?? assert.fail('a cluster of three has a follower')
+    return found?.redis ?? assert.fail('the three-node cluster has no follower')
   }
   return {
     subjects: [

@@ -20,7 +20,7 @@ export async function renderKernelBytes(): Promise<string> {
   const parsed = assembler.parseWat('kernel.wat', source, { simd: true, threads: true, relaxed_simd: false })
   const { buffer: bytes } = parsed.toBinary({})
   parsed.destroy()
-  assert(WebAssembly.validate(bytes), 'the kernel is no valid module')
+  assert(WebAssembly.validate(bytes), 'the kernel is not a valid WebAssembly module')
   const text = Buffer.from(bytes).toString('base64')
   const lines = text.match(new RegExp(`.{1,${LINE_CHARACTERS}}`, 'g')) ?? []
   return `/** kernel.wat, assembled by \`node tools/compile-vector-kernel.ts\`. Do not edit. */

@@ -14,7 +14,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 const MAIN = path.join(import.meta.dirname, '../src/cli/main.js')
 const MILVUS_SDK = path.join(import.meta.dirname, '../node_modules/@zilliz/milvus2-sdk-node')
 const START_MS_MAX = 20_000
-const LOOK_EVERY_MS = 50
+const POLL_MS = 50
 
 /** A node loads the Milvus service and the search thread on first use. */
 async function searchOnce(data: string): Promise<void> {
@@ -32,10 +32,10 @@ async function startAndStop(directory: string): Promise<void> {
   const ended = once(node, 'exit')
   try {
     const isServing = (): boolean => existsSync(path.join(data, 'endpoints.json'))
-    for (let waitedMs = 0; !isServing(); waitedMs += LOOK_EVERY_MS) {
-      if (node.exitCode !== null) throw new Error(`it ended with code ${node.exitCode}`)
-      if (waitedMs >= START_MS_MAX) throw new Error(`it did not serve within ${START_MS_MAX} ms`)
-      await sleep(LOOK_EVERY_MS)
+    for (let waitedMs = 0; !isServing(); waitedMs += POLL_MS) {
+      if (node.exitCode !== null) throw new Error(`the node exited with code ${node.exitCode}`)
+      if (waitedMs >= START_MS_MAX) throw new Error(`the node was not ready within ${START_MS_MAX} ms`)
+      await sleep(POLL_MS)
     }
     if (existsSync(MILVUS_SDK)) await searchOnce(data)
     node.kill('SIGTERM')
@@ -49,7 +49,7 @@ const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-compile-'))
 try {
   await startAndStop(directory)
 } catch (error) {
-  console.warn(`the compiled modules were not kept (the first start will be slower): ${String(error)}`)
+  console.warn(`could not fill the compile cache (the first start will be slower): ${String(error)}`)
 } finally {
   await rm(directory, { recursive: true, force: true })
 }

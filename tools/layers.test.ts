@@ -9,7 +9,7 @@ import path from 'node:path'
 import { after, describe, it } from 'node:test'
 import { checkLayers } from './layers.ts'
 
-const SOUND: Readonly<Record<string, string>> = {
+const VALID_FILES: Readonly<Record<string, string>> = {
   'package.json': '{"type":"module","dependencies":{"zod":"1.0.0"},"devDependencies":{"fast-check":"1.0.0"}}',
   'node_modules/zod/package.json': '{"name":"zod","version":"1.0.0","main":"index.js"}',
   'node_modules/zod/index.js': 'exports.z = 1',
@@ -36,7 +36,7 @@ const SOUND: Readonly<Record<string, string>> = {
 }
 
 /** The rule that must report the violation, the file to plant it in, and the offending line. */
-const PLANTED: readonly (readonly [string, string, string])[] = [
+const VIOLATIONS: readonly (readonly [string, string, string])[] = [
   ['layer-base', 'src/base/ids.ts', "import '../env/random.ts'"],
   ['layer-env', 'src/env/random.ts', "import '../raft/raft.ts'"],
   ['layer-raft', 'src/raft/raft.ts', "import '../env/random.ts'"],
@@ -84,20 +84,20 @@ describe('the layer check', () => {
   }
 
   it('visits every file of a valid tree and reports nothing', async () => {
-    const report = await checkLayers(plant(SOUND))
+    const report = await checkLayers(plant(VALID_FILES))
     assert.deepEqual(report.violations, [])
     assert(report.modules >= 14, `${report.modules} modules`)
     assert(report.dependencies >= 15, `${report.dependencies} imports`)
   })
 
-  for (const [rule, file, line] of PLANTED) {
+  for (const [rule, file, line] of VIOLATIONS) {
     it(`${rule} finds ${JSON.stringify(line)} in ${file}`, async () => {
-      let text = `${SOUND[file] ?? ''}${line}\n`
+      let text = `${VALID_FILES[file] ?? ''}${line}\n`
       // A cycle needs an import in each direction.
       const extra =
         rule === 'no-cycle' ? { 'src/env/clock.ts': "import './random.ts'\nexport type Clock = 1\n" } : {}
       if (rule === 'no-cycle') text = `${line}\n`
-      const report = await checkLayers(plant({ ...SOUND, ...extra, [file]: text }))
+      const report = await checkLayers(plant({ ...VALID_FILES, ...extra, [file]: text }))
       const found = report.violations.filter((violation) => violation.startsWith(`${rule}: `))
       assert.notEqual(found.length, 0, `found only: ${report.violations.join('; ') || 'nothing'}`)
       assert(
@@ -108,6 +108,6 @@ describe('the layer check', () => {
   }
 
   it('fails if it finds no files', async () => {
-    await assert.rejects(checkLayers(plant({ 'package.json': '{}' })), /no module was seen/)
+    await assert.rejects(checkLayers(plant({ 'package.json': '{}' })), /the layer check found no modules/)
   })
 })

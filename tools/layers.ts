@@ -43,7 +43,7 @@ export async function checkLayers(root: string = PROJECT_ROOT): Promise<LayerRep
     baseDir: root,
   } as ICruiseOptions
   const { output } = await cruise(folders, options)
-  assert(typeof output === 'object', 'a cruise without a reporter gives its result')
+  assert(typeof output === 'object', 'dependency-cruiser returned text instead of a result')
   assertAllSeen(output, root, folders)
   return {
     modules: output.summary.totalCruised,
@@ -60,12 +60,12 @@ export async function checkLayers(root: string = PROJECT_ROOT): Promise<LayerRep
 function assertAllSeen({ modules }: ICruiseResult, root: string, folders: readonly string[]): void {
   const seen = new Set(modules.map(({ source }) => source))
   const missed = folders.flatMap((folder) => listSources(root, folder)).filter((each) => !seen.has(each))
-  assert(seen.size > 0, 'no module was seen')
-  assert.deepEqual(missed, [], 'files on disk that the check of layers did not see')
+  assert(seen.size > 0, 'the layer check found no modules')
+  assert.deepEqual(missed, [], 'the layer check missed source files')
   const followed = modules.some(({ dependencies }) =>
     dependencies.some(({ resolved }) => resolved.endsWith('.ts')),
   )
-  assert(followed || seen.size === 1, 'no import of TypeScript was followed')
+  assert(followed || seen.size === 1, 'the layer check followed no TypeScript imports')
 }
 
 function listSources(root: string, folder: string): string[] {

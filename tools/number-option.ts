@@ -4,5 +4,5 @@
 export function numberOption(name: string, text: string): number {
   const value = Number(text)
   if (text.trim() !== '' && Number.isFinite(value) && value >= 0) return value
-  throw new Error(`${name} is a number from 0 on, not ${JSON.stringify(text)}`)
+  throw new Error(`${name} must be a non-negative number, not ${JSON.stringify(text)}`)
 }

@@ -5,7 +5,7 @@ import type { SourceFile } from './source-files.ts'
 import { RULES, tidy } from './tidy.ts'
 import { findFunctions } from './tidy-functions.ts'
 
-const SOUND: readonly SourceFile[] = [
+const VALID_FILES: readonly SourceFile[] = [
   {
     path: 'README.md',
     text: 'See [the map](ARCHITECTURE.md#layers), [code](src/raft/) and [them](https://example.org/x).\n',
@@ -24,7 +24,7 @@ const SOUND: readonly SourceFile[] = [
 ]
 
 /** The rule that must report the violation, the file's path, and its content. */
-const PLANTED: readonly (readonly [keyof typeof RULES, string, string])[] = [
+const VIOLATIONS: readonly (readonly [keyof typeof RULES, string, string])[] = [
   ['fileLength', 'sim/long.ts', `/** Long. */\n${'const x = 1\n'.repeat(600)}`],
   ['functionLength', 'sim/long.ts', `/** Long. */\nfunction long() {\n${'  call()\n'.repeat(69)}}\n`],
   [
@@ -52,7 +52,7 @@ const PLANTED: readonly (readonly [keyof typeof RULES, string, string])[] = [
   ['words', 'docs/x.md', 'cd /home/somebody/holdfast\n'],
   ['words', 'sim/x.ts', "/** X. */\nconst root = '/work/x'\n"],
   ['words', 'package-lock.json', '{ "resolved": "https://mirror/x.tgz" }\n'],
-  ['deadFiles', 'src/raft/dead.ts', '/** Nobody wants me. */\nexport const x = 1\n'],
+  ['deadFiles', 'src/raft/dead.ts', '/** An unused module. */\nexport const x = 1\n'],
   ['links', 'docs/x.md', 'See [gone](../GONE.md).\n'],
   ['links', 'docs/x.md', 'See [gone](../ARCHITECTURE.md#gone).\n'],
   ['links', 'docs/x.md', '```sh\n# comment\n```\nSee [no heading](#comment).\n'],
@@ -80,7 +80,7 @@ const ALLOWED: readonly (readonly [string, string])[] = [
 
 function replaced(file: string, text: string): readonly SourceFile[] {
   const use = { path: 'sim/use.ts', text: `/** Uses it. */\nimport '../${file}'\n` }
-  const files = SOUND.filter((each) => each.path !== file)
+  const files = VALID_FILES.filter((each) => each.path !== file)
   return file.startsWith('src/') && !file.includes('dead')
     ? [...files, { path: file, text }, use]
     : [...files, { path: file, text }]
@@ -88,10 +88,10 @@ function replaced(file: string, text: string): readonly SourceFile[] {
 
 describe('tidy', () => {
   it('reports nothing in a valid tree', () => {
-    assert.deepEqual(tidy(SOUND), [])
+    assert.deepEqual(tidy(VALID_FILES), [])
   })
 
-  for (const [rule, file, text] of PLANTED) {
+  for (const [rule, file, text] of VIOLATIONS) {
     it(`${rule} finds ${JSON.stringify(text.slice(0, 60))} in ${file}`, () => {
       const findings = tidy(replaced(file, text))
       assert.equal(findings.length, 1, findings.join('; ') || 'nothing found')
@@ -107,7 +107,7 @@ describe('tidy', () => {
   }
 
   it('has a violation planted for every rule', () => {
-    assert.deepEqual(new Set(PLANTED.map(([rule]) => rule)), new Set(Object.keys(RULES)))
+    assert.deepEqual(new Set(VIOLATIONS.map(([rule]) => rule)), new Set(Object.keys(RULES)))
   })
 })
 

@@ -26,7 +26,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
       ? [
           {
             line: FILE_LINES_MAX,
-            message: `${lines} lines; ${FILE_LINES_MAX} is the ceiling: split it by idea`,
+            message: `${lines} lines; the limit is ${FILE_LINES_MAX}: split the file by responsibility`,
           },
         ]
       : []
@@ -37,7 +37,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
       .filter(({ lines, isSuite }) => lines > FUNCTION_LINES_MAX && !isSuite)
       .map(({ name, line, lines }) => ({
         line,
-        message: `function ${name} has ${lines} lines; ${FUNCTION_LINES_MAX} is the ceiling`,
+        message: `function ${name} has ${lines} lines; the limit is ${FUNCTION_LINES_MAX}`,
       })),
   ),
 
@@ -45,7 +45,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
   openingComment: perFile(/^(?!.*[.]test[.]ts$).*[.](ts|mjs)$/, ({ text }) =>
     /^(#!.*\n)?(import [^;]*?from '[^']*'\n|import '[^']*'\n|\s)*\/[*/]/.test(text)
       ? []
-      : [{ line: 1, message: 'open the file with why it exists and how it fails' }],
+      : [{ line: 1, message: 'start the file with a comment on its purpose and failure modes' }],
   ),
 
   noAsync: perFile(PURE_LAYERS, (file) =>
@@ -64,7 +64,7 @@ export const RULES: Readonly<Record<string, Rule>> = {
       : findLines(
           file.text,
           /^import (?!\{( ?(createHash|createHmac|createCipheriv|createDecipheriv|timingSafeEqual),?)+ \}).*['"]node:crypto['"]/,
-          'of node:crypto only hashing, comparing and ciphers with a given nonce are pure',
+          'pure layers may use node:crypto only for hashing, comparison and ciphers with a given nonce',
         ),
   ),
 
@@ -83,19 +83,19 @@ export const RULES: Readonly<Record<string, Rule>> = {
 const CODE = /[.](ts|mjs|js)$/
 const ANY = /^(?!package-lock[.]json$)/
 const BANNED: readonly (readonly [RegExp, string, RegExp])[] = [
-  [/\bFIXME\b|\bXXX\b|\bHACK\b/, 'mend it, or say what is left and who does it: TODO(name)', ANY],
+  [/\bFIXME\b|\bXXX\b|\bHACK\b/, 'fix it, or state the remaining work and its owner: TODO(name)', ANY],
   [/\bTODO\b(?!\([a-z][a-z-]*\): )/, 'say who: TODO(name): what', ANY],
   [
     /@ts-(ignore|nocheck)|@ts-expect-error(?! \S)/,
-    'give the type instead, or @ts-expect-error with the reason',
+    'declare the type instead, or use @ts-expect-error with the reason',
     CODE,
   ],
   [/(ox|es)lint-disable(?!.* -- \S)/, 'say why: … -- reason', CODE],
-  [/\b(describe|it|test)[.](only|skip|todo)\(/, 'a test that is left out proves nothing', CODE],
+  [/\b(describe|it|test)[.](only|skip|todo)\(/, 'do not skip tests', CODE],
   [/^\s*debugger\b/, 'left over', CODE],
   [/\berror: String\(/, 'log the error itself: as text it has no code and is not counted', /^src\/.*[.]ts$/],
-  [/^(<<<<<<<|=======|>>>>>>>)( |$)/, 'an unfinished merge', ANY],
-  [/(^|[\s'"`(=])\/(work|home|root|Users)\//, 'a path of one machine', ANY],
+  [/^(<<<<<<<|=======|>>>>>>>)( |$)/, 'unresolved merge conflict', ANY],
+  [/(^|[\s'"`(=])\/(work|home|root|Users)\//, 'host-specific path', ANY],
   [/registry[.]npmjs[.]org|"resolved":/, 'a registry host', /./],
 ]
 
@@ -123,7 +123,7 @@ function findDeadFiles(files: readonly SourceFile[]): readonly Finding[] {
   return dead.map((each) => ({
     path: each,
     line: 1,
-    message: 'nothing imports it: remove it, or put it to use',
+    message: 'no file imports this module: remove it or use it',
   }))
 }
 

@@ -24,7 +24,7 @@ type Outcome = {
   readonly passed: number
   readonly failed: number
   readonly skipped: number
-  /** What a static check covered. */
+  /** A summary of the coverage of a static check. */
   readonly coverage?: string
   readonly details: string
 }

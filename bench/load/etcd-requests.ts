@@ -123,7 +123,7 @@ class EtcdRequests implements Requests {
       this.#urgent.push(frameHeader(0, FRAME.settings, FLAG.ack, 0))
     if (type === FRAME.ping && (flags & FLAG.ack) === 0)
       this.#urgent.push(frameHeader(PING_BYTES, FRAME.ping, FLAG.ack, 0), Buffer.from(payload))
-    if (type === FRAME.goAway) throw new Error('etcd closes the connection (GOAWAY)')
+    if (type === FRAME.goAway) throw new Error('etcd closed the connection (GOAWAY)')
     if (stream < this.#batchStream || this.#batchStream === 0) return 0
     const at = (stream - this.#batchStream) / 2
     if (type === FRAME.data) this.#messageBytes[at] = (this.#messageBytes[at] as number) + length

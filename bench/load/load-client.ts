@@ -16,7 +16,7 @@ export class LoadClient {
     const figures = await this.#carryOut(task)
     const what = `${typeof task.test === 'string' ? task.test : task.test.join(' ')} on ${task.host}:${task.port}`
     assert(figures.errors === 0, `${what}: ${figures.errors} errors, the first: ${figures.firstError}`)
-    assert(figures.absent === 0, `${what}: ${figures.absent} values are not there`)
+    assert(figures.absent === 0, `${what}: ${figures.absent} values are missing`)
     return figures
   }
 
@@ -28,23 +28,23 @@ export class LoadClient {
     return new Promise((resolve, reject) => {
       const child = this.#child
       const timer = setTimeout(
-        () => finish(() => reject(new Error(`a load did not end in ${TASK_MS_MAX} ms`))),
+        () => finish(() => reject(new Error(`the load did not finish within ${TASK_MS_MAX} ms`))),
         TASK_MS_MAX,
       )
       const finish = (settle: () => void): void => {
         clearTimeout(timer)
         child.off('message', take)
-        child.off('exit', leave)
+        child.off('exit', onExit)
         settle()
       }
       const take = (message: LoadAnswer): void =>
         finish(() =>
           message.kind === 'done' ? resolve(message.figures) : reject(new Error(message.message)),
         )
-      const leave = (code: number | null): void =>
-        finish(() => reject(new Error(`the load process ended with code ${code}`)))
+      const onExit = (code: number | null): void =>
+        finish(() => reject(new Error(`the load process exited with code ${code}`)))
       child.on('message', take)
-      child.on('exit', leave)
+      child.on('exit', onExit)
       child.send(task)
     })
   }

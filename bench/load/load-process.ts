@@ -9,7 +9,7 @@ import { CONNECTION, type LoadAnswer, type LoadFigures, type LoadTask } from './
 
 process.on('disconnect', () => process.exit(0))
 process.on('message', (task: LoadTask) => {
-  carryOut(task).then(
+  runTask(task).then(
     (figures) => answer({ kind: 'done', figures }),
     (error: unknown) => answer({ kind: 'failed', message: String(error) }),
   )
@@ -19,7 +19,7 @@ function answer(message: LoadAnswer): void {
   process.send?.(message)
 }
 
-async function carryOut(task: LoadTask): Promise<LoadFigures> {
+async function runTask(task: LoadTask): Promise<LoadFigures> {
   const cpuUs = { begin: 0, end: 0 }
   const { host, port, user, password = null, clients, pipeline, extent, pids } = task
   const outcome = await startLoad({
@@ -30,12 +30,12 @@ async function carryOut(task: LoadTask): Promise<LoadFigures> {
     clients,
     pipeline,
     extent,
-    makeRequests: requestMaker(task),
+    makeRequests: requestFactory(task),
     atEdge: (edge) => {
       cpuUs[edge] = cpuMicroseconds(pids)
     },
   }).finished
-  assert(outcome.requests > 0, 'no request was answered while it was measured')
+  assert(outcome.requests > 0, 'no request completed during the measurement')
   const inMs = (microseconds: number): number => microseconds / 1_000
   return {
     requests: outcome.requests,
@@ -52,7 +52,7 @@ async function carryOut(task: LoadTask): Promise<LoadFigures> {
   }
 }
 
-function requestMaker(task: LoadTask): (client: number) => Requests {
+function requestFactory(task: LoadTask): (client: number) => Requests {
   const { protocol, host, port, test, pipeline, valueBytes, keys, order, fence } = task
   const inTurn = keysInTurn(keys)
   return (client) => {
@@ -69,7 +69,7 @@ function requestMaker(task: LoadTask): (client: number) => Requests {
           : () => test.map((word) => word.replace(CONNECTION, String(client)))
       return createRespRequests({ ...common, words, ...(fence === undefined ? {} : { fence }) })
     }
-    assert(test === 'set' || test === 'get', 'etcd has put and range')
+    assert(test === 'set' || test === 'get', 'the etcd load supports only put and range')
     const operation = test === 'set' ? 'put' : 'range'
     return createEtcdRequests({ ...common, operation, authority: `${host}:${port}` })
   }

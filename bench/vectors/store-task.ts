@@ -1,5 +1,5 @@
 /** The messages between the benchmark and a store's process, and how either reads the store's resource use. */
-import { cpuMicroseconds, familyCpuMicroseconds, familyMib, residentMib } from '../process-usage.ts'
+import { cpuMicroseconds, processTreeCpuMicroseconds, processTreeMib, residentMib } from '../process-usage.ts'
 import type { Place } from './store.ts'
 import { STORES, type StoreName } from './stores.ts'
 
@@ -39,9 +39,9 @@ export type StoreAnswers = {
 export type StoreReply = { readonly answer: StoreAnswers[StoreTask['kind']] } | { readonly failure: string }
 
 export function cpuUsOf({ store, pid }: Subject): number {
-  return STORES[store].server === 'postgres' ? familyCpuMicroseconds(pid) : cpuMicroseconds([pid])
+  return STORES[store].server === 'postgres' ? processTreeCpuMicroseconds(pid) : cpuMicroseconds([pid])
 }
 
 export function memoryMibOf({ store, pid }: Subject): number {
-  return STORES[store].server === 'postgres' ? familyMib(pid) : residentMib([pid])
+  return STORES[store].server === 'postgres' ? processTreeMib(pid) : residentMib([pid])
 }

@@ -1,7 +1,7 @@
 /** The failover logic on a virtual clock, with scripted hosts. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { HandClock } from '../../test/support/replica-parts.ts'
+import { ManualClock } from '../../test/support/replica-helpers.ts'
 import type { Request, Verdict } from './call.ts'
 import { Failover } from './failover.ts'
 import { DEFAULT_POLICY, type FailoverPolicy, parseHosts, resolvePolicy } from './policy.ts'
@@ -11,7 +11,7 @@ type Result = { readonly value?: unknown; readonly code?: string; readonly tookM
 
 /** Hosts a, b, c answer after 1 ms. The first call starts at a. */
 function makeRig(policy: Partial<FailoverPolicy> = {}, random = 0, names = 'abc') {
-  const clock = new HandClock()
+  const clock = new ManualClock()
   const attempts: string[] = []
   const events: string[] = []
   const reply = ({ name, latencyMs, verdict }: Host): Promise<string> =>

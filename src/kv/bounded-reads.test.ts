@@ -7,7 +7,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimRandom, type SimRandom } from '../../sim/world/random.ts'
 import { createMachineHost } from '../../test/support/machine-host.ts'
-import { freshStore } from '../../test/support/replica-parts.ts'
+import { emptyStore } from '../../test/support/replica-helpers.ts'
 import { StateHash } from '../base/hash64.ts'
 import { makeLogIndex, makeTerm } from '../base/log-entry.ts'
 import type { Machine } from '../base/machine.ts'
@@ -104,7 +104,7 @@ async function compare(seed: number): Promise<void> {
   const random = createSimRandom(seed)
   const machine = createKvMachine({ ...LIMITS, v1MaxValueBytes: () => LIMITS.maxValueBytes })
   const plain = createMachineHost(machine)
-  const store = freshStore(await createMemoryEngineStore().open('e'), {
+  const store = emptyStore(await createMemoryEngineStore().open('e'), {
     flushRecords: random.pick([1, 5, 40, 1_000]),
     flushBytes: random.pick([100, 3_000, 100_000]),
     overlayBytesMax: 10_000_000,

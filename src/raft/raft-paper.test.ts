@@ -6,7 +6,6 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import {
   at,
-  Bench,
   ELECTION_TICKS,
   entry,
   find,
@@ -14,53 +13,54 @@ import {
   logOf,
   members,
   position,
+  RaftHarness,
   term,
-} from '../../test/support/raft-bench.ts'
+} from '../../test/support/raft-harness.ts'
 import type { Entry, LogPosition } from '../base/log-entry.ts'
 import { EntryKind } from '../base/log-entry.ts'
 import type { Ready } from './raft.ts'
 
 test('§5.1 a message with a later term makes any replica a follower in that term', () => {
   for (const role of ['follower', 'candidate', 'leader'] as const) {
-    const bench = new Bench()
+    const harness = new RaftHarness()
     if (role !== 'follower') {
-      bench.raft.campaign()
-      bench.work()
-      bench.answer(2, 'preVoteReply', true)
-      if (role === 'leader') bench.answer(2, 'voteReply', true)
-      assert.equal(bench.raft.role, role)
+      harness.raft.campaign()
+      harness.work()
+      harness.answer(2, 'preVoteReply', true)
+      if (role === 'leader') harness.answer(2, 'voteReply', true)
+      assert.equal(harness.raft.role, role)
     }
-    bench.append(3, 9, position(0, 0), [])
-    assert.deepEqual([bench.raft.role, bench.raft.term, bench.raft.leader], ['follower', 9, 3])
+    harness.append(3, 9, position(0, 0), [])
+    assert.deepEqual([harness.raft.role, harness.raft.term, harness.raft.leader], ['follower', 9, 3])
   }
 })
 
 test('§5.1 a stale request is answered with the current term, and a stale reply is ignored', () => {
-  const bench = new Bench({ term: 5 })
+  const harness = new RaftHarness({ term: 5 })
   const [response] = find(
-    bench.step('vote', { from: id(2), term: term(4), lastLog: position(4, 9), isTransfer: false }),
+    harness.step('vote', { from: id(2), term: term(4), lastLog: position(4, 9), isTransfer: false }),
     'voteReply',
   )
   assert.deepEqual([response?.granted, response?.term], [false, 5])
-  const [reply] = bench.append(2, 4, position(0, 0), [entry(1, 4)])
+  const [reply] = harness.append(2, 4, position(0, 0), [entry(1, 4)])
   assert.deepEqual([reply?.kind, reply?.term], ['heartbeatReply', 5])
-  assert.equal(bench.raft.lastIndex, 0)
+  assert.equal(harness.raft.lastIndex, 0)
   const [refusal] = find(
-    bench.step('preVote', { from: id(2), term: term(4), lastLog: position(4, 9) }),
+    harness.step('preVote', { from: id(2), term: term(4), lastLog: position(4, 9) }),
     'preVoteReply',
   )
   assert.deepEqual([refusal?.granted, refusal?.term], [false, 5])
-  assert.deepEqual(bench.step('voteReply', { from: id(2), term: term(4), granted: true }), [])
+  assert.deepEqual(harness.step('voteReply', { from: id(2), term: term(4), granted: true }), [])
 })
 
 test('§5.2 replicas start as followers and campaign after an election timeout', () => {
-  const bench = new Bench()
-  assert.equal(bench.raft.role, 'follower')
-  bench.tick(ELECTION_TICKS - 1)
-  assert.equal(bench.raft.role, 'follower')
-  bench.tick(1)
-  assert.equal(bench.raft.role, 'preCandidate')
-  const asked = find(bench.work(), 'preVote')
+  const harness = new RaftHarness()
+  assert.equal(harness.raft.role, 'follower')
+  harness.tick(ELECTION_TICKS - 1)
+  assert.equal(harness.raft.role, 'follower')
+  harness.tick(1)
+  assert.equal(harness.raft.role, 'preCandidate')
+  const asked = find(harness.work(), 'preVote')
   assert.deepEqual(
     asked.map((message) => [message.to, message.term]),
     [
@@ -68,30 +68,30 @@ test('§5.2 replicas start as followers and campaign after an election timeout',
       [3, 1],
     ],
   )
-  assert.equal(bench.raft.term, 0, 'a pre-vote does not raise the term')
+  assert.equal(harness.raft.term, 0, 'a pre-vote does not raise the term')
 })
 
 test('§5.2 timeouts are spread over [T, 2T)', () => {
   for (const drawn of [0, 0.25, 0.5, 0.999]) {
-    const bench = new Bench({}, { random: () => drawn })
+    const harness = new RaftHarness({}, { random: () => drawn })
     const timeout = ELECTION_TICKS + Math.floor(drawn * ELECTION_TICKS)
-    bench.tick(timeout - 1)
-    assert.equal(bench.raft.role, 'follower')
-    bench.tick(1)
-    assert.equal(bench.raft.role, 'preCandidate')
+    harness.tick(timeout - 1)
+    assert.equal(harness.raft.role, 'follower')
+    harness.tick(1)
+    assert.equal(harness.raft.role, 'preCandidate')
   }
 })
 
 test('§5.2 an election is decided only by a majority of grants or of rejections', () => {
   const outcome = (granted: number[], refused: number[]): string => {
-    const bench = new Bench({ membership: members(1, 2, 3, 4, 5) })
-    bench.raft.campaign()
-    bench.work()
-    bench.answer(2, 'preVoteReply', true)
-    bench.answer(3, 'preVoteReply', true)
-    for (const from of granted) bench.answer(from, 'voteReply', true)
-    for (const from of refused) bench.answer(from, 'voteReply', false)
-    return bench.raft.role
+    const harness = new RaftHarness({ membership: members(1, 2, 3, 4, 5) })
+    harness.raft.campaign()
+    harness.work()
+    harness.answer(2, 'preVoteReply', true)
+    harness.answer(3, 'preVoteReply', true)
+    for (const from of granted) harness.answer(from, 'voteReply', true)
+    for (const from of refused) harness.answer(from, 'voteReply', false)
+    return harness.raft.role
   }
   assert.equal(outcome([2, 3], []), 'leader')
   assert.equal(outcome([2], [3, 4]), 'candidate')
@@ -101,10 +101,10 @@ test('§5.2 an election is decided only by a majority of grants or of rejections
 })
 
 test('§5.2 a replica grants one vote per term, to the first candidate that asks', () => {
-  const bench = new Bench()
+  const harness = new RaftHarness()
   const ask = (from: number): boolean | undefined =>
     find(
-      bench.step('vote', { from: id(from), term: term(3), lastLog: position(0, 0), isTransfer: false }),
+      harness.step('vote', { from: id(from), term: term(3), lastLog: position(0, 0), isTransfer: false }),
       'voteReply',
     )[0]?.granted
   assert.equal(ask(2), true)
@@ -113,16 +113,16 @@ test('§5.2 a replica grants one vote per term, to the first candidate that asks
 })
 
 test('§5.2 a vote survives a restart', () => {
-  const bench = new Bench({ term: 3, vote: 2 })
+  const harness = new RaftHarness({ term: 3, vote: 2 })
   const [reply] = find(
-    bench.step('vote', { from: id(3), term: term(3), lastLog: position(0, 0), isTransfer: false }),
+    harness.step('vote', { from: id(3), term: term(3), lastLog: position(0, 0), isTransfer: false }),
     'voteReply',
   )
   assert.equal(reply?.granted, false)
 })
 
 test('Fig. 2: votes and vote requests are sent only after the vote is durable', () => {
-  const voter = new Bench()
+  const voter = new RaftHarness()
   voter.raft.step({
     kind: 'vote',
     from: id(2),
@@ -137,7 +137,7 @@ test('Fig. 2: votes and vote requests are sent only after the vote is durable', 
   voter.persist(ready)
   assert.equal(find(voter.sent, 'voteReply').length, 1)
 
-  const candidate = new Bench()
+  const candidate = new RaftHarness()
   candidate.raft.campaign()
   candidate.work()
   candidate.raft.step({ kind: 'preVoteReply', from: id(2), to: id(1), term: term(1), granted: true })
@@ -149,7 +149,7 @@ test('Fig. 2: votes and vote requests are sent only after the vote is durable', 
   assert.equal(candidate.raft.role, 'leader')
   assert.equal(find(candidate.sent, 'vote').length, 2)
 
-  const busy = new Bench({ membership: members(1) })
+  const busy = new RaftHarness({ membership: members(1) })
   busy.append(2, 1, position(0, 0), [])
   busy.raft.step({ kind: 'heartbeat', from: id(2), to: id(1), term: term(1), commit: at(0), round: 1 })
   const earlier = busy.take()
@@ -162,30 +162,30 @@ test('Fig. 2: votes and vote requests are sent only after the vote is durable', 
 })
 
 test('§5.2 a candidate that hears the leader of its term follows it', () => {
-  const bench = new Bench()
-  bench.raft.campaign()
-  bench.work()
-  bench.answer(2, 'preVoteReply', true)
-  bench.append(3, 1, position(0, 0), [])
-  assert.deepEqual([bench.raft.role, bench.raft.leader, bench.raft.term], ['follower', 3, 1])
+  const harness = new RaftHarness()
+  harness.raft.campaign()
+  harness.work()
+  harness.answer(2, 'preVoteReply', true)
+  harness.append(3, 1, position(0, 0), [])
+  assert.deepEqual([harness.raft.role, harness.raft.leader, harness.raft.term], ['follower', 3, 1])
 })
 
 test('§5.2 a leader sends heartbeats', () => {
-  const bench = new Bench().lead(2)
-  bench.tick(2)
+  const harness = new RaftHarness().lead(2)
+  harness.tick(2)
   assert.deepEqual(
-    find(bench.work(), 'heartbeat').map((message) => message.to),
+    find(harness.work(), 'heartbeat').map((message) => message.to),
     [2, 3],
   )
 })
 
 test('§5.3 an entry is replicated in parallel with the local write, and commits once durable on a majority', () => {
-  const bench = new Bench().lead(2)
-  bench.acknowledge(2, 1)
-  bench.acknowledge(3, 1)
-  assert.equal(bench.raft.commit, 1)
-  bench.raft.propose(Buffer.from('x'))
-  const ready = bench.take()
+  const harness = new RaftHarness().lead(2)
+  harness.acknowledge(2, 1)
+  harness.acknowledge(3, 1)
+  assert.equal(harness.raft.commit, 1)
+  harness.raft.propose(Buffer.from('x'))
+  const ready = harness.take()
   assert.deepEqual(
     find([...ready.messages], 'append').map((message) => [message.to, message.entries.length]),
     [
@@ -193,7 +193,7 @@ test('§5.3 an entry is replicated in parallel with the local write, and commits
       [3, 1],
     ],
   )
-  bench.raft.step({
+  harness.raft.step({
     kind: 'appendReply',
     from: id(2),
     to: id(1),
@@ -202,20 +202,20 @@ test('§5.3 an entry is replicated in parallel with the local write, and commits
     conflict: null,
     isRepairing: false,
   })
-  assert.equal(bench.raft.commit, 1, 'its own copy does not count before it is durable')
-  bench.persist(ready)
-  assert.equal(bench.raft.commit, 2)
-  const [response] = find(bench.work(), 'append')
+  assert.equal(harness.raft.commit, 1, 'its own copy does not count before it is durable')
+  harness.persist(ready)
+  assert.equal(harness.raft.commit, 2)
+  const [response] = find(harness.work(), 'append')
   assert.equal(response?.commit, 2, 'followers learn of the commit')
   assert.deepEqual(
-    bench.applied.map((each) => each.index),
+    harness.applied.map((each) => each.index),
     [1, 2],
   )
 })
 
 test('§5.3 only locally durable entries are applied', () => {
-  const bench = new Bench({ term: 1 })
-  bench.raft.step({
+  const harness = new RaftHarness({ term: 1 })
+  harness.raft.step({
     kind: 'append',
     from: id(2),
     to: id(1),
@@ -224,12 +224,12 @@ test('§5.3 only locally durable entries are applied', () => {
     entries: [entry(1, 1)],
     commit: at(1),
   })
-  const ready = bench.take()
-  assert.equal(bench.raft.commit, 1)
+  const ready = harness.take()
+  assert.equal(harness.raft.commit, 1)
   assert.equal(ready.committed.length, 0)
-  bench.persist(ready)
-  bench.work()
-  assert.equal(bench.applied.length, 1)
+  harness.persist(ready)
+  harness.work()
+  assert.equal(harness.applied.length, 1)
 })
 
 test('§5.3 Fig. 7: a follower rejects a mismatched append and hints where the logs may match', () => {
@@ -240,10 +240,10 @@ test('§5.3 Fig. 7: a follower rejects a mismatched append and hints where the l
     ['f: other terms', [1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3], position(3, 10)],
   ]
   for (const [what, terms, conflict] of cases) {
-    const bench = new Bench({ entries: logOf(...terms), term: 7 })
-    const [reply] = find(bench.append(2, 8, leaderLast, [entry(11, 8)]), 'appendReply')
+    const harness = new RaftHarness({ entries: logOf(...terms), term: 7 })
+    const [reply] = find(harness.append(2, 8, leaderLast, [entry(11, 8)]), 'appendReply')
     assert.deepEqual([reply?.index, reply?.conflict], [10, conflict], what)
-    assert.equal(bench.raft.lastIndex, terms.length, 'a rejection leaves the log unchanged')
+    assert.equal(harness.raft.lastIndex, terms.length, 'a rejection leaves the log unchanged')
   }
 })
 
@@ -258,8 +258,8 @@ test('§5.3 Fig. 7: every follower log converges to the leader’s log', () => {
     [1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3],
   ]
   for (const terms of followers) {
-    const leader = new Bench({ entries: logOf(...leaderTerms), term: 7 }).lead(2)
-    const follower = new Bench({ entries: logOf(...terms), term: 7 }, { id: id(3) })
+    const leader = new RaftHarness({ entries: logOf(...leaderTerms), term: 7 }).lead(2)
+    const follower = new RaftHarness({ entries: logOf(...terms), term: 7 }, { id: id(3) })
     let roundTrips = 0
     for (
       let pending = find(leader.sent, 'append').filter((message) => message.to === 3);
@@ -281,42 +281,42 @@ test('§5.3 Fig. 7: every follower log converges to the leader’s log', () => {
 })
 
 test('§5.3 only a conflict truncates: a late, shorter append changes nothing', () => {
-  const bench = new Bench({ term: 1 })
-  bench.append(2, 1, position(0, 0), [entry(1, 1), entry(2, 1), entry(3, 1)])
-  bench.append(2, 1, position(0, 0), [entry(1, 1)])
-  assert.deepEqual(bench.terms(), [1, 1, 1])
-  bench.append(2, 1, position(1, 1), [])
-  assert.deepEqual(bench.terms(), [1, 1, 1])
-  bench.append(3, 2, position(1, 1), [entry(2, 2)])
-  assert.deepEqual(bench.terms(), [1, 2], 'a conflict truncates')
+  const harness = new RaftHarness({ term: 1 })
+  harness.append(2, 1, position(0, 0), [entry(1, 1), entry(2, 1), entry(3, 1)])
+  harness.append(2, 1, position(0, 0), [entry(1, 1)])
+  assert.deepEqual(harness.terms(), [1, 1, 1])
+  harness.append(2, 1, position(1, 1), [])
+  assert.deepEqual(harness.terms(), [1, 1, 1])
+  harness.append(3, 2, position(1, 1), [entry(2, 2)])
+  assert.deepEqual(harness.terms(), [1, 2], 'a conflict truncates')
 })
 
 test('§5.3 a follower commits no further than what the message has shown to match', () => {
-  const bench = new Bench({ entries: logOf(1, 1, 1), term: 1 })
-  bench.append(2, 2, position(1, 1), [], 3)
-  assert.equal(bench.raft.commit, 1, 'entries 2 and 3 may not be in the log of the leader')
-  bench.append(2, 2, position(1, 1), [entry(2, 2)], 9)
-  assert.equal(bench.raft.commit, 2)
+  const harness = new RaftHarness({ entries: logOf(1, 1, 1), term: 1 })
+  harness.append(2, 2, position(1, 1), [], 3)
+  assert.equal(harness.raft.commit, 1, 'entries 2 and 3 may not be in the log of the leader')
+  harness.append(2, 2, position(1, 1), [entry(2, 2)], 9)
+  assert.equal(harness.raft.commit, 2)
 })
 
 test('§5.3 an acknowledgement covers only durable entries, even if the log was rewritten meanwhile', () => {
-  const bench = new Bench({ term: 1, entries: logOf(1) })
+  const harness = new RaftHarness({ term: 1, entries: logOf(1) })
   const put = (from: number, inTerm: number, entries: Entry[]): Ready => {
     const body = { from: id(from), term: term(inTerm), previous: position(1, 1), entries, commit: at(0) }
-    bench.raft.step({ kind: 'append', to: id(1), ...body })
-    return bench.take()
+    harness.raft.step({ kind: 'append', to: id(1), ...body })
+    return harness.take()
   }
   const first = put(2, 1, [entry(2, 1)])
   const second = put(3, 2, [entry(2, 2)])
   const third = put(2, 3, [entry(2, 1), entry(3, 3)])
-  bench.persist(first)
-  assert.equal(bench.raft.status().persistedIndex, 1, 'a crash could leave the second write on disk')
-  bench.persist(second)
-  assert.equal(bench.raft.status().persistedIndex, 1)
-  assert(find(bench.sent, 'appendReply').every((reply) => reply.term < 3))
-  bench.persist(third)
-  assert.equal(bench.raft.status().persistedIndex, 3)
-  assert.equal(find(bench.sent, 'appendReply').at(-1)?.index, 3)
+  harness.persist(first)
+  assert.equal(harness.raft.status().persistedIndex, 1, 'a crash could leave the second write on disk')
+  harness.persist(second)
+  assert.equal(harness.raft.status().persistedIndex, 1)
+  assert(find(harness.sent, 'appendReply').every((reply) => reply.term < 3))
+  harness.persist(third)
+  assert.equal(harness.raft.status().persistedIndex, 3)
+  assert.equal(find(harness.sent, 'appendReply').at(-1)?.index, 3)
 })
 
 test('§5.4.1 a candidate whose log is behind gets no vote', () => {
@@ -328,11 +328,11 @@ test('§5.4.1 a candidate whose log is behind gets no vote', () => {
     [position(1, 9), false],
   ]
   for (const [lastLog, granted] of cases) {
-    const bench = new Bench({ entries: logOf(1, 2) })
-    const [pre] = find(bench.step('preVote', { from: id(2), term: term(4), lastLog }), 'preVoteReply')
+    const harness = new RaftHarness({ entries: logOf(1, 2) })
+    const [pre] = find(harness.step('preVote', { from: id(2), term: term(4), lastLog }), 'preVoteReply')
     assert.equal(pre?.granted, granted)
     const [reply] = find(
-      bench.step('vote', { from: id(2), term: term(4), lastLog, isTransfer: false }),
+      harness.step('vote', { from: id(2), term: term(4), lastLog, isTransfer: false }),
       'voteReply',
     )
     assert.equal(reply?.granted, granted)
@@ -340,17 +340,17 @@ test('§5.4.1 a candidate whose log is behind gets no vote', () => {
 })
 
 test('§5.4.2 Fig. 8: entries of earlier terms are not committed by counting', () => {
-  const bench = new Bench({ entries: logOf(1, 2), term: 3 }).lead(2)
-  bench.acknowledge(2, 2)
-  bench.acknowledge(3, 2)
-  assert.equal(bench.raft.commit, 0)
-  bench.acknowledge(2, 3)
-  assert.equal(bench.raft.commit, 3, 'the first of its own term commits them all')
+  const harness = new RaftHarness({ entries: logOf(1, 2), term: 3 }).lead(2)
+  harness.acknowledge(2, 2)
+  harness.acknowledge(3, 2)
+  assert.equal(harness.raft.commit, 0)
+  harness.acknowledge(2, 3)
+  assert.equal(harness.raft.commit, 3, 'the first of its own term commits them all')
 })
 
 test('§5.4.2 and §8 a leader begins its term with an empty entry', () => {
-  const bench = new Bench({ entries: logOf(1) }).lead(2)
-  const [append] = find(bench.sent, 'append')
+  const harness = new RaftHarness({ entries: logOf(1) }).lead(2)
+  const [append] = find(harness.sent, 'append')
   assert.deepEqual(
     append?.entries.map((each) => [each.index, each.term, each.kind]),
     [[2, 2, EntryKind.empty]],

@@ -7,7 +7,7 @@ import { test } from 'node:test'
 import { createRaftChecker } from '../../sim/raft/raft-checker.ts'
 import { founding, type Packet, RaftHost } from '../../sim/raft/raft-host.ts'
 import { createSimRandom } from '../../sim/world/random.ts'
-import { Bench } from '../../test/support/raft-bench.ts'
+import { RaftHarness } from '../../test/support/raft-harness.ts'
 import { makeReplicaId, type ReplicaId } from '../base/ids.ts'
 import { type LogIndex, makeTerm } from '../base/log-entry.ts'
 import { EMPTY_MEMBERSHIP } from './membership.ts'
@@ -134,18 +134,18 @@ for (const timeouts of [0.1, 1, 2, 5, 8]) {
 }
 
 test('a candidate that a rival refuses in every term eventually waits for the deciding vote', () => {
-  const bench = new Bench()
+  const harness = new RaftHarness()
   const [, rival, slow] = IDS as [ReplicaId, ReplicaId, ReplicaId]
   const slowVoteTicks = 6 * ELECTION_TICKS
   let voteDueAt = 0
-  for (let now = 0; now < 1_000 && bench.raft.role !== 'leader'; now++) {
-    bench.tick(1)
-    if (bench.raft.role === 'preCandidate') {
-      bench.step('preVoteReply', { from: rival, term: makeTerm(bench.raft.term + 1), granted: true })
-      bench.step('voteReply', { from: rival, term: bench.raft.term, granted: false })
+  for (let now = 0; now < 1_000 && harness.raft.role !== 'leader'; now++) {
+    harness.tick(1)
+    if (harness.raft.role === 'preCandidate') {
+      harness.step('preVoteReply', { from: rival, term: makeTerm(harness.raft.term + 1), granted: true })
+      harness.step('voteReply', { from: rival, term: harness.raft.term, granted: false })
       voteDueAt = now + slowVoteTicks
-    } else if (bench.raft.role === 'candidate' && now === voteDueAt)
-      bench.step('voteReply', { from: slow, term: bench.raft.term, granted: true })
+    } else if (harness.raft.role === 'candidate' && now === voteDueAt)
+      harness.step('voteReply', { from: slow, term: harness.raft.term, granted: true })
   }
-  assert.equal(bench.raft.role, 'leader')
+  assert.equal(harness.raft.role, 'leader')
 })

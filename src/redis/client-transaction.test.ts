@@ -1,12 +1,12 @@
 /** Transactions, WATCH, CLIENT REPLY and pauses on one connection: what it forwards, when, and what it replies. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import {
-  connectLoosely,
-  createLooseServer,
-  type LooseConnection,
-} from '../../test/compatibility/differential/loose-connection.ts'
 import { encodeRequest } from '../../test/compatibility/differential/resp-request.ts'
+import {
+  connectStubbed,
+  createStubServer,
+  type StubConnection,
+} from '../../test/compatibility/differential/stub-connection.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { kvCommands } from '../kv/command-table.ts'
 import { error, NIL_ARRAY, OK, type Reply } from '../kv/reply.ts'
@@ -21,15 +21,15 @@ type Asked = { readonly request: DataRequest; readonly respond: (reply: Reply) =
 const words = (...lines: string[]): ByteString => lines.map((line) => encodeRequest(line.split(' '))).join('')
 
 function connect(): {
-  readonly client: LooseConnection
-  readonly server: ReturnType<typeof createLooseServer>
+  readonly client: StubConnection
+  readonly server: ReturnType<typeof createStubServer>
   readonly asked: Asked[]
   readonly names: () => string[]
   readonly answer: (reply: Reply) => ByteString
 } {
   const asked: Asked[] = []
-  const server = createLooseServer(REDIS_COMMANDS)
-  const client = connectLoosely(server, (request, respond) => asked.push({ request, respond }), {
+  const server = createStubServer(REDIS_COMMANDS)
+  const client = connectStubbed(server, (request, respond) => asked.push({ request, respond }), {
     transact: (request, respond) => asked.push({ request, respond }),
   })
   return {
@@ -151,7 +151,7 @@ describe('EXEC', () => {
     const { client, server } = connect()
     client.receive(words('multi', 'get a', 'get b'))
     client.take()
-    const other = connectLoosely(server, () => undefined)
+    const other = connectStubbed(server, () => undefined)
     other.receive(words('client list'))
     assert.match(other.take(), / flags=x [^\n]* multi=2 /)
   })
@@ -182,7 +182,7 @@ describe('CLIENT PAUSE', () => {
 
   test('ALL holds every command of other clients, and CLIENT UNPAUSE ends it', () => {
     const { client, server, names } = connect()
-    const other = connectLoosely(server, () => undefined)
+    const other = connectStubbed(server, () => undefined)
     other.receive(words('client pause 1000'))
     client.receive(words('ping', 'get a'))
     assert.equal(client.take(), '')

@@ -1,8 +1,8 @@
 /** Client tracking, MONITOR and the hit counters on one node, without a state machine. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { connectLoosely, createLooseServer } from '../../test/compatibility/differential/loose-connection.ts'
 import { encodeRequest } from '../../test/compatibility/differential/resp-request.ts'
+import { connectStubbed, createStubServer } from '../../test/compatibility/differential/stub-connection.ts'
 import { OK, type Reply } from '../kv/reply.ts'
 import { REDIS_COMMANDS } from './redis-commands.ts'
 
@@ -10,11 +10,11 @@ const invalidation = (key: string): string => `>2\r\n$10\r\ninvalidate\r\n*1\r\n
 const ALL_INVALID = '>2\r\n$10\r\ninvalidate\r\n_\r\n'
 
 function setUp() {
-  const server = createLooseServer(REDIS_COMMANDS)
+  const server = createStubServer(REDIS_COMMANDS)
   const connect = () => {
     /** Data commands get the next of `replies`, or wait in `held` while `isHeld` is set. */
     const state = { isHeld: false, held: [] as ((reply: Reply) => void)[], replies: [] as Reply[] }
-    const client = connectLoosely(
+    const client = connectStubbed(
       server,
       (_command, respond) =>
         state.isHeld ? state.held.push(respond) : respond(state.replies.shift() ?? null),

@@ -1,29 +1,29 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import {
-  connectLoosely,
-  createLooseServer,
-  type LooseConnection,
-  type LooseServer,
-} from '../../test/compatibility/differential/loose-connection.ts'
 import { encodeRequest } from '../../test/compatibility/differential/resp-request.ts'
+import {
+  connectStubbed,
+  createStubServer,
+  type StubConnection,
+  type StubServer,
+} from '../../test/compatibility/differential/stub-connection.ts'
 import { NIL_ARRAY } from '../kv/reply.ts'
 import { createCommandTable } from './command-table.ts'
 import { CONNECTION_COMMANDS } from './connection-commands.ts'
 import { REDIS_COMMANDS } from './redis-commands.ts'
 
-function connect(server: LooseServer = createLooseServer(REDIS_COMMANDS)): LooseConnection {
-  return connectLoosely(server, (_command, respond) => respond(NIL_ARRAY))
+function connect(server: StubServer = createStubServer(REDIS_COMMANDS)): StubConnection {
+  return connectStubbed(server, (_command, respond) => respond(NIL_ARRAY))
 }
 
-function call(client: LooseConnection, ...args: string[]): string {
+function call(client: StubConnection, ...args: string[]): string {
   client.receive(encodeRequest(args))
   return client.take()
 }
 
 describe('CLIENT', () => {
   test('INFO and LIST describe the open connections', () => {
-    const server = createLooseServer(REDIS_COMMANDS)
+    const server = createStubServer(REDIS_COMMANDS)
     const first = connect(server)
     call(first, 'HELLO', '3', 'SETNAME', 'worker')
     call(first, 'CLIENT', 'SETINFO', 'LIB-NAME', 'ioredis')
@@ -51,7 +51,7 @@ describe('CLIENT', () => {
   })
 
   test('KILL closes other connections at once, and its own after the reply', () => {
-    const server = createLooseServer(REDIS_COMMANDS)
+    const server = createStubServer(REDIS_COMMANDS)
     const [caller, other] = [connect(server), connect(server)]
     assert.equal(call(caller, 'CLIENT', 'KILL', 'TYPE', 'normal'), ':1\r\n')
     assert.deepEqual(server.closedIds, [other.connection.session.id])
@@ -105,7 +105,7 @@ describe('INFO', () => {
 
 describe('CONFIG SET', () => {
   test('changes all parameters, or none', () => {
-    const server = createLooseServer(REDIS_COMMANDS)
+    const server = createStubServer(REDIS_COMMANDS)
     const client = connect(server)
     assert.match(call(client, 'CONFIG', 'SET', 'maxclients', '50', 'timeout', 'x'), /^-ERR CONFIG SET failed/)
     assert.equal(server.configuration.maxClients, 10_000)

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import fc from 'fast-check'
-import {
-  connectLoosely,
-  createLooseServer,
-  type Executor,
-  type LooseConnection,
-} from '../../test/compatibility/differential/loose-connection.ts'
 import { encodeRequest } from '../../test/compatibility/differential/resp-request.ts'
+import {
+  connectStubbed,
+  createStubServer,
+  type Executor,
+  type StubConnection,
+} from '../../test/compatibility/differential/stub-connection.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { OK, type Reply } from '../kv/reply.ts'
 import { REDIS_COMMANDS } from './redis-commands.ts'
@@ -19,19 +19,19 @@ type Call = { readonly args: readonly ByteString[]; readonly respond: (reply: Re
 const request = (...args: string[]): ByteString => encodeRequest(args)
 const echoKey: Executor = ({ args }, respond) => respond(args[1] ?? null)
 
-function connectDeferred(limits: Parameters<typeof connectLoosely>[2] = {}): {
-  client: LooseConnection
+function connectDeferred(limits: Parameters<typeof connectStubbed>[2] = {}): {
+  client: StubConnection
   calls: Call[]
 } {
   const calls: Call[] = []
-  const server = createLooseServer(REDIS_COMMANDS)
-  const client = connectLoosely(server, ({ args }, respond) => calls.push({ args, respond }), limits)
+  const server = createStubServer(REDIS_COMMANDS)
+  const client = connectStubbed(server, ({ args }, respond) => calls.push({ args, respond }), limits)
   return { client, calls }
 }
 
 describe('Redis connection: order of replies', () => {
   test('synchronous replies to a pipeline are sent in one write', () => {
-    const client = connectLoosely(createLooseServer(REDIS_COMMANDS), echoKey)
+    const client = connectStubbed(createStubServer(REDIS_COMMANDS), echoKey)
     client.receive(request('GET', 'a') + request('PING') + request('nosuch') + request('get', 'b'))
     assert.deepEqual(client.writes, [
       "$1\r\na\r\n+PONG\r\n-ERR unknown command 'nosuch', with args beginning with: \r\n$1\r\nb\r\n",
@@ -92,7 +92,7 @@ describe('Redis connection: order of replies', () => {
           if (delay === 0) respond(key)
           else waiting.push({ dueAt: turn + delay, key, respond })
         }
-        const client = connectLoosely(createLooseServer(REDIS_COMMANDS), execute, { maxPipelined: 4 })
+        const client = connectStubbed(createStubServer(REDIS_COMMANDS), execute, { maxPipelined: 4 })
         const stream = steps.map((_step, index) => request('GET', String(index))).join('')
         let at = 0
         while (at < stream.length || waiting.length > 0 || client.connection.owedReplies > 0) {
@@ -120,9 +120,9 @@ describe('Redis connection: order of replies', () => {
 describe('Redis connection: fast-path reads', () => {
   function connectKnowing(known: Record<string, Reply>) {
     const calls: Call[] = []
-    const server = createLooseServer(REDIS_COMMANDS)
+    const server = createStubServer(REDIS_COMMANDS)
     const world = { server, calls, permissions: 0 }
-    const client = connectLoosely(server, ({ args }, respond) => calls.push({ args, respond }), {
+    const client = connectStubbed(server, ({ args }, respond) => calls.push({ args, respond }), {
       immediateReads: () => {
         world.permissions += 1
         return {
@@ -211,7 +211,7 @@ describe('Redis connection: back-pressure', () => {
       executed++
       respond('v'.repeat(600))
     }
-    const client = connectLoosely(createLooseServer(REDIS_COMMANDS), execute, { maxOutputBytes: 1000 })
+    const client = connectStubbed(createStubServer(REDIS_COMMANDS), execute, { maxOutputBytes: 1000 })
     client.bufferedBytes = 900
     client.receive(request('GET', 'k').repeat(10))
     assert.equal(executed, 1)
@@ -225,7 +225,7 @@ describe('Redis connection: back-pressure', () => {
   })
 
   test('yields to other connections after many consecutive requests', () => {
-    const client = connectLoosely(createLooseServer(REDIS_COMMANDS), echoKey)
+    const client = connectStubbed(createStubServer(REDIS_COMMANDS), echoKey)
     client.receive(request('PING').repeat(2 * REQUESTS_PER_TURN + 1))
     for (const answers of [REQUESTS_PER_TURN, REQUESTS_PER_TURN, 1]) {
       assert.equal(client.take(), '+PONG\r\n'.repeat(answers))
@@ -239,7 +239,7 @@ describe('Redis connection: back-pressure', () => {
 
   test('very large replies are written in parts', () => {
     const value = 'v'.repeat(200_000)
-    const client = connectLoosely(createLooseServer(REDIS_COMMANDS), (_command, respond) => {
+    const client = connectStubbed(createStubServer(REDIS_COMMANDS), (_command, respond) => {
       respond(new Array(10).fill(value))
     })
     client.receive(request('MGET', 'k') + request('PING'))
@@ -249,7 +249,7 @@ describe('Redis connection: back-pressure', () => {
   })
 
   test('an unauthenticated client that sends without reading is disconnected', () => {
-    const client = connectLoosely(createLooseServer(REDIS_COMMANDS, 'secret'), echoKey)
+    const client = connectStubbed(createStubServer(REDIS_COMMANDS, 'secret'), echoKey)
     client.receive(request('GET', 'k'))
     client.bufferedBytes = 1025
     client.receive(request('GET', 'k'))
@@ -283,7 +283,7 @@ describe('Redis connection: closing', () => {
 
   test('an HTTP request from a web page is disconnected without a reply', () => {
     for (const line of ['POST / HTTP/1.1\r\n', 'Host: example\r\n']) {
-      const client = connectLoosely(createLooseServer(REDIS_COMMANDS), echoKey)
+      const client = connectStubbed(createStubServer(REDIS_COMMANDS), echoKey)
       client.receive(`${request('GET', 'a')}${line}${request('GET', 'b')}`)
       assert.deepEqual(client.events, ['destroy'])
       assert.equal(client.take(), '')
@@ -339,8 +339,8 @@ describe('Redis connection: authentication', () => {
   const NOAUTH = '-NOAUTH Authentication required.\r\n'
 
   test('only AUTH, HELLO, RESET and QUIT are allowed before authentication', async () => {
-    const server = createLooseServer(REDIS_COMMANDS, 'secret')
-    const client = connectLoosely(server, echoKey)
+    const server = createStubServer(REDIS_COMMANDS, 'secret')
+    const client = connectStubbed(server, echoKey)
     client.receive(request('GET', 'a') + request('PING') + request('CLIENT', 'ID') + request('INFO'))
     assert.equal(client.take(), NOAUTH.repeat(4))
     client.receive(request('AUTH', 'wrong') + request('AUTH', 'someone', 'secret'))
@@ -359,17 +359,17 @@ describe('Redis connection: authentication', () => {
   })
 
   test('AUTH lifts the parser limits for later requests in the same chunk', () => {
-    const client = connectLoosely(createLooseServer(REDIS_COMMANDS, 'secret'), echoKey)
+    const client = connectStubbed(createStubServer(REDIS_COMMANDS, 'secret'), echoKey)
     client.receive(request('AUTH', 'secret') + request('MGET', ...new Array(20).fill('k')))
     assert.equal(client.take(), '+OK\r\n$1\r\nk\r\n')
   })
 
   test('setting a password does not lock out existing connections', () => {
-    const server = createLooseServer(REDIS_COMMANDS)
-    const early = connectLoosely(server, echoKey)
+    const server = createStubServer(REDIS_COMMANDS)
+    const early = connectStubbed(server, echoKey)
     early.receive(request('CONFIG', 'SET', 'requirepass', 'x') + request('PING'))
     assert.equal(early.take(), '+OK\r\n+PONG\r\n')
-    const late = connectLoosely(server, echoKey)
+    const late = connectStubbed(server, echoKey)
     late.receive(request('PING'))
     assert.equal(late.take(), NOAUTH)
   })

@@ -5,11 +5,11 @@ import { createGatedEngine, settled } from '../../test/support/gated-engine.ts'
 import { createMachineHost } from '../../test/support/machine-host.ts'
 import {
   commandEntry,
-  FRESH_APPLIED,
-  freshStore,
-  HandClock,
+  emptyStore,
+  INITIAL_APPLIED,
+  ManualClock,
   rawEntry,
-} from '../../test/support/replica-parts.ts'
+} from '../../test/support/replica-helpers.ts'
 import { createTinyMachine, type TinyCommand } from '../../test/support/tiny-machine.ts'
 import { StateHash } from '../base/hash64.ts'
 import { type Entry, EntryKind, makeLogIndex, makeTerm } from '../base/log-entry.ts'
@@ -29,11 +29,11 @@ type Local = LocalEntry<TinyCommand, string>
 
 function makeWorld(
   engine: Engine,
-  limits: Parameters<typeof freshStore>[1] = {},
-  found?: Parameters<typeof freshStore>[3],
+  limits: Parameters<typeof emptyStore>[1] = {},
+  found?: Parameters<typeof emptyStore>[3],
 ) {
   const world = {
-    clock: new HandClock(),
+    clock: new ManualClock(),
     applied: [] as number[],
     checks: [] as [number, string][],
     failures: [] as unknown[],
@@ -55,7 +55,7 @@ function makeWorld(
     onFlushed: () => world.applier.run(),
     onFailure: (error: unknown) => world.failures.push(error),
   }
-  world.store = freshStore(engine, limits, callbacks, found)
+  world.store = emptyStore(engine, limits, callbacks, found)
   world.applier = new Applier(machine, world.store, world.clock, {
     takeLocal: ({ index }) => world.locals.get(index) ?? null,
     takeMarked: () => null,
@@ -140,7 +140,7 @@ test('after a restart, the rest of a partly flushed entry is applied exactly onc
       world.applier.enqueue(entries.map((commands, at) => commandEntry(at + 1, commands)))
       for (let step = 0; step < steps; step++) await gated.release()
       const [encoded = null] = await engine.getMany([APPLIED_KEY])
-      const applied = encoded === null ? FRESH_APPLIED : decodeApplied(encoded)
+      const applied = encoded === null ? INITIAL_APPLIED : decodeApplied(encoded)
       if (applied.commandsAhead > 0) parts += 1
       const again = makeWorld(engine, {}, { applied, hash: await StoredHash.read(engine) })
       const { index } = applied.position

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { freshStore, HandClock, recordingLogger } from '../../test/support/replica-parts.ts'
+import { emptyStore, ManualClock, recordingLogger } from '../../test/support/replica-helpers.ts'
 import { createTinyMachine, type TinyCommand } from '../../test/support/tiny-machine.ts'
 import { makeGroupId, makeReplicaId } from '../base/ids.ts'
 import { makeLogIndex, makeTerm } from '../base/log-entry.ts'
@@ -14,7 +14,7 @@ const SELF = makeReplicaId(1)
 const OTHER = makeReplicaId(2)
 
 /** Counts the `endOfTurn` callbacks that were scheduled. */
-class CountingClock extends HandClock {
+class CountingClock extends ManualClock {
   turns = 0
 
   override endOfTurn(run: () => void): void {
@@ -101,7 +101,7 @@ async function makeGroup(isRepairing = false, persist: (() => Promise<void>) | n
       advanceTime: null,
       makesStateGrow: () => true,
       engine,
-      makeStore: (callbacks) => freshStore(engine, {}, callbacks),
+      makeStore: (callbacks) => emptyStore(engine, {}, callbacks),
     },
     {
       clock,

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { fakeRaft } from '../../test/support/fake-raft.ts'
 import { createGatedEngine, settled } from '../../test/support/gated-engine.ts'
-import { freshStore, HandClock, recordingLogger } from '../../test/support/replica-parts.ts'
+import { emptyStore, ManualClock, recordingLogger } from '../../test/support/replica-helpers.ts'
 import { type LogIndex, makeLogIndex, makeTerm } from '../base/log-entry.ts'
 import { EngineFault } from '../env/engine.ts'
 import type { Raft, RaftStatus } from '../raft/raft.ts'
@@ -17,7 +17,7 @@ async function makeWorld(faultFor: (call: string) => EngineFault | null = () => 
   const events: string[] = []
   const lines: string[] = []
   const gated = createGatedEngine(await createMemoryEngineStore({ faultFor }).open('e'))
-  const store = freshStore(gated.engine, {}, { onFailure: () => events.push('store failed') })
+  const store = emptyStore(gated.engine, {}, { onFailure: () => events.push('store failed') })
   const world = {
     logBytes: 1_000,
     canCut: true,
@@ -41,7 +41,7 @@ async function makeWorld(faultFor: (call: string) => EngineFault | null = () => 
     compact: (index) => events.push(`forget ${index}`),
   } as Partial<Raft>)
   const persister = { setBase: (position: { index: number }) => events.push(`base ${position.index}`) }
-  const clock = new HandClock()
+  const clock = new ManualClock()
   const options = { logBytesMax: 500, logKeepBytes: 100 }
   const compactor = new LogCompactor(
     raft,

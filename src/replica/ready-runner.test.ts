@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { settled } from '../../test/support/gated-engine.ts'
-import { recordingLogger } from '../../test/support/replica-parts.ts'
+import { recordingLogger } from '../../test/support/replica-helpers.ts'
 import { makeGroupId } from '../base/ids.ts'
 import { ReadyRunner } from './ready-runner.ts'
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { settled } from '../../test/support/gated-engine.ts'
-import { commandEntry, freshStore, HandClock } from '../../test/support/replica-parts.ts'
+import { commandEntry, emptyStore, ManualClock } from '../../test/support/replica-helpers.ts'
 import { createTinyMachine, type TinyCommand } from '../../test/support/tiny-machine.ts'
 import { StateHash } from '../base/hash64.ts'
 import type { Done, Machine, Steps, Write } from '../base/machine.ts'
@@ -30,11 +30,11 @@ function createLargeMachine(undividedWrites: number): Machine<TinyCommand, strin
 }
 
 async function createWorld(cacheBytes = 0, stepMs = 10, undividedWrites = 0) {
-  const clock = new HandClock()
+  const clock = new ManualClock()
   clock.stepMs = stepMs
   const machine = createLargeMachine(undividedWrites)
   const engine = await createMemoryEngineStore().open('e')
-  const store = freshStore(engine, { cacheBytes }, { onFlushed: () => applier.run() })
+  const store = emptyStore(engine, { cacheBytes }, { onFlushed: () => applier.run() })
   const applier = new Applier(machine, store, clock, {
     takeLocal: () => null,
     takeMarked: () => null,

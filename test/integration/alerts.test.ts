@@ -6,22 +6,22 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { prepareNodeDisk } from '../faults/nemesis/disk/node-disk-faults.ts'
-import { powerCutsMissing } from '../faults/nemesis/power-cut/build-shim.ts'
+import { powerLossUnavailable } from '../faults/nemesis/power-loss/build-shim.ts'
 import { connectResp } from '../faults/nemesis/resp-connection.ts'
 import { readEndpointsJson, runHoldfast, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
 
-const skip = (await powerCutsMissing()) ?? false
-const PATIENCE_MS = 60_000
+const skip = (await powerLossUnavailable()) ?? false
+const WAIT_TIMEOUT_MS = 60_000
 const WRITES = 30
 
-type Told = { readonly status: string; readonly labels: Readonly<Record<string, string>> }
+type AlertNotification = { readonly status: string; readonly labels: Readonly<Record<string, string>> }
 
 /** A webhook that collects alerts. It rejects the first request, which the node must retry. */
 async function receiveAlerts(t: TestContext): Promise<{
   readonly url: string
-  next(isWanted: (told: Told) => boolean): Promise<Told>
+  next(isWanted: (notified: AlertNotification) => boolean): Promise<AlertNotification>
 }> {
-  const heard: Told[] = []
+  const notifications: AlertNotification[] = []
   let requests = 0
   let wake = (): void => undefined
   const server = createServer((request, response) => {
@@ -29,7 +29,7 @@ async function receiveAlerts(t: TestContext): Promise<{
     request.on('data', (chunk) => (body += String(chunk)))
     request.on('end', () => {
       requests += 1
-      if (requests > 1) heard.push(...(JSON.parse(body) as { alerts: Told[] }).alerts)
+      if (requests > 1) notifications.push(...(JSON.parse(body) as { alerts: AlertNotification[] }).alerts)
       response.writeHead(requests > 1 ? 200 : 500).end()
       wake()
     })
@@ -39,9 +39,9 @@ async function receiveAlerts(t: TestContext): Promise<{
   return {
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/alerts`,
     next: async (isWanted) => {
-      const limit = AbortSignal.timeout(PATIENCE_MS)
+      const limit = AbortSignal.timeout(WAIT_TIMEOUT_MS)
       for (;;) {
-        const found = heard.find(isWanted)
+        const found = notifications.find(isWanted)
         if (found !== undefined) return found
         limit.throwIfAborted()
         await new Promise<void>((resolve) => {
@@ -57,7 +57,7 @@ test('failing disk writes raise an alert at the webhook, in the status, the log 
   skip,
 }, async (t) => {
   const place = join(realpathSync(await temporaryDirectory(t)), 'n1')
-  const disk = await prepareNodeDisk(place, { isSmall: false, syncsNothing: false })
+  const disk = await prepareNodeDisk(place, { isSmall: false, ignoresFsync: false })
   t.after(() => disk.remove())
   const receiver = await receiveAlerts(t)
   const { environment, directory } = disk
@@ -70,7 +70,7 @@ test('failing disk writes raise an alert at the webhook, in the status, the log 
   disk.fail({ write: 'ENOSPC' })
   const writes = Array.from({ length: WRITES }, () => client.call('SET', 'k', 'v'))
   await Promise.all(writes.map((write) => assert.rejects(write)))
-  const isHighRate = ({ status, labels }: Told): boolean =>
+  const isHighRate = ({ status, labels }: AlertNotification): boolean =>
     status === 'firing' && labels['alertname'] === 'HoldfastHighErrorRate'
   const { labels } = await receiver.next(isHighRate)
   assert.equal(labels['severity'], 'warning')
@@ -96,5 +96,5 @@ test('failing disk writes raise an alert at the webhook, in the status, the log 
 })
 
 function countOf(text: string, pattern: RegExp): number {
-  return Number(pattern.exec(text)?.[1] ?? assert.fail(`nothing like ${pattern} in\n${text}`))
+  return Number(pattern.exec(text)?.[1] ?? assert.fail(`no match for ${pattern} in\n${text}`))
 }

@@ -17,7 +17,7 @@ import {
 } from './holdfast-process.ts'
 
 const MIB = 1024 * 1024
-const PATIENCE_MS = 10_000
+const WAIT_TIMEOUT_MS = 10_000
 const SEED = 20_261_121
 
 type Place = { readonly host: string; readonly port: number }
@@ -30,7 +30,7 @@ const CASES: readonly (readonly [what: string, bytes: string, reply: string | Re
   ['no number', '*abc\r\n', '-ERR Protocol error: invalid multibulk length\r\n'],
   ['an array in an array', '*1\r\n*1\r\n', "-ERR Protocol error: expected '$', got '*'\r\n"],
   ['arrays a thousand deep', '*1\r\n'.repeat(1_000), "-ERR Protocol error: expected '$', got '*'\r\n"],
-  ['quotes left open', 'GET "a\r\n', '-ERR Protocol error: unbalanced quotes in request\r\n'],
+  ['unbalanced quotes', 'GET "a\r\n', '-ERR Protocol error: unbalanced quotes in request\r\n'],
   ['an empty array', '*0\r\n', ''],
   ['a nil array', '*-1\r\n', ''],
   ['empty lines', '\r\n\r\n\n', ''],
@@ -39,7 +39,7 @@ const CASES: readonly (readonly [what: string, bytes: string, reply: string | Re
     command('nosuch', 'a', 'b'),
     /^-ERR unknown command 'nosuch', with args beginning with: 'a' 'b' \r\n$/,
   ],
-  ['a command of no name', command(''), /^-ERR unknown command '', with args beginning with: \r\n$/],
+  ['a command with an empty name', command(''), /^-ERR unknown command '', with args beginning with: \r\n$/],
   ['too few arguments', command('GET'), "-ERR wrong number of arguments for 'get' command\r\n"],
   ['too many arguments', command('GET', 'a', 'b'), "-ERR wrong number of arguments for 'get' command\r\n"],
   [
@@ -63,7 +63,7 @@ const CASES: readonly (readonly [what: string, bytes: string, reply: string | Re
 /** Cases in which our limits differ from those of Redis, or that Redis does not have. */
 const OWN_CASES: typeof CASES = [
   ['an array bomb', '*1048577\r\n', '-ERR Protocol error: invalid multibulk length\r\n'],
-  ['a database past the last', command('SELECT', '16'), '-ERR DB index is out of range\r\n'],
+  ['a database index out of range', command('SELECT', '16'), '-ERR DB index is out of range\r\n'],
   [
     'a value above the limit',
     `*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${64 * MIB + 1}\r\n`,
@@ -84,14 +84,14 @@ const ENDLESS: typeof CASES = [
 ]
 
 test('malformed and invalid requests get the same errors as in Redis', async (t) => {
-  const { redis, survives } = await startTarget(t)
+  const { redis, assertAlive } = await startTarget(t)
   for (const [what, bytes, reply] of [...CASES, ...OWN_CASES]) {
     matches(await answerTo(redis, bytes), reply, what)
-    await survives(what)
+    await assertAlive(what)
   }
   for (const [what, bytes, reply] of ENDLESS) {
     matches(await everythingAfter(redis, bytes), reply, what)
-    await survives(what)
+    await assertAlive(what)
   }
 })
 
@@ -107,7 +107,7 @@ test('the expected errors match those of redis-server', { skip: redisServerMissi
 })
 
 test('a request truncated at any byte is neither answered nor executed', async (t) => {
-  const { redis, survives } = await startTarget(t)
+  const { redis, assertAlive } = await startTarget(t)
   const whole = command('SET', 'cut', 'value')
   for (let length = 1; length < whole.length; length++) {
     const socket = await open(redis)
@@ -115,7 +115,7 @@ test('a request truncated at any byte is neither answered nor executed', async (
     assert.equal(await readToEnd(socket), '')
   }
   assert.equal(await answerTo(redis, command('EXISTS', 'cut')), ':0\r\n')
-  await survives('cut requests')
+  await assertAlive('cut requests')
 })
 
 test('the process survives random bytes on every port with bounded memory', async (t) => {
@@ -130,39 +130,42 @@ test('the process survives random bytes on every port with bounded memory', asyn
       await readToEnd(socket)
     }
   }
-  await target.survives(`seed ${SEED}`)
+  await target.assertAlive(`seed ${SEED}`)
   const grownBytes = (await target.residentBytes()) - before
   assert.ok(grownBytes < 128 * MIB, `the process grew by ${grownBytes} bytes`)
 })
 
 test('the peer port closes on oversized frames, wrong checksums and silence', async (t) => {
-  const { peer, survives } = await startTarget(t)
-  const strangers = [
+  const { peer, assertAlive } = await startTarget(t)
+  const unauthenticatedInputs = [
     ['a frame of 300 MB', frameHeader(300 * MIB)],
     ['a wrong checksum', Buffer.concat([frameHeader(20), Buffer.alloc(16, 1)])],
-    ['a length that does not fit its check', Buffer.alloc(12, 1)],
+    ['a length that does not match its checksum', Buffer.alloc(12, 1)],
   ] as const
-  for (const [what, bytes] of strangers) {
+  for (const [what, bytes] of unauthenticatedInputs) {
     const socket = await open(peer)
     socket.write(bytes)
     // The node sends its own hello before it closes the connection.
     const beforeMs = performance.now()
     await readToEnd(socket)
     assert.ok(performance.now() - beforeMs < 2_000, `${what}: closed at once`)
-    await survives(what)
+    await assertAlive(what)
   }
   const silent = await open(peer)
   const beforeMs = performance.now()
   await readToEnd(silent)
-  assert.ok(performance.now() - beforeMs < PATIENCE_MS, 'who never says who he is is disconnected')
+  assert.ok(
+    performance.now() - beforeMs < WAIT_TIMEOUT_MS,
+    'a peer that never identifies itself is disconnected',
+  )
 })
 
 test('slow senders are served once their request is complete, and block no other client', async (t) => {
-  const { redis, survives } = await startTarget(t)
+  const { redis, assertAlive } = await startTarget(t)
   const sockets = await Promise.all(Array.from({ length: 50 }, () => open(redis)))
   const request = command('SET', 'slow', 'value')
   for (const byte of request) {
-    await survives('while others dribble')
+    await assertAlive('during slow requests')
     for (const socket of sockets) socket.write(byte, 'latin1')
   }
   for (const socket of sockets) {
@@ -173,10 +176,10 @@ test('slow senders are served once their request is complete, and block no other
 
 test('200 unauthenticated clients that send at full speed use bounded memory', async (t) => {
   const target = await startTarget(t, { HOLDFAST_PASSWORD: 'secret' })
-  const stranger = await open(target.redis)
-  stranger.write(command('GET', 'k'))
-  assert.equal(await readToEnd(stranger, '-NOAUTH Authentication required.\r\n'), '')
-  stranger.destroy()
+  const unauthenticated = await open(target.redis)
+  unauthenticated.write(command('GET', 'k'))
+  assert.equal(await readToEnd(unauthenticated, '-NOAUTH Authentication required.\r\n'), '')
+  unauthenticated.destroy()
   const before = await target.residentBytes()
   const shapes = [
     `*10\r\n${`$16384\r\n${'x'.repeat(16_384)}\r\n`.repeat(9)}`,
@@ -191,13 +194,13 @@ test('200 unauthenticated clients that send at full speed use bounded memory', a
     socket.pause()
     socket.write(bytes)
   }
-  await target.survives('strangers at work', 'secret')
+  await target.assertAlive('with unauthenticated clients', 'secret')
   await new Promise((resolve) => setTimeout(resolve, 1_000))
   const grownBytes = (await target.residentBytes()) - before
   for (const socket of sockets) socket.destroy()
   // 64 KiB per connection, plus an allowance for the sockets and for uncollected garbage.
-  assert.ok(grownBytes < 200 * 64 * 1024 + 64 * MIB, `200 strangers cost ${grownBytes} bytes`)
-  await target.survives('strangers gone', 'secret')
+  assert.ok(grownBytes < 200 * 64 * 1024 + 64 * MIB, `200 unauthenticated clients used ${grownBytes} bytes`)
+  await target.assertAlive('after the unauthenticated clients left', 'secret')
 })
 
 type Target = {
@@ -205,7 +208,7 @@ type Target = {
   readonly http: Place
   readonly peer: Place
   /** Asserts that the process is still running and serves a new client on both client ports. */
-  readonly survives: (what: string, password?: string) => Promise<void>
+  readonly assertAlive: (what: string, password?: string) => Promise<void>
   readonly residentBytes: () => Promise<number>
 }
 
@@ -223,8 +226,8 @@ async function startTarget(t: TestContext, environment: Record<string, string> =
     redis,
     http,
     peer,
-    survives: async (what, password) => {
-      assert.equal(ended, null, `${what}: the process ended: ${node.err()}`)
+    assertAlive: async (what, password) => {
+      assert.equal(ended, null, `${what}: the process exited: ${node.err()}`)
       const login = password === undefined ? '' : command('AUTH', password)
       const expected = password === undefined ? '' : '+OK\r\n'
       assert.equal(await answerTo(redis, login), expected, what)
@@ -288,8 +291,8 @@ function readToEnd(socket: Socket, end: string | null = null): Promise<string> {
     let received = ''
     const timer = setTimeout(() => {
       socket.destroy()
-      reject(new Error(`neither an answer nor an end; so far ${JSON.stringify(received.slice(0, 200))}`))
-    }, PATIENCE_MS)
+      reject(new Error(`no reply and no close; received so far: ${JSON.stringify(received.slice(0, 200))}`))
+    }, WAIT_TIMEOUT_MS)
     const finish = (): void => {
       clearTimeout(timer)
       resolve(end !== null && received.endsWith(end) ? received.slice(0, -end.length) : received)

@@ -79,13 +79,13 @@ test('four groups on three nodes spread onto five, and are re-replicated after a
   const names = Array.from({ length: VALUES }, (_, at) => `value:${at}`)
   // More than the snapshot threshold, so that new replicas need a snapshot.
   await Promise.all(names.map((name) => writing.call('SET', name, VALUE)))
-  let isOver = false
+  let isFinished = false
   const counting = Promise.all(
     connections.map((connection, writer) =>
       count(
         connection,
         Array.from({ length: KEYS }, (_, at) => `count:${writer}:${at}`),
-        () => isOver,
+        () => isFinished,
       ),
     ),
   )
@@ -101,7 +101,7 @@ test('four groups on three nodes spread onto five, and are re-replicated after a
   await untilSpread([second, third, ...added], '3333', '1111')
   t.diagnostic(`healed ${Math.round(performance.now() - sinceMs)} ms after the kill`)
 
-  isOver = true
+  isFinished = true
   for (const rounds of await counting) assert.ok(rounds > 10)
   for (const name of names) assert.equal(await reading.call('GET', name), VALUE)
   assert.deepEqual(

@@ -48,8 +48,8 @@ test('CPU and garbage collection stalls of three election timeouts cause no elec
   }
   const connection = await connectResp(first.redis)
   t.after(() => connection.close())
-  let isOver = false
-  const counting = count(connection, ['a', 'b', 'c'], () => isOver)
+  let isFinished = false
+  const counting = count(connection, ['a', 'b', 'c'], () => isFinished)
   for (let round = 1; round <= ROUNDS; round++) {
     for (const { process } of nodes) {
       process.kill('SIGUSR2')
@@ -57,7 +57,7 @@ test('CPU and garbage collection stalls of three election timeouts cause no elec
       await sleep(ELECTION_TIMEOUT_MS)
     }
   }
-  isOver = true
+  isFinished = true
   assert.ok((await counting) > 0)
   assert.equal(await leadership(), before)
 })

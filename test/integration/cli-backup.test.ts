@@ -180,11 +180,11 @@ test('scheduled backups run; a corrupt object is reported, and the previous back
   }
   // A full backup shares no objects with earlier ones.
   await write(connection, 0, 100, 'poisoned')
-  const said = await createWhenFree(t, ['--full', '--data-dir', data, '--to', url])
+  const output = await createWhenFree(t, ['--full', '--data-dir', data, '--to', url])
   connection.close()
-  const poisoned = /^(\S+): /.exec(said)?.[1] ?? assert.fail(said)
+  const corruptName = /^(\S+): /.exec(output)?.[1] ?? assert.fail(output)
   const manifest = JSON.parse(
-    (await readFile(join(store, 'backups', poisoned), 'latin1')).split('\n')[0] as string,
+    (await readFile(join(store, 'backups', corruptName), 'latin1')).split('\n')[0] as string,
   ) as {
     readonly groups: readonly { readonly runs: readonly { readonly id: string; readonly list: string }[] }[]
   }
@@ -195,13 +195,13 @@ test('scheduled backups run; a corrupt object is reported, and the previous back
   await writeFile(object, bytes)
   await refuses(
     t,
-    ['backup', 'verify', poisoned, '--from', url],
+    ['backup', 'verify', corruptName, '--from', url],
     new RegExp(`6010 backupDamaged: runs/${run}/`),
   )
   const restore = ['backup', 'restore', '--from', url, '--data-dir', restored, '--name']
-  await refuses(t, [...restore, poisoned], /6010 backupDamaged/)
+  await refuses(t, [...restore, corruptName], /6010 backupDamaged/)
   await refuses(t, ['start', '--data-dir', restored], /the data directory holds an incomplete restore/)
-  const before = (await made()).filter((name) => name < poisoned).at(-1) as string
+  const before = (await made()).filter((name) => name < corruptName).at(-1) as string
   await holdfast(t, [...restore, before])
   await startNodeProcess(t, restored)
   const copy = await connectTo(restored)

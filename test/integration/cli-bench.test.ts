@@ -40,9 +40,9 @@ test('bench reports invalid flags and a refused connection', async (t) => {
   assert.equal(flags.code, 1)
   assert.match(flags.err, /--requests: .*"0" is not allowed; it must be an integer/)
   assert.match(flags.err, /--tests: .*"set,fly" is not allowed; it must be one or more of ping, set/)
-  const nobody = await runHoldfast(t, ['bench', '--port', '1'])
-  assert.equal(nobody.code, 1)
-  assert.match(nobody.err, /cannot benchmark 127\.0\.0\.1:1: 3003 connectionRefused/)
+  const unreachable = await runHoldfast(t, ['bench', '--port', '1'])
+  assert.equal(unreachable.code, 1)
+  assert.match(unreachable.err, /cannot benchmark 127\.0\.0\.1:1: 3003 connectionRefused/)
 })
 
 /** Answers every request with an error. */

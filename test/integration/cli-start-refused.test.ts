@@ -35,7 +35,7 @@ async function refusal(
   assert.ok(!hasEndpoints(directory))
   const line = err.split('\n').find((text) => text.startsWith("holdfast: can't start: "))
   assert.ok(line !== undefined, err)
-  assert.ok(!err.includes('    at '), `a stack is no message for an operator:\n${err}`)
+  assert.ok(!err.includes('    at '), `the message must not contain a stack trace:\n${err}`)
   return err
 }
 

@@ -108,8 +108,8 @@ test('options are read from the environment, and the default data directory is .
 
 test('the watchdog answers on its own port if one is configured', async (t) => {
   const node = await startNodeProcess(t, await temporaryDirectory(t), ['--livez-port', '0'])
-  const said = /"address":"([^"]+)","message":"the watchdog serves GET \/livez"/
-  const address = said.exec(await node.waitForOutput(said, 'err'))?.[1]
+  const watchdogLine = /"address":"([^"]+)","message":"the watchdog serves GET \/livez"/
+  const address = watchdogLine.exec(await node.waitForOutput(watchdogLine, 'err'))?.[1]
   const response = await fetch(`http://${address}/livez`)
   assert.deepEqual([response.status, await response.json()], [200, { status: 'alive' }])
   node.kill('SIGTERM')

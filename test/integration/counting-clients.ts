@@ -33,8 +33,8 @@ export async function startOne(
 ): Promise<Running> {
   const data = join(await temporaryDirectory(t), name)
   const seed = member === null ? null : (await readEndpointsJson(member.data)).peer
-  const way = seed === null ? ['--groups', String(groups)] : ['--join', `${seed.host}:${seed.port}`]
-  const flags = ['--node-id', name, ...way, ...more]
+  const clusterFlags = seed === null ? ['--groups', String(groups)] : ['--join', `${seed.host}:${seed.port}`]
+  const flags = ['--node-id', name, ...clusterFlags, ...more]
   return { data, flags, process: await startNodeProcess(t, data, flags) }
 }
 
@@ -42,10 +42,10 @@ export async function startOne(
 export async function count(
   connection: TestConnection,
   keys: readonly string[],
-  isOver: () => boolean,
+  isFinished: () => boolean,
 ): Promise<number> {
   const counts = new Map(keys.map((key) => [key, 0]))
-  while (!isOver()) {
+  while (!isFinished()) {
     const answers = await Promise.all(keys.map((key) => connection.call('INCR', key)))
     for (const [at, key] of keys.entries()) {
       const next = (counts.get(key) ?? 0) + 1

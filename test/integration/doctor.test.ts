@@ -5,9 +5,9 @@ import { type Running, startThree } from './counting-clients.ts'
 import { runHoldfast, temporaryDirectory } from './holdfast-process.ts'
 
 /** The test polls until each finding appears. */
-const PATIENCE = { timeout: 60_000 }
+const TEST_OPTIONS = { timeout: 60_000 }
 
-async function examine(
+async function runDoctor(
   t: TestContext,
   node: Running,
 ): Promise<{ readonly code: number | null; readonly out: string }> {
@@ -18,18 +18,18 @@ async function examine(
 
 test(
   'doctor reports a healthy cluster, a hung node, a dead node and a lost majority',
-  PATIENCE,
+  TEST_OPTIONS,
   async (t) => {
     const [first, second, third] = await startThree(t, 2)
     // At first the groups are under-replicated, and doctor reports that.
-    let last = await examine(t, first)
-    while (last.code === 1) last = await examine(t, first)
+    let last = await runDoctor(t, first)
+    while (last.code === 1) last = await runDoctor(t, first)
     assert.deepEqual(last, {
       code: 0,
       out: 'no problems found: all 3 nodes respond, every group has a leader\n',
     })
     third.process.kill('SIGSTOP')
-    const hanging = await examine(t, first)
+    const hanging = await runDoctor(t, first)
     assert.equal(hanging.code, 2)
     assert.match(hanging.out, /CRITICAL {2}node n3: unreachable.*\n.*holdfast cluster remove-node/)
     third.process.kill('SIGCONT')
@@ -37,9 +37,9 @@ test(
       process.kill('SIGKILL')
       await process.exited
     }
-    last = await examine(t, first)
+    last = await runDoctor(t, first)
     // Each group detects the loss at a different time.
-    while (!last.out.includes('group 0: no leader')) last = await examine(t, first)
+    while (!last.out.includes('group 0: no leader')) last = await runDoctor(t, first)
     assert.equal(last.code, 2)
     assert.match(
       last.out,

@@ -5,15 +5,18 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, test } from 'node:test'
 import { type KillResult, runKills } from '../faults/nemesis/kill-run.ts'
-import { powerCutsMissing } from '../faults/nemesis/power-cut/build-shim.ts'
-import { type CutCluster, startCutCluster } from '../faults/nemesis/power-cut/cut-cluster.ts'
+import { powerLossUnavailable } from '../faults/nemesis/power-loss/build-shim.ts'
+import {
+  type PowerLossCluster,
+  startPowerLossCluster,
+} from '../faults/nemesis/power-loss/power-loss-cluster.ts'
 import { type RealCluster, startCluster } from '../faults/nemesis/real-cluster.ts'
 
 const GAP_MS_MAX = 15_000
 
-const noCuts = await powerCutsMissing()
+const noPowerLoss = await powerLossUnavailable()
 
-function assertKeptWord(result: KillResult): void {
+function assertDurable(result: KillResult): void {
   assert.deepEqual([result.lost, result.doubled, result.stale], [[], [], []])
   assert.ok(result.acknowledged > 100, `only ${result.acknowledged} writes were acknowledged`)
   assert.ok(result.keysRead > 0)
@@ -22,25 +25,26 @@ function assertKeptWord(result: KillResult): void {
 
 describe('failover', () => {
   let cluster: RealCluster
-  let cuts: CutCluster | null = null
+  let powerLoss: PowerLossCluster | null = null
   before(async () => {
-    cuts = noCuts === null ? await startCutCluster({ nodes: 3, seed: 1 }) : null
-    cluster = cuts?.cluster ?? (await startCluster({ nodes: 3 }))
+    powerLoss = noPowerLoss === null ? await startPowerLossCluster({ nodes: 3, seed: 1 }) : null
+    cluster = powerLoss?.cluster ?? (await startCluster({ nodes: 3 }))
   })
   after(() => cluster?.destroy())
 
-  const name = noCuts === null ? 'kill -9 and a power cut of the leader' : `kill -9 of the leader (${noCuts})`
+  const name =
+    noPowerLoss === null ? 'kill -9 and power loss of the leader' : `kill -9 of the leader (${noPowerLoss})`
   test(`${name}: no acknowledged write is lost or applied twice`, async () => {
-    const afterKill = cuts?.cut
+    const afterKill = powerLoss?.losePower
     const kill = { kills: 3, signal: 'SIGKILL', clients: 8, seed: 1 } as const
     const result = await runKills(cluster, afterKill === undefined ? kill : { ...kill, afterKill })
-    assertKeptWord(result)
+    assertDurable(result)
     assert.deepEqual(result.exits, { SIGKILL: 3 })
   })
 
   test('on SIGTERM the leader exits with 0 within 5 s, and clients of other nodes see no error', async () => {
     const result = await runKills(cluster, { kills: 1, signal: 'SIGTERM', clients: 8, seed: 2 })
-    assertKeptWord(result)
+    assertDurable(result)
     assert.deepEqual(result.exits, { 'code 0': 1 })
     assert.ok(result.stopMs.max < 5_000, `it took ${result.stopMs.max} ms`)
     assert.equal(result.survivorErrors, 0)
@@ -48,10 +52,10 @@ describe('failover', () => {
 
   test('a frozen leader is replaced, and serves no stale read after it resumes', async () => {
     const result = await runKills(cluster, { kills: 1, signal: 'SIGSTOP', clients: 8, seed: 3 })
-    assertKeptWord(result)
+    assertDurable(result)
     assert.ok(
       result.gapMs.cluster.max < 3_000,
-      `no write for ${result.gapMs.cluster.max} ms: nobody took over`,
+      `no write for ${result.gapMs.cluster.max} ms: no follower took over`,
     )
   })
 })

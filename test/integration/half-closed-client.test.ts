@@ -9,7 +9,7 @@ import { test } from 'node:test'
 import { readEndpointsJson, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
 
 /** Far below the timeout for half-closed connections. */
-const AT_ONCE_MS = 5_000
+const PROMPT_CLOSE_MS = 5_000
 
 test('a client that half-closes after its requests gets all replies before the connection closes', async (t) => {
   const directory = await temporaryDirectory(t)
@@ -23,7 +23,7 @@ test('a client that half-closes after its requests gets all replies before the c
     })
     await once(socket, 'connect')
     socket.end(text)
-    await once(socket, 'close', { signal: AbortSignal.timeout(AT_ONCE_MS) })
+    await once(socket, 'close', { signal: AbortSignal.timeout(PROMPT_CLOSE_MS) })
     return answer
   }
   assert.equal(await ask('SET a 1\r\nGET a\r\nINCR a\r\n'), '+OK\r\n$1\r\n1\r\n:2\r\n')

@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url'
 
 const MAIN = fileURLToPath(new URL('../../src/cli/main.js', import.meta.url))
 /** Far longer than any step takes on a busy host: it only ends a test that hangs. */
-const PATIENCE_MS = 60_000
+const WAIT_TIMEOUT_MS = 60_000
 
 export const ANY_PORTS: readonly string[] = ['redis-port', 'milvus-port', 'http-port', 'peer-port'].flatMap(
   (name) => [`--${name}`, '0'],
@@ -199,13 +199,13 @@ function waitForOutput(
     const check = (): void => {
       if (pattern.test(read())) finish(() => resolve(read()))
     }
-    const timer = setTimeout(() => fail(`${PATIENCE_MS} ms went by`), PATIENCE_MS)
+    const timer = setTimeout(() => fail(`timed out after ${WAIT_TIMEOUT_MS} ms`), WAIT_TIMEOUT_MS)
     listeners.add(check)
     check()
     exited.then(
       ({ code, signal }) => {
         check()
-        fail(`the process ended (${code ?? signal})`)
+        fail(`the process exited (${code ?? signal})`)
       },
       (error: unknown) => fail(String(error)),
     )

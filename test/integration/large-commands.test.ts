@@ -99,10 +99,10 @@ test('large commands succeed, cause no election and fail no other client', async
   const redis = new Redis(one.port, one.host, { maxRetriesPerRequest: 0 })
   const [writer, pinger] = [await connectResp(two), await connectResp(three)]
   t.after(() => [redis.disconnect(), writer.close(), pinger.close()])
-  let isOver = false
-  const counting = count(writer, ['a', 'b'], () => isOver)
+  let isFinished = false
+  const counting = count(writer, ['a', 'b'], () => isFinished)
   counting.catch(() => {
-    isOver = true
+    isFinished = true
   })
   const run = (what: string, send: () => Promise<unknown>): Promise<unknown> => measure(t, pinger, what, send)
   const exec = (commands: string[][]) => async () =>
@@ -142,7 +142,7 @@ test('large commands succeed, cause no election and fail no other client', async
     ENTRIES,
   )
 
-  isOver = true
+  isFinished = true
   assert.ok((await counting) > 0)
   assert.equal(await leadership(), settled)
 })

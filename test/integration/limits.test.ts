@@ -29,7 +29,7 @@ const MEMORY = 'holdfast_client_memory_bytes'
 const named = (limit: string): RegExp => new RegExp(`limit ${limit} reached: `)
 
 /** Sends the bytes, and resolves to everything that arrives until the node closes the connection. */
-function lastWords(socket: Socket, sent: string | Buffer = ''): Promise<string> {
+function readUntilClosed(socket: Socket, sent: string | Buffer = ''): Promise<string> {
   let received = ''
   socket.on('data', (chunk: Buffer) => (received += chunk.toString('latin1'))).write(sent)
   return new Promise((resolve) => socket.once('close', () => resolve(received)))
@@ -92,7 +92,7 @@ async function loadServers(node: LimitedNode): Promise<void> {
   ] as const) {
     for (let received = ''; received === ''; ) {
       const socket = node.socket(port)
-      received = await lastWords(
+      received = await readUntilClosed(
         socket.once('data', () => socket.destroy()),
         sent,
       )
@@ -102,15 +102,15 @@ async function loadServers(node: LimitedNode): Promise<void> {
 
 async function checkRequestSize(node: LimitedNode): Promise<void> {
   for (const request of ['*1\r\n$65537\r\n', '*11\r\n', `${AUTH}*1\r\n$${256 * MIB + 1}\r\n`])
-    assert.match(await lastWords(node.socket('redis'), request), /-ERR Protocol error: .*length/)
+    assert.match(await readUntilClosed(node.socket('redis'), request), /-ERR Protocol error: .*length/)
   const session = await openSession(node)
   assert.match(await declare(session, 64 * MIB + 1), /^8 limit request-size reached: .*larger than max/)
   assert.equal(await getVersion(session), '0 OK')
   session.destroy()
   const tooLarge = /^HTTP\/1.1 413 .*limit request-size reached/s
-  assert.match(await lastWords(node.socket('milvus'), restHead(64 * MIB + 1)), tooLarge)
+  assert.match(await readUntilClosed(node.socket('milvus'), restHead(64 * MIB + 1)), tooLarge)
   const head = httpHead('POST', '/status', { 'content-length': String(MIB + 1) })
-  assert.match(await lastWords(node.socket('http'), head), tooLarge)
+  assert.match(await readUntilClosed(node.socket('http'), head), tooLarge)
   for (const [port, count] of [
     ['redis', 3],
     ['milvus', 2],
@@ -138,7 +138,7 @@ async function checkHeaderSize(node: LimitedNode): Promise<void> {
   const [fitting, excessive] = [{ padding: 'x'.repeat(15_000) }, { padding: 'x'.repeat(17_000) }]
   for (const port of ['milvus', 'http'] as const) {
     assert.equal((await node.fetch(port, '/absent', fitting)).status, 404)
-    const response = await lastWords(node.socket(port), httpHead('GET', '/absent', excessive))
+    const response = await readUntilClosed(node.socket(port), httpHead('GET', '/absent', excessive))
     assert.match(response, /^HTTP\/1.1 431 .*limit header-size reached/s)
   }
   const session = await openSession(node)
@@ -165,16 +165,16 @@ async function checkUnauthenticatedBytes(node: LimitedNode): Promise<void> {
   // Each request is answered before the next, so that no unread bytes turn the close into a reset.
   const [redis, request] = [node.socket('redis'), `GET ${'k'.repeat(8 * 1024 - 6)}\r\n`]
   for (let count = 0; count < 256; count++) assert.match(await ask(redis, request), /^-NOAUTH/)
-  assert.match(await lastWords(redis, 'G'), named('unauthenticated-bytes'))
+  assert.match(await readUntilClosed(redis, 'G'), named('unauthenticated-bytes'))
   const rest = node.socket('milvus')
   await ask(rest, httpHead('POST', REST_PATH, { 'content-length': '0' }))
   const padded = httpHead('POST', REST_PATH, { 'content-length': '0', padding: 'x'.repeat(15_000) })
   rest.on('data', () => rest.write(padded))
-  await lastWords(rest, padded)
+  await readUntilClosed(rest, padded)
   assert.equal(await node.refusals('milvus', 'unauthenticated-bytes'), 1)
   // A login covers the requests that are pipelined behind it.
   const set = `${AUTH}*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${4 * MIB}\r\n${'v'.repeat(4 * MIB)}\r\nQUIT\r\n`
-  assert.equal(await lastWords(node.socket('redis'), set), '+OK\r\n'.repeat(3))
+  assert.equal(await readUntilClosed(node.socket('redis'), set), '+OK\r\n'.repeat(3))
   assert.equal((await node.fetch('milvus', REST_PATH, REST_LOGIN, '{}'.padEnd(4 * MIB))).status, 200)
 }
 
@@ -182,8 +182,8 @@ async function checkPipeline(node: LimitedNode): Promise<void> {
   const requests = (count: number): string =>
     httpHead('GET', '/absent').repeat(count - 1) + httpHead('GET', '/absent', { connection: 'close' })
   for (const port of ['milvus', 'http'] as const) {
-    assert.equal((await lastWords(node.socket(port), requests(16))).match(/HTTP\/1.1 404/g)?.length, 16)
-    await lastWords(node.socket(port), requests(17))
+    assert.equal((await readUntilClosed(node.socket(port), requests(16))).match(/HTTP\/1.1 404/g)?.length, 16)
+    await readUntilClosed(node.socket(port), requests(17))
     assert.equal(await node.refusals(port, 'unauthenticated-pipeline'), 1)
   }
 }
@@ -203,7 +203,7 @@ async function checkEarlyClose(node: LimitedNode): Promise<void> {
       const call = frame(1, 4, 1, target + field('content-type', contentType))
       const packet = `${PREFACE}${frame(4, 0, 0, '')}${call}${closing}${ping}`
       const socket = node.socket('milvus')
-      await lastWords(
+      await readUntilClosed(
         socket.once('data', () => socket.destroy()),
         Buffer.from(packet, 'latin1'),
       )
@@ -213,19 +213,22 @@ async function checkEarlyClose(node: LimitedNode): Promise<void> {
 }
 
 async function checkMaxConnections(node: LimitedNode): Promise<void> {
-  const [stranger, first] = [node.socket('redis'), node.socket('redis')]
-  await ask(stranger, 'PING\r\n')
+  const [unauthenticated, first] = [node.socket('redis'), node.socket('redis')]
+  await ask(unauthenticated, 'PING\r\n')
   assert.equal(await ask(first, AUTH), '+OK\r\n')
-  const [evicted, second] = [lastWords(stranger), node.socket('redis')]
+  const [evicted, second] = [readUntilClosed(unauthenticated), node.socket('redis')]
   assert.equal(await ask(second, AUTH), '+OK\r\n')
   assert.match(await evicted, named('max-connections'))
-  assert.match(await lastWords(node.socket('redis')), /^-ERR max number of clients reached/)
+  assert.match(await readUntilClosed(node.socket('redis')), /^-ERR max number of clients reached/)
   assert.equal(await node.refusals('redis', 'max-connections'), 2)
 
   const sessions = [await openSession(node), await openSession(node), await openSession(node)] as const
   assert.deepEqual([await getVersion(sessions[0]), await getVersion(sessions[1])], ['0 OK', '0 OK'])
   assert.match(await getVersion(sessions[2]), /^14 limit max-connections reached/)
-  assert.match(await lastWords(node.socket('milvus'), restHead(0)), /^HTTP\/1.1 503 .*limit max-connections/s)
+  assert.match(
+    await readUntilClosed(node.socket('milvus'), restHead(0)),
+    /^HTTP\/1.1 503 .*limit max-connections/s,
+  )
   sessions[0].destroy()
   await node.untilConnections('milvus', 'authenticated', 1)
   assert.equal(await getVersion(sessions[2]), '0 OK')
@@ -238,7 +241,7 @@ async function checkEviction(node: LimitedNode, limit: string, count: number): P
   assert.equal(await getVersion(user), '0 OK')
   const [session, rest] = [await openSession(node), node.socket('milvus')]
   assert.match(await ask(rest, httpHead('GET', '/absent')), /^HTTP\/1.1 404/)
-  const [goaway, response] = [goawayOf(session), lastWords(rest)]
+  const [goaway, response] = [goawayOf(session), readUntilClosed(rest)]
   const newer: ClientHttp2Session[] = []
   while (newer.length < count) newer.push(await openSession(node))
   assert.match(await goaway, named(limit))
@@ -251,14 +254,17 @@ async function checkRequestMemory(node: LimitedNode): Promise<void> {
   const session = await openSession(node)
   assert.match(await declare(session, 9 * MIB), /^14 limit max-client-memory reached/)
   const refused = /^HTTP\/1.1 503 .*limit max-client-memory reached/s
-  assert.match(await lastWords(node.socket('milvus'), restHead(9 * MIB)), refused)
+  assert.match(await readUntilClosed(node.socket('milvus'), restHead(9 * MIB)), refused)
   // The largest buffer gives way to a smaller request on another port.
   const queued = `*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${6 * MIB}\r\n${'v'.repeat(6 * MIB)}\r\n`
-  const transaction = lastWords(node.socket('redis'), `${AUTH}MULTI\r\n${queued}`)
+  const transaction = readUntilClosed(node.socket('redis'), `${AUTH}MULTI\r\n${queued}`)
   await node.untilMetric(MEMORY, (bytes) => bytes > 6 * MIB)
   assert.equal((await node.fetch('milvus', REST_PATH, REST_LOGIN, '{}'.padEnd(3 * MIB))).status, 200)
   assert.match(await transaction, /^\+OK\r\n\+OK\r\n(\+QUEUED\r\n)?-ERR limit max-client-memory reached/)
-  assert.equal(await lastWords(node.socket('redis'), `${AUTH}EXISTS k\r\nQUIT\r\n`), '+OK\r\n:0\r\n+OK\r\n')
+  assert.equal(
+    await readUntilClosed(node.socket('redis'), `${AUTH}EXISTS k\r\nQUIT\r\n`),
+    '+OK\r\n:0\r\n+OK\r\n',
+  )
   // A client that disconnects in the middle of a request returns its share.
   const rest = node.socket('milvus')
   rest.write(restHead(3 * MIB))
@@ -274,7 +280,7 @@ async function checkReplyMemory(node: LimitedNode): Promise<void> {
   const [popped, message] = [blocked.blpop('list', 0), once(subscriber, 'message')]
   await redis.set('large', 'v'.repeat(MIB))
   const before = await node.refusals('redis', 'max-client-memory')
-  const cut = await lastWords(node.socket('redis'), `${AUTH}MGET${' large'.repeat(64)}\r\n`)
+  const cut = await readUntilClosed(node.socket('redis'), `${AUTH}MGET${' large'.repeat(64)}\r\n`)
   assert.ok(cut.length < 64 * MIB)
   assert.equal(await node.refusals('redis', 'max-client-memory'), before + 1)
   // A pipeline that exceeds the budget is slowed down instead.
@@ -323,10 +329,10 @@ describe('limits of the listeners', { concurrency: 2, timeout: 180_000 }, () => 
     const node = await startLimitedNode(t, flags, { hasTls: true, hasPassword: false })
     const [redis, session] = [node.socket('redis'), await openSession(node)]
     const ports = ['redis', 'milvus', 'eraft', 'http', 'peer'] as const
-    const withoutTls = ports.map((port) => lastWords(connect(node.port(port), '127.0.0.1')))
-    const silent = [lastWords(node.socket('milvus')), lastWords(node.socket('eraft', 'h2'))]
+    const withoutTls = ports.map((port) => readUntilClosed(connect(node.port(port), '127.0.0.1')))
+    const silent = [readUntilClosed(node.socket('milvus')), readUntilClosed(node.socket('eraft', 'h2'))]
     const partial = (['milvus', 'http'] as const).map((port) =>
-      lastWords(node.socket(port), 'GET / HTTP/1.1\r\n'),
+      readUntilClosed(node.socket(port), 'GET / HTTP/1.1\r\n'),
     )
     for (const response of await Promise.all(partial))
       assert.match(response, /^HTTP\/1.1 408 .*limit handshake-timeout reached/s)
@@ -388,9 +394,9 @@ describe('limits of the listeners', { concurrency: 2, timeout: 180_000 }, () => 
     assert.ifError(await new Promise((resolve) => channel.waitForReady(Number.POSITIVE_INFINITY, resolve)))
     const rest = node.socket('milvus')
     const refusals = await Promise.all([
-      lastWords(node.socket('redis')),
-      lastWords(node.socket('http')),
-      lastWords(rest, httpHead('POST', REST_PATH, { 'content-length': '0' })),
+      readUntilClosed(node.socket('redis')),
+      readUntilClosed(node.socket('http')),
+      readUntilClosed(rest, httpHead('POST', REST_PATH, { 'content-length': '0' })),
       openSession(node).then(goawayOf),
       openSession(node, 'eraft').then(goawayOf),
     ])

@@ -476,9 +476,9 @@ const hybridRerankers: Case = async (client, collection_name) => {
 
 const CASES: Readonly<Record<string, Case>> = {
   'indexes are validated, repeated without a name, described and dropped': indexes,
-  'what is accepted is described': describes,
+  'accepted definitions are returned by describe calls': describes,
   'invalid and unsupported fields are refused by name': refusals,
-  'partitions named beside a partition key have the legacy codes of Milvus': partitionKeys,
+  'naming a partition in a collection with a partition key returns Milvus legacy codes': partitionKeys,
   'an iterator stops when its alias moves': movedAlias,
   'a released collection is counted exactly and compacted': releasedCounts,
   'partial upserts keep partitions and change arrays atomically': partialUpserts,

@@ -153,7 +153,7 @@ test('searches and queries with invalid parameters are refused', async () => {
     ids: [INVALID, /1 of the ids/, search({ data: undefined, ids: [77] })],
     order: [INVALID, /order_by_fields/, search({ order_by_fields: 'title:up' })],
     'query without limit': [INVALID, /needs a limit/, query({ filter: '' })],
-    'query of nothing': [INVALID, /from 1 to 16384/, query({ limit: 0 })],
+    'query without a filter': [INVALID, /from 1 to 16384/, query({ limit: 0 })],
     'query limit and offset': [TOO_LARGE, /iterator/, query({ limit: 16_000, offset: 1_000 })],
     'query order': [INVALID, /order_by_fields/, query({ order_by_fields: 'title:up', limit: 1 })],
   })
@@ -208,7 +208,7 @@ test('invalid names and sizes are refused', async () => {
     'a negative number of shards': [INVALID, /1 to 16 shards, not -1/, create({ shards_num: -1 })],
     'many shards': [INVALID, /1 to 16 shards, not 17/, create({ shards_num: 17 })],
     'many partitions': [INVALID, /1 to 1024 partitions, not 1025/, create({ num_partitions: 1_025 })],
-    'renamed to nothing': [INVALID, /needs a name/, rename('')],
+    'renamed to an empty name': [INVALID, /needs a name/, rename('')],
     'renamed to two words': [INVALID, /'a b' is not a valid collection name/, rename('a b')],
     alias: [
       INVALID,
@@ -220,9 +220,9 @@ test('invalid names and sizes are refused', async () => {
       /'a b' is not a valid partition name/,
       () => client.createPartition({ collection_name, partition_name: 'a b' }),
     ],
-    'a length that is none': [INVALID, /'title' has max_length abc/, limit({ max_length: 'abc' })],
-    'a length beyond all': [INVALID, /from 1 to 65535/, limit({ max_length: 70_000 })],
-    'a capacity of a text': [INVALID, /max_capacity is for arrays/, limit({ max_capacity: 5 })],
+    'an invalid length': [INVALID, /'title' has max_length abc/, limit({ max_length: 'abc' })],
+    'a length above the maximum': [INVALID, /from 1 to 65535/, limit({ max_length: 70_000 })],
+    'a capacity on a text field': [INVALID, /max_capacity is for arrays/, limit({ max_capacity: 5 })],
   })
   await succeeded(client.createPartition({ collection_name, partition_name: '2026-01-31' }))
 })
@@ -270,8 +270,8 @@ test('the last row wins among duplicate keys in one upsert', async () => {
 })
 
 test('unauthenticated requests are not decoded, and a password change applies to all clients', async (t) => {
-  const stranger = new Client(node.address, credentials.createInsecure())
-  t.after(() => stranger.close())
+  const unauthenticated = new Client(node.address, credentials.createInsecure())
+  t.after(() => unauthenticated.close())
   const ask = (password: string): Promise<string> => {
     const metadata = new Metadata()
     metadata.set('authorization', Buffer.from(`root:${password}`).toString('base64'))
@@ -279,7 +279,7 @@ test('unauthenticated requests are not decoded, and a password change applies to
       const method = '/milvus.proto.milvus.MilvusService/ShowCollections'
       const garbage = Buffer.alloc(100, 0xff)
       const read = (reply: Buffer): string => reply.toString('latin1')
-      stranger.makeUnaryRequest(
+      unauthenticated.makeUnaryRequest(
         method,
         (bytes: Buffer) => bytes,
         read,
@@ -306,10 +306,10 @@ test('requests without the password are refused', async (t) => {
     { username: 'root', password: 'wrong' },
     { username: 'anna', password: PASSWORD },
   ]) {
-    const stranger = await connectMilvus(t, node, login)
+    const unauthenticated = await connectMilvus(t, node, login)
     await refuses({
-      list: [NO_PASSWORD, /root.*password/, () => stranger.listDatabases()],
-      read: [NO_PASSWORD, /root.*password/, () => stranger.describeCollection({ collection_name })],
+      list: [NO_PASSWORD, /root.*password/, () => unauthenticated.listDatabases()],
+      read: [NO_PASSWORD, /root.*password/, () => unauthenticated.describeCollection({ collection_name })],
     })
   }
 })

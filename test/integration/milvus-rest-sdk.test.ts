@@ -232,7 +232,7 @@ test("the Node.js SDK's HTTP client", async (t) => {
     assert.match((await client.listImportJobs(BOOKS)).message ?? '', /use holdfast import/)
   })
   await t.test('a wrong password is refused', async () => {
-    const stranger = new HttpClient({ endpoint, username: 'root', password: 'guess', timeout: 60_000 })
-    await assert.rejects(stranger.listCollections({}), /HTTP 401.*"code":1800/)
+    const unauthenticated = new HttpClient({ endpoint, username: 'root', password: 'guess', timeout: 60_000 })
+    await assert.rejects(unauthenticated.listCollections({}), /HTTP 401.*"code":1800/)
   })
 })

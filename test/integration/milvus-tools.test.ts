@@ -6,7 +6,7 @@ import { DataType, type FieldType, type MilvusClient } from '@zilliz/milvus2-sdk
 import { connectMilvus, refusal, succeeded } from './milvus-client.ts'
 import { addUser, denied, type RbacNode, ROOT, rest, startRbacNode } from './rbac-node.ts'
 
-type Scene = {
+type Fixture = {
   readonly t: TestContext
   readonly node: RbacNode
   readonly client: MilvusClient
@@ -32,13 +32,13 @@ async function reasonOf(call: Promise<object>): Promise<string> {
   return (await refusal(() => call)).reason
 }
 
-async function idsOf({ client, collection_name }: Scene, filter = 'id >= 0'): Promise<number[]> {
+async function idsOf({ client, collection_name }: Fixture, filter = 'id >= 0'): Promise<number[]> {
   await succeeded(client.loadCollectionSync({ collection_name }))
   const { data } = await succeeded(client.query({ collection_name, filter, output_fields: ['id'] }))
   return data.map(({ id }) => Number(id))
 }
 
-async function forceMerge({ client, collection_name }: Scene): Promise<void> {
+async function forceMerge({ client, collection_name }: Fixture): Promise<void> {
   await succeeded(client.insert({ collection_name, data: rowsWith(1, 2, 3, 4, 5, 6) }))
   const { infos } = await succeeded(client.getPersistentSegmentInfo({ collectionName: collection_name }))
   assert.deepEqual(
@@ -56,8 +56,8 @@ async function forceMerge({ client, collection_name }: Scene): Promise<void> {
   )
 }
 
-async function deleteInPartition(scene: Scene): Promise<void> {
-  const { client, collection_name } = scene
+async function deleteInPartition(fixture: Fixture): Promise<void> {
+  const { client, collection_name } = fixture
   const inPartition = { collection_name, partition_name: 'p' }
   await succeeded(client.createPartition(inPartition))
   await succeeded(client.insert({ collection_name, data: rowsWith(1, 2) }))
@@ -67,15 +67,15 @@ async function deleteInPartition(scene: Scene): Promise<void> {
   assert.match(await reasonOf(remove('id > 0')), /not loaded/)
   await succeeded(client.loadPartitionsSync({ collection_name, partition_names: ['_default'] }))
   assert.equal((await succeeded(remove('id in [2, 4]'))).delete_cnt, '1')
-  assert.deepEqual(await idsOf(scene), [1, 2, 5])
+  assert.deepEqual(await idsOf(fixture), [1, 2, 5])
 }
 
-async function createTwice(scene: Scene): Promise<void> {
-  const { client, collection_name } = scene
+async function createTwice(fixture: Fixture): Promise<void> {
+  const { client, collection_name } = fixture
   await succeeded(client.insert({ collection_name, data: rowsWith(1) }))
   const create = (more: object) => client.createCollection({ collection_name, ...DEFINITION, ...more })
   await succeeded(create({}))
-  assert.deepEqual(await idsOf(scene), [1])
+  assert.deepEqual(await idsOf(fixture), [1])
   for (const [difference, more] of Object.entries({
     fields: { enable_dynamic_field: false },
     description: { description: 'other' },
@@ -91,7 +91,7 @@ async function createTwice(scene: Scene): Promise<void> {
   assert.match(await reasonOf(create({ collection_name: 'taken' })), /already exists/)
 }
 
-async function restoreAsCollectionAdmin({ t, node, client, collection_name }: Scene): Promise<void> {
+async function restoreAsCollectionAdmin({ t, node, client, collection_name }: Fixture): Promise<void> {
   const connectAs = async (name: string, privilege: string): Promise<MilvusClient> =>
     connectMilvus(t, node, { token: await addUser(node, name, [[privilege, 'default', collection_name]]) })
   const [owner, reader] = [
@@ -121,8 +121,8 @@ async function restoreAsCollectionAdmin({ t, node, client, collection_name }: Sc
   )
 }
 
-async function jsonIndexes(scene: Scene): Promise<void> {
-  const { client, collection_name } = scene
+async function jsonIndexes(fixture: Fixture): Promise<void> {
+  const { client, collection_name } = fixture
   const create = (field_name: string, json_path: string, more: object = {}) =>
     client.createIndex({
       collection_name,
@@ -143,10 +143,10 @@ async function jsonIndexes(scene: Scene): Promise<void> {
   await succeeded(client.dropIndex({ collection_name, index_name: 'j/b/0' }))
   assert.equal((await described()).length, 3)
   await succeeded(client.insert({ collection_name, data: rowsWith(1, 2, 3) }))
-  assert.deepEqual(await idsOf(scene, 'j["list"] == [1, 2]'), [2])
+  assert.deepEqual(await idsOf(fixture, 'j["list"] == [1, 2]'), [2])
 }
 
-async function indexDefaults({ client, collection_name }: Scene): Promise<void> {
+async function indexDefaults({ client, collection_name }: Fixture): Promise<void> {
   for (const field_name of ['v', 'n']) await succeeded(client.createIndex({ collection_name, field_name }))
   const { index_descriptions } = await succeeded(client.describeIndex({ collection_name }))
   const valuesOf = (name: string) =>
@@ -155,7 +155,7 @@ async function indexDefaults({ client, collection_name }: Scene): Promise<void> 
   assert.deepEqual(valuesOf('metric_type'), ['COSINE', undefined])
 }
 
-async function topology({ node, client, collection_name }: Scene): Promise<void> {
+async function topology({ node, client, collection_name }: Fixture): Promise<void> {
   const resource_group = '__default_resource_group'
   assert.deepEqual((await succeeded(client.listResourceGroups())).resource_groups, [resource_group])
   assert.deepEqual((await rest(node, ROOT, 'resource_groups/list')).data, [resource_group])

@@ -24,18 +24,18 @@ test('clients see no errors, and each acknowledged write is applied once across 
       connectResp((await readEndpointsJson((at % 2 === 0 ? first : second).data)).redis),
     ),
   )
-  let isOver = false
+  let isFinished = false
   const counting = connections.map((connection, writer) =>
     count(
       connection,
       Array.from({ length: KEYS }, (_, at) => `count:${writer}:${at}`),
-      () => isOver,
+      () => isFinished,
     ),
   )
   await holdfast('move', '0-16383', '2', '--wait')
   await holdfast('move', '0-16383', '1', '--wait')
   assert.match(await holdfast('rebalance', '--wait'), /8192 .*\n.* 8192 /)
-  isOver = true
+  isFinished = true
   const rounds = await Promise.all(counting)
   assert.ok(
     rounds.every((round) => round > 3),

@@ -42,7 +42,8 @@ export function createKvClient(options: MachineHostOptions & KvMachineOptions = 
         { kind: 'client', args, session: null, ...selected(client) },
         { ...context(client), clockMs: client.timeMs },
       )
-      if (outcome.kind !== 'done') throw new Error('a query with a right clock asked for time')
+      if (outcome.kind !== 'done')
+        throw new Error('a query asked for a time update although the clock was current')
       return outcome.reply
     },
     log(args, session) {

@@ -42,7 +42,7 @@ export function checkKeyRecords(records: readonly KeyValue[]): void {
       members.set(key.slice(1, 11), (members.get(key.slice(1, 11)) ?? new Map()).set(key.slice(11), value))
     else if (databaseOf(key) !== -1)
       count(`keys of ${databaseOf(key)}`, (uint(value, 0, 1) & 0x0f) === 0 ? 0 : -1)
-    else assert(/^\0[srt]/.test(key), 'a record of no known kind')
+    else assert(/^\0[srt]/.test(key), 'a record of an unknown kind')
   }
   for (const { key, value } of records) {
     const database = databaseOf(key)
@@ -53,8 +53,8 @@ export function checkKeyRecords(records: readonly KeyValue[]): void {
     const first = uint(value, 0, 1)
     assert.equal(first & ((first & 0x0f) === 2 ? 0xc0 : 0xe0), 0x40, 'encoding')
     const flags = uint(value, value.length - 8, 1)
-    const isTrace = (first & 0x0f) === 0
-    assert(isTrace ? flags === 1 && value.length === 17 : flags <= 3, 'flags of the trailer')
+    const isWatchMarker = (first & 0x0f) === 0
+    assert(isWatchMarker ? flags === 1 && value.length === 17 : flags <= 3, 'flags of the trailer')
     const revision = uint(value, value.length - 7, 7)
     assert(revision > 0 && revision <= versionCounter, 'a revision above the counter')
     const hasExpiry = (first & 0x10) !== 0

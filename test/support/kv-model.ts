@@ -142,7 +142,7 @@ export class KvModel {
       case 'hgetall':
         return { kind: 'map', entries: [...fields] }
       default:
-        throw new Error(`the model does not know ${name}`)
+        throw new Error(`the model does not implement ${name}`)
     }
   }
 }

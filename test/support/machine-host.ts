@@ -92,7 +92,7 @@ export function createMachineHost<Command, Reply>(
         steps === null ? machine.execute(view, command, context) : nextOutcome(steps, () => pauses++)
       const done = run<Done<Reply>>(resume, asked)
       reads = asked.reads
-      blindWrites = writtenBlindly(done.writes, asked.keysRead)
+      blindWrites = blindWriteKeys(done.writes, asked.keysRead)
       applyWrites(records, done, partitionOf)
       scope = done.scope ?? scope
       timeMs = Math.max(timeMs, context.timeMs, done.timeMs ?? 0)
@@ -141,7 +141,7 @@ function walk<Reply>(
     const reply = finish()
     if (reply !== undefined) return { kind: 'done', reply, writes: [], clearsData: false }
   }
-  throw new Error('a walk does not end')
+  throw new Error('a walk did not finish')
 }
 
 function nextOutcome<Reply>(steps: Steps<Done<Reply>>, onPause: () => void): Done<Reply> | Need {
@@ -151,7 +151,7 @@ function nextOutcome<Reply>(steps: Steps<Done<Reply>>, onPause: () => void): Don
   }
 }
 
-function writtenBlindly(writes: readonly Write[], read: ReadonlySet<ByteString>): readonly ByteString[] {
+function blindWriteKeys(writes: readonly Write[], read: ReadonlySet<ByteString>): readonly ByteString[] {
   return writes.filter(({ key, before }) => before === undefined && !read.has(key)).map(({ key }) => key)
 }
 
@@ -180,17 +180,14 @@ function applyWrites<Reply>(
   for (const write of done.writes) {
     checkWrite(write, partitionOf)
     const before = records.get(write.key) ?? null
-    assert(
-      write.before === undefined || write.before === before,
-      'a write replaces something else than it says',
-    )
+    assert(write.before === undefined || write.before === before, 'a write declares the wrong previous value')
     if (write.value === null) records.delete(write.key)
     else records.set(write.key, write.value)
   }
 }
 
 function checkWrite(write: Write, partitionOf: (key: ByteString) => number): void {
-  assert(write.partition === partitionOf(write.key), 'a write names another partition than its key')
+  assert(write.partition === partitionOf(write.key), 'the partition of a write does not match its key')
   assert((write.partition === META_PARTITION) === write.key.startsWith(META_PREFIX))
 }
 
@@ -231,10 +228,10 @@ function makeView(
     range: (range) => knownRanges.get(rangeName(range)),
     hashes: (from, to) => hashesOf(records, from, to, partitionOf),
     provide(need) {
-      assert(need.keys.length + need.ranges.length > 0, 'a need of nothing')
+      assert(need.keys.length + need.ranges.length > 0, 'a fetch request is empty')
       for (const key of need.keys.slice(0, readsPerRound)) knownKeys.add(key)
       for (const range of need.ranges.slice(0, readsPerRound)) {
-        assert(!knownRanges.has(rangeName(range)), 'a range was needed twice')
+        assert(!knownRanges.has(rangeName(range)), 'a range was requested twice')
         assert(range.from.startsWith(META_PREFIX) === range.to.startsWith(META_PREFIX))
         knownRanges.set(rangeName(range), readRange(records, range))
       }

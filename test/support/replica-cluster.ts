@@ -151,7 +151,7 @@ export class ReplicaCluster {
     )
     await node.transport.listen(address)
     await node.groups.recover()
-    if (isNew) await node.groups.found(CLUSTER_GROUP, this.#founders())
+    if (isNew) await node.groups.found(CLUSTER_GROUP, this.#initialMembership())
     node.groups.start()
     node.transport.setPeers(this.#addresses())
   }
@@ -193,7 +193,10 @@ export class ReplicaCluster {
     for (let attempt = 0; attempt < 200; attempt++) {
       const outcome = await propose(await this.leader(among), command)
       if (!outcome.startsWith('!')) return outcome
-      assert(outcome === '!notLeader' || outcome === '!notCommitted', `${outcome} while nothing was wrong`)
+      assert(
+        outcome === '!notLeader' || outcome === '!notCommitted',
+        `${outcome} although no fault was injected`,
+      )
       await this.wait(20)
     }
     throw new Error('never executed')
@@ -202,19 +205,19 @@ export class ReplicaCluster {
   async until(what: string, condition: () => boolean, withinMs = 20_000): Promise<void> {
     const endMs = this.scheduler.nowMs + withinMs
     while (!condition()) {
-      if (this.scheduler.nowMs > endMs) throw new Error(`not within ${withinMs} ms: ${what}`)
+      if (this.scheduler.nowMs > endMs) throw new Error(`timed out after ${withinMs} ms: ${what}`)
       await this.wait(10)
     }
   }
 
-  #founders(): Membership {
+  #initialMembership(): Membership {
     const voters: ReplicaId[] = []
     for (let id = 1; id <= this.#size; id++) voters.push(makeReplicaId(id))
     return { voters, votersOutgoing: [], learners: [], learnersNext: [] }
   }
 
   #addresses(): Map<ReplicaId, Address> {
-    return new Map(this.#founders().voters.map((id) => [id, { host: `n${id}`, port: PORT }]))
+    return new Map(this.#initialMembership().voters.map((id) => [id, { host: `n${id}`, port: PORT }]))
   }
 
   #node(id: number): ClusterNode {

@@ -105,7 +105,7 @@ function query(
   command: TinyCommand,
   context: QueryContext,
 ): Done<string> | Need | NeedTime | Walk<string> {
-  if (command.kind === 'tour') return tour(command, context)
+  if (command.kind === 'tour') return walkRange(command, context)
   if (command.kind === 'after') {
     const isDue = context.clockMs >= command.timeMs
     if (isDue && context.timeMs < command.timeMs) return { kind: 'needTime', timeMs: command.timeMs }
@@ -114,7 +114,7 @@ function query(
   return execute(view, command, context)
 }
 
-function tour(
+function walkRange(
   { prefix, timeMs }: TinyCommand & { readonly kind: 'tour' },
   context: QueryContext,
 ): Walk<string> {

@@ -1,21 +1,18 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import {
-  connectLoosely,
-  createLooseServer,
-} from '../../../test/compatibility/differential/loose-connection.ts'
 import { encodeRequest } from '../../../test/compatibility/differential/resp-request.ts'
+import { connectStubbed, createStubServer } from '../../../test/compatibility/differential/stub-connection.ts'
 import { OK } from '../../kv/reply.ts'
 import { REDIS_COMMANDS } from '../redis-commands.ts'
 
 /** A connection of `default`, on a server with the admin `boss` and the restricted user `app`. */
 async function begin() {
-  const server = createLooseServer(REDIS_COMMANDS, 'root-secret')
+  const server = createStubServer(REDIS_COMMANDS, 'root-secret')
   const audited: string[] = []
   server.access.audit = ({ action, target, outcome }) => {
     audited.push([action, target, outcome].filter(Boolean).join(' '))
   }
-  const client = connectLoosely(server, (_command, respond) => respond(OK), {
+  const client = connectStubbed(server, (_command, respond) => respond(OK), {
     transact: ({ commands }, respond) => respond(commands.map(() => OK)),
   })
   /** Returns the reply to the last line. */

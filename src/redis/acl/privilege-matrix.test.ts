@@ -1,11 +1,8 @@
 /** Every command of the table, sent by each kind of client. A command without a declared privilege fails here. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import {
-  connectLoosely,
-  createLooseServer,
-} from '../../../test/compatibility/differential/loose-connection.ts'
 import { encodeRequest } from '../../../test/compatibility/differential/resp-request.ts'
+import { connectStubbed, createStubServer } from '../../../test/compatibility/differential/stub-connection.ts'
 import type { CommandInfo } from '../../kv/command-info.ts'
 import { OK } from '../../kv/reply.ts'
 import { REDIS_COMMANDS } from '../redis-commands.ts'
@@ -51,11 +48,11 @@ test('every command declares its privilege and its categories', () => {
 })
 
 test(`${COMMANDS.length} commands are allowed or refused according to the client`, async () => {
-  const server = createLooseServer(REDIS_COMMANDS, 'secret')
+  const server = createStubServer(REDIS_COMMANDS, 'secret')
   let executed = 0
   /** Sends the commands on a new connection and returns the reply to the last. */
   const send = async (...commands: readonly (readonly string[])[]): Promise<string> => {
-    const client = connectLoosely(server, (_command, respond) => {
+    const client = connectStubbed(server, (_command, respond) => {
       executed += 1
       respond(OK)
     })

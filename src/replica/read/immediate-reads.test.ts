@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { fakeRaft } from '../../../test/support/fake-raft.ts'
-import { freshStore, HandClock } from '../../../test/support/replica-parts.ts'
+import { emptyStore, ManualClock } from '../../../test/support/replica-helpers.ts'
 import { createTinyMachine, partitionOf, type TinyCommand } from '../../../test/support/tiny-machine.ts'
 import { type LogIndex, makeLogIndex, makeTerm } from '../../base/log-entry.ts'
 import { createMemoryEngineStore } from '../../storage/memory-engine.ts'
 import { ImmediateReads } from './immediate-reads.ts'
 
 async function makeWorld() {
-  const world = { granted: makeLogIndex(1) as LogIndex | null, clock: new HandClock() }
-  const store = freshStore(await createMemoryEngineStore().open('e'))
+  const world = { granted: makeLogIndex(1) as LogIndex | null, clock: new ManualClock() }
+  const store = emptyStore(await createMemoryEngineStore().open('e'))
   const fetched = await store.fetch(['a'], [])
   store.write([{ partition: partitionOf('a'), key: 'a', value: 'v' }], false, fetched, 1)
   store.finishEntry({ term: makeTerm(1), index: makeLogIndex(1) }, 1, 1, Uint8Array.of(1))

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createGatedEngine, settled } from '../../../test/support/gated-engine.ts'
-import { freshStore, HandClock } from '../../../test/support/replica-parts.ts'
+import { emptyStore, ManualClock } from '../../../test/support/replica-helpers.ts'
 import { createTinyMachine, partitionOf, type TinyCommand } from '../../../test/support/tiny-machine.ts'
 import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
 import type { Done, NeedTime, Write } from '../../base/machine.ts'
@@ -14,8 +14,8 @@ type End = Done<string> | NeedTime | { readonly kind: 'error'; readonly error: u
 const CLOCK_MS = 1_000
 
 async function makeWorld(engine?: Engine) {
-  const clock = new HandClock()
-  const store = freshStore(engine ?? (await createMemoryEngineStore().open('e')))
+  const clock = new ManualClock()
+  const store = emptyStore(engine ?? (await createMemoryEngineStore().open('e')))
   const ends: End[] = []
   let begun = 0
   const runner = new LongReadRunner<TinyCommand, string>(createTinyMachine(), store, clock, {

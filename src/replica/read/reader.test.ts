@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import { fakeRaft } from '../../../test/support/fake-raft.ts'
 import { createGatedEngine, settled } from '../../../test/support/gated-engine.ts'
-import { freshStore, HandClock, recordingLogger } from '../../../test/support/replica-parts.ts'
+import { emptyStore, ManualClock, recordingLogger } from '../../../test/support/replica-helpers.ts'
 import { createTinyMachine, partitionOf, type TinyCommand } from '../../../test/support/tiny-machine.ts'
 import { makeReplicaId } from '../../base/ids.ts'
 import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
@@ -23,8 +23,8 @@ function makeWorld(engine: Engine, readsMax = 1_000) {
     failures: [] as unknown[],
     lines: [] as string[],
     outcomes: [] as string[],
-    clock: new HandClock(),
-    store: freshStore(engine),
+    clock: new ManualClock(),
+    store: emptyStore(engine),
     reader: null as unknown as Reader<TinyCommand, string>,
     read(name: string, command: TinyCommand = { kind: 'get', key: 'a' }): boolean {
       return world.reader.add(command, {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { HandClock, recordingLogger } from '../../../test/support/replica-parts.ts'
+import { ManualClock, recordingLogger } from '../../../test/support/replica-helpers.ts'
 import { makeGroupId } from '../../base/ids.ts'
 import { RecoveryScheduler } from './recovery-scheduler.ts'
 
@@ -8,7 +8,7 @@ const GROUP = makeGroupId(1)
 
 /** A scheduler whose attempts end when the test says so. */
 function fixture(attemptsMax = 0) {
-  const clock = new HandClock()
+  const clock = new ManualClock()
   const attempts: { readonly succeed: () => void; readonly fail: (error: Error) => void }[] = []
   const recoveryScheduler = new RecoveryScheduler(
     { clock, logger: recordingLogger([]) },

@@ -1,7 +1,7 @@
 /** Engine failures in simulated time: what stays available, and how replicas recover automatically. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { append, full, isHealthy, rotten, SMALL } from '../../../test/support/ill-engines.ts'
+import { append, corruptionFault, full, isHealthy, SMALL } from '../../../test/support/failing-engines.ts'
 import {
   CLUSTER_GROUP,
   type ClusterNode,
@@ -155,7 +155,7 @@ for (const role of ['leader', 'follower'] as const) {
       const victim =
         role === 'leader' ? leader : (cluster.nodes.find((node) => node !== leader) as ClusterNode)
       const before = groupOf(victim)
-      fail(victim, (call) => call === 'getMany', rotten)
+      fail(victim, (call) => call === 'getMany', corruptionFault)
       for (let at = 0; isHealthy(victim); at++) await query(victim, { kind: 'get', key: `k${at % 50}` })
       // The majority now depends on the victim's vote and log.
       const other = cluster.nodes.find((node) => node !== victim && !groupOf(node)?.isLeader) as ClusterNode
@@ -194,7 +194,7 @@ test('an engine found corrupt at startup is replaced, and the log counts towards
       (call) => call === 'open' && !isFound,
       () => {
         isFound = true
-        return rotten()
+        return corruptionFault()
       },
     )
     await cluster.start(victim)
@@ -220,7 +220,9 @@ test('a leader that finds corruption while sending a snapshot lets the third rep
       let isFirst = true
       node.engineFaults = (call, name) => {
         if (call === 'quarantine') isFirst = false
-        return isFirst && name === 'group-0' && (call === 'range' || call === 'verify') ? rotten() : null
+        return isFirst && name === 'group-0' && (call === 'range' || call === 'verify')
+          ? corruptionFault()
+          : null
       }
     }
     await groupOf(victim)?.verifyEngine(() => undefined)
@@ -319,7 +321,7 @@ test('a replacement engine is filled only while there is free space, and deleted
       // Disk space runs low during the snapshot transfer.
       if (name === 'refill-0' && call === 'write' && ++written === 1)
         victim.groups.setShortage(storageError('diskFull'))
-      return isRotten && call === 'getMany' && name === 'group-0' ? rotten() : null
+      return isRotten && call === 'getMany' && name === 'group-0' ? corruptionFault() : null
     }
     for (let at = 0; isHealthy(victim); at++) await query(victim, { kind: 'get', key: `k${at % 50}` })
     isRotten = false
@@ -343,7 +345,7 @@ test('an engine copy that failed on a write error is retried', () => {
     let isRotten = true
     let isFull = true
     node.engineFaults = (call, name) => {
-      if (isRotten && call === 'getMany') return rotten()
+      if (isRotten && call === 'getMany') return corruptionFault()
       return isFull && name === 'refill-0' && isWriting(call) ? full() : null
     }
     for (let at = 0; isHealthy(node); at++) await query(node, { kind: 'get', key: `k${at % 50}` })
@@ -366,7 +368,7 @@ test('the corrupt engine of a sole replica is reopened if it could not be replac
     let isRotten = true
     let failures = 2
     node.engineFaults = (call) => {
-      if (isRotten && call === 'getMany') return rotten()
+      if (isRotten && call === 'getMany') return corruptionFault()
       return call === 'quarantine' && failures-- > 0 ? full() : null
     }
     for (let at = 0; isHealthy(node); at++) await query(node, { kind: 'get', key: `k${at % 50}` })
@@ -389,7 +391,7 @@ for (const dies of [true, false]) {
       let isRotten = true
       let failures = 0
       node.engineFaults = (call, name) => {
-        if (isRotten && call === 'getMany') return rotten()
+        if (isRotten && call === 'getMany') return corruptionFault()
         return call === 'rename' && name === 'next-0' && ++failures < 4 ? full() : null
       }
       for (let at = 0; isHealthy(node); at++) await query(node, { kind: 'get', key: `k${at % 50}` })
@@ -420,7 +422,9 @@ test('a sole replica with an uncompacted log rebuilds its state from the WAL', (
     let isFirst = true
     node.engineFaults = (call, name) => {
       if (call === 'quarantine') isFirst = false
-      return isFirst && name === 'group-0' && (call === 'range' || call === 'verify') ? rotten() : null
+      return isFirst && name === 'group-0' && (call === 'range' || call === 'verify')
+        ? corruptionFault()
+        : null
     }
     await groupOf(node)?.verifyEngine(() => undefined)
     assert.equal(isHealthy(node), false)
@@ -449,7 +453,7 @@ function onlyReplica(canBeCopied: boolean): Promise<void> {
     let isRotten = true
     node.engineFaults = (call) => {
       const isHit = (call === 'getMany' && isRotten) || (call === 'range' && !canBeCopied)
-      return isHit ? rotten() : null
+      return isHit ? corruptionFault() : null
     }
     const answers: string[] = []
     for (let at = 0; at < 50; at++) answers.push(await query(node, { kind: 'get', key: `k${at}` }))

@@ -6,7 +6,7 @@ import { append as appendRecords, openLogOn } from '../../../sim/log/log-damage.
 import { lastUsedSegment, segmentsOf, usedBytes } from '../../../sim/log/segment-files.ts'
 import { createSimClock } from '../../../sim/world/clock.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
-import { append, full, SMALL } from '../../../test/support/ill-engines.ts'
+import { append, full, SMALL } from '../../../test/support/failing-engines.ts'
 import {
   CLUSTER_GROUP,
   type ClusterNode,

@@ -1,7 +1,7 @@
 /** Safety of a replica whose engine is unusable, until the engine is replaced, in simulated time. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { append, full, isHealthy, rotten, SMALL } from '../../../test/support/ill-engines.ts'
+import { append, corruptionFault, full, isHealthy, SMALL } from '../../../test/support/failing-engines.ts'
 import {
   type ClusterNode,
   groupOf,
@@ -139,7 +139,7 @@ test('a leader that cannot send the snapshot that its only follower needs steps 
     leader.engineFaults = () => {
       cluster.network.block(leader.host, sound.host)
       cluster.network.block(sound.host, leader.host)
-      return rotten()
+      return corruptionFault()
     }
     await cluster.start(late)
     await cluster.until('the damage shows', () => !isHealthy(leader))
@@ -160,11 +160,11 @@ test('a replica that has stopped applying serves no stale reads while a learner 
     await append(cluster, 1)
     await setMembers(cluster, { voters: [leader.id], learners: [listener.id] })
     await append(cluster, 120)
-    leader.engineFaults = (call) => (call === 'getMany' ? rotten() : null)
+    leader.engineFaults = (call) => (call === 'getMany' ? corruptionFault() : null)
     // The key's old value is not in memory.
     assert.equal(await propose(leader, { kind: 'append', key: 'k3', value: 'new' }), '!unknown')
     // The engine cannot be copied either.
-    leader.engineFaults = (call) => (call === 'range' ? rotten() : null)
+    leader.engineFaults = (call) => (call === 'range' ? corruptionFault() : null)
     await cluster.wait(200)
     assert.match(await query(listener, { kind: 'get', key: 'k3' }), /new$/)
     assert.match(await query(leader, { kind: 'get', key: 'k3' }), /new$|^!/)
@@ -185,7 +185,7 @@ for (const hasLearner of [false, true]) {
       let isReplaced = false
       leader.engineFaults = (call, name) => {
         isReplaced ||= call === 'quarantine'
-        return call === 'open' && name === 'group-0' ? rotten() : null
+        return call === 'open' && name === 'group-0' ? corruptionFault() : null
       }
       if (hasLearner) await cluster.start(leader)
       else await assert.rejects(cluster.start(leader), { name: 'engineDamaged' })
@@ -206,7 +206,7 @@ test('a long read fails at once on a replica that stopped in the middle of an en
     await cluster.found(1)
     const [node] = cluster.nodes as [ClusterNode]
     await append(cluster, 120)
-    node.engineFaults = (call) => (call === 'getMany' ? rotten() : null)
+    node.engineFaults = (call) => (call === 'getMany' ? corruptionFault() : null)
     // Both commands share an entry. The first key is in memory and the second is not.
     const outcomes = await Promise.all([
       propose(node, { kind: 'set', key: 'k19', value: 'new' }),
@@ -214,7 +214,7 @@ test('a long read fails at once on a replica that stopped in the middle of an en
     ])
     assert.deepEqual(outcomes, ['set', '!unknown'])
     // The engine cannot be copied.
-    node.engineFaults = (call) => (call === 'range' ? rotten() : null)
+    node.engineFaults = (call) => (call === 'range' ? corruptionFault() : null)
     const answer = query(node, { kind: 'tour', prefix: 'k', timeMs: 0 })
     assert.equal(await Promise.race([answer, cluster.wait(5_000)]), '!unhealthy')
     assert.equal(await query(node, { kind: 'get', key: 'k19' }), 'new')
@@ -231,7 +231,7 @@ test('a sole voter with a learner and an engine found corrupt at startup does no
     await setMembers(cluster, { voters: [leader.id], learners })
     await append(cluster, 20, [leader])
     cluster.crash(leader)
-    leader.engineFaults = (call) => (call === 'open' ? rotten() : null)
+    leader.engineFaults = (call) => (call === 'open' ? corruptionFault() : null)
     await cluster.start(leader)
     await cluster.wait(1_000)
     const read = (ask: typeof query): Promise<string> =>

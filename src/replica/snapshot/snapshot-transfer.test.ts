@@ -6,8 +6,12 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { slowEngineStore } from '../../../sim/cluster/slow-engine.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
-import { freshStore, recordingLogger } from '../../../test/support/replica-parts.ts'
-import { createWire, type Wire, type WireNode } from '../../../test/support/replica-wire.ts'
+import { emptyStore, recordingLogger } from '../../../test/support/replica-helpers.ts'
+import {
+  createTestNetwork,
+  type TestNetwork,
+  type TestNetworkNode,
+} from '../../../test/support/replica-network.ts'
 import { partitionOf } from '../../../test/support/tiny-machine.ts'
 import { makeGroupId } from '../../base/ids.ts'
 import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
@@ -25,7 +29,7 @@ const INDEX = 3
 const RECORDS = 4_000
 
 type Receiving = {
-  readonly node: WireNode
+  readonly node: TestNetworkNode
   readonly store: StateStore
   readonly engine: Engine
   readonly receiver: SnapshotReceiver
@@ -47,12 +51,12 @@ function recordsOf(count: number, mark: string): KeyValue[] {
 
 /** The state of a leader: `records`, flushed, applied up to `INDEX`. */
 async function sending(
-  wire: Wire,
+  wire: TestNetwork,
   records: readonly KeyValue[],
-): Promise<{ node: WireNode; store: StateStore }> {
+): Promise<{ node: TestNetworkNode; store: StateStore }> {
   const node = await wire.add(1)
   const engine = await slowEngineStore(createMemoryEngineStore(), wire.clock, () => 0.2).open('e')
-  const store = freshStore(engine, { flushRecords: 100_000, flushBytes: 1e9 })
+  const store = emptyStore(engine, { flushRecords: 100_000, flushBytes: 1e9 })
   for (let index = 1; index <= INDEX; index++) {
     if (index === INDEX) {
       for (const { key, value } of records) {
@@ -70,10 +74,10 @@ async function sending(
   return { node, store }
 }
 
-async function receiving(wire: Wire, accepts = true): Promise<Receiving> {
+async function receiving(wire: TestNetwork, accepts = true): Promise<Receiving> {
   const node = await wire.add(2)
   const engine = await slowEngineStore(createMemoryEngineStore(), wire.clock, () => 0.5).open('e')
-  const store = freshStore(engine)
+  const store = emptyStore(engine)
   const offered: number[] = []
   const lines: string[] = []
   const receiver = new SnapshotReceiver({
@@ -107,8 +111,8 @@ function fail(): never {
 }
 
 function send(
-  wire: Wire,
-  from: { node: WireNode; store: StateStore },
+  wire: TestNetwork,
+  from: { node: TestNetworkNode; store: StateStore },
   number = 1,
   isCancelled = () => false,
 ) {
@@ -137,13 +141,13 @@ async function assertNothingReceived({ engine }: Receiving): Promise<void> {
   assert.deepEqual(await engine.range({ from: 'D', to: 'N', limit: 10 }), [])
 }
 
-async function connected(wire: Wire, nodes: readonly WireNode[]): Promise<void> {
+async function connected(wire: TestNetwork, nodes: readonly TestNetworkNode[]): Promise<void> {
   wire.connect(nodes)
   await wire.wait(100)
 }
 
 test('a complete state is transferred and installed atomically', () => {
-  const wire = createWire(1)
+  const wire = createTestNetwork(1)
   return wire.run(async () => {
     const records = recordsOf(RECORDS, 'one')
     const from = await sending(wire, records)
@@ -161,7 +165,7 @@ test('a complete state is transferred and installed atomically', () => {
 })
 
 test('an empty state is transferred', () => {
-  const wire = createWire(2)
+  const wire = createTestNetwork(2)
   return wire.run(async () => {
     const from = await sending(wire, [])
     const to = await receiving(wire)
@@ -175,7 +179,7 @@ test('an empty state is transferred', () => {
 test('a transfer resumes instead of restarting when the connection breaks at any point', async () => {
   let resumed = 0
   for (let seed = 1; seed <= 12; seed++) {
-    const wire = createWire(100 + seed)
+    const wire = createTestNetwork(100 + seed)
     await wire.run(async () => {
       const random = createSimRandom(seed)
       const records = recordsOf(RECORDS, `seed ${seed}`)
@@ -207,7 +211,7 @@ test('a transfer resumes instead of restarting when the connection breaks at any
 })
 
 test('a partly received snapshot is removed when the replica stops', () => {
-  const wire = createWire(4)
+  const wire = createTestNetwork(4)
   return wire.run(async () => {
     const from = await sending(wire, recordsOf(RECORDS, 'one'))
     const to = await receiving(wire)
@@ -222,7 +226,7 @@ test('a partly received snapshot is removed when the replica stops', () => {
 })
 
 test('a received but uninstalled snapshot is removed when the replica stops', () => {
-  const wire = createWire(4)
+  const wire = createTestNetwork(4)
   return wire.run(async () => {
     const from = await sending(wire, recordsOf(10, 'one'))
     const to = await receiving(wire)
@@ -234,7 +238,7 @@ test('a received but uninstalled snapshot is removed when the replica stops', ()
 })
 
 test('the unfinished snapshot of a deposed leader is removed, and its new transfers are rejected', () => {
-  const wire = createWire(3)
+  const wire = createTestNetwork(3)
   return wire.run(async () => {
     const from = await sending(wire, recordsOf(RECORDS, 'one'))
     const to = await receiving(wire)
@@ -253,7 +257,7 @@ test('the unfinished snapshot of a deposed leader is removed, and its new transf
 })
 
 /** Modifies the body of every request of one kind. */
-function tamper(node: WireNode, kind: number, change: (bytes: Buffer) => void): void {
+function tamper(node: TestNetworkNode, kind: number, change: (bytes: Buffer) => void): void {
   const request = node.transport.request.bind(node.transport)
   node.transport.request = (asked, to, write, onResponse) => {
     if (asked !== kind) return request(asked, to, write, onResponse)
@@ -271,7 +275,7 @@ function tamper(node: WireNode, kind: number, change: (bytes: Buffer) => void): 
 }
 
 test('the digest detects a byte changed before framing, and nothing is installed or left behind', () => {
-  const wire = createWire(4)
+  const wire = createTestNetwork(4)
   return wire.run(async () => {
     const from = await sending(wire, recordsOf(500, 'one'))
     const to = await receiving(wire)
@@ -288,7 +292,7 @@ test('the digest detects a byte changed before framing, and nothing is installed
 })
 
 test('a snapshot that Raft rejects is discarded, and the sender is notified', () => {
-  const wire = createWire(5)
+  const wire = createTestNetwork(5)
   return wire.run(async () => {
     const from = await sending(wire, recordsOf(500, 'one'))
     const to = await receiving(wire, false)
@@ -300,7 +304,7 @@ test('a snapshot that Raft rejects is discarded, and the sender is notified', ()
 })
 
 test('a newer snapshot replaces a partly received one and removes its records', () => {
-  const wire = createWire(6)
+  const wire = createTestNetwork(6)
   return wire.run(async () => {
     const records = recordsOf(RECORDS, 'one')
     const from = await sending(wire, records)
@@ -318,7 +322,7 @@ test('a newer snapshot replaces a partly received one and removes its records', 
 })
 
 test('the sender gives up after a fixed number of attempts if every chunk is rejected', () => {
-  const wire = createWire(7)
+  const wire = createTestNetwork(7)
   return wire.run(async () => {
     const from = await sending(wire, recordsOf(10, 'one'))
     const to = await wire.add(2)
@@ -337,7 +341,7 @@ test('the sender gives up after a fixed number of attempts if every chunk is rej
 })
 
 test('the sender times out if the receiver never replies', () => {
-  const wire = createWire(8)
+  const wire = createTestNetwork(8)
   return wire.run(async () => {
     const from = await sending(wire, recordsOf(10, 'one'))
     const to = await wire.add(2)
@@ -349,7 +353,7 @@ test('the sender times out if the receiver never replies', () => {
 })
 
 test('a transfer from an older leader does not replace one from a newer leader', () => {
-  const wire = createWire(9)
+  const wire = createTestNetwork(9)
   return wire.run(async () => {
     const from = await sending(wire, recordsOf(10, 'one'))
     const to = await receiving(wire)
@@ -387,7 +391,7 @@ test('a transfer from an older leader does not replace one from a newer leader',
 })
 
 test('a snapshot carries the index of its engine view, even if the sender applies more entries', (context) => {
-  const wire = createWire(1)
+  const wire = createTestNetwork(1)
   return wire.run(async () => {
     const from = await sending(wire, recordsOf(10, 'one'))
     const to = await receiving(wire)

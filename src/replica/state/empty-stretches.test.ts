@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { FRESH_APPLIED, freshStore, STORE_LIMITS } from '../../../test/support/replica-parts.ts'
+import { emptyStore, INITIAL_APPLIED, STORE_LIMITS } from '../../../test/support/replica-helpers.ts'
 import { partitionOf } from '../../../test/support/tiny-machine.ts'
 import { StateHash } from '../../base/hash64.ts'
 import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
@@ -72,7 +72,7 @@ function finish(store: StateStore): void {
 
 test('keys that a command read in a range can be written without another fetch', async () => {
   const engine = await createMemoryEngineStore().open('e')
-  const found = { applied: { ...FRESH_APPLIED }, hash: new StoredHash() }
+  const found = { applied: { ...INITIAL_APPLIED }, hash: new StoredHash() }
   const store = new StateStore(engine, found, { ...STORE_LIMITS, cacheBytes: 0 }, IGNORED)
   for (const key of ['x1', 'x2', 'x3']) {
     const fetched = await store.fetch([key], [])
@@ -97,7 +97,7 @@ test('range reads match a model after any sequence of puts and deletes', async (
     fc.constant({ kind: 'clear' as const }),
   )
   const property = fc.asyncProperty(fc.array(action, { maxLength: 60 }), async (actions) => {
-    const store = freshStore(await createMemoryEngineStore().open('e'))
+    const store = emptyStore(await createMemoryEngineStore().open('e'))
     const truth = new Map<string, string>()
     const all = { from: 'x', to: 'y', limit: 200 }
     for (const step of actions) {
@@ -144,7 +144,7 @@ test('consuming a range from its start does not rescan deleted records', async (
     verify: (onProgress) => engine.verify(onProgress),
     close: () => engine.close(),
   }
-  const store = freshStore(watched)
+  const store = emptyStore(watched)
   for (let at = 100; at < 200; at++) {
     const key = `x${at}`
     const fetched = await store.fetch([key], [])

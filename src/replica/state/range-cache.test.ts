@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { freshStore } from '../../../test/support/replica-parts.ts'
+import { emptyStore } from '../../../test/support/replica-helpers.ts'
 import { partitionOf } from '../../../test/support/tiny-machine.ts'
 import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
 import type { KeyRange } from '../../base/machine.ts'
@@ -66,7 +66,7 @@ async function read(store: StateStore, wanted: KeyRange) {
 }
 
 test('a range that is mostly deleted during a fetch needs only one more fetch', async () => {
-  const store = freshStore(await createMemoryEngineStore().open('e'))
+  const store = emptyStore(await createMemoryEngineStore().open('e'))
   const keys = Array.from({ length: 200 }, (_, at) => `a${100 + at}`)
   const put = (written: readonly string[], value: string | null): void => {
     const writes = written.map((key) => ({ partition: 1, key, value, before: value === null ? '' : null }))
@@ -93,7 +93,7 @@ test('repeated range reads match a model across writes, flushes and clears', asy
     fc.constant({ kind: 'clear' as const }),
   )
   const property = fc.asyncProperty(fc.array(action, { maxLength: 60 }), async (actions) => {
-    const store = freshStore(await createMemoryEngineStore().open('e'))
+    const store = emptyStore(await createMemoryEngineStore().open('e'))
     const truth = new Map<string, string>()
     for (const step of actions) {
       if (step.kind === 'flush') await store.flushAll()

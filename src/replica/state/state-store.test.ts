@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import fc from 'fast-check'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import { createGatedEngine, type GatedEngine, settled } from '../../../test/support/gated-engine.ts'
-import { FRESH_APPLIED } from '../../../test/support/replica-parts.ts'
+import { INITIAL_APPLIED } from '../../../test/support/replica-helpers.ts'
 import { partitionOf } from '../../../test/support/tiny-machine.ts'
 import { StateHash } from '../../base/hash64.ts'
 import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
@@ -30,7 +30,7 @@ const LIMITS: StateStoreLimits = {
   overlayBytesMax: 20_000,
   cacheBytes: 2_000,
 }
-const FRESH: AppliedRecord = { ...FRESH_APPLIED, membership: MEMBERSHIP }
+const FRESH: AppliedRecord = { ...INITIAL_APPLIED, membership: MEMBERSHIP }
 
 type Opened = { readonly store: StateStore; readonly failures: unknown[]; flushes: number }
 

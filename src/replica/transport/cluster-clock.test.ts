@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import fc from 'fast-check'
 import { createSimClock, WALL_START_MS } from '../../../sim/world/clock.ts'
 import { createScheduler } from '../../../sim/world/scheduler.ts'
-import { recordingLogger } from '../../../test/support/replica-parts.ts'
+import { recordingLogger } from '../../../test/support/replica-helpers.ts'
 import { makeReplicaId } from '../../base/ids.ts'
 import { ClusterClock } from './cluster-clock.ts'
 

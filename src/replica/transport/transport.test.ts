@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
-import { createWire, PORT, type Wire, type WireNode } from '../../../test/support/replica-wire.ts'
+import {
+  createTestNetwork,
+  PORT,
+  type TestNetwork,
+  type TestNetworkNode,
+} from '../../../test/support/replica-network.ts'
 import type { ByteReader } from '../../base/byte-reader.ts'
 import type { ByteWriter } from '../../base/byte-writer.ts'
 import { makeGroupId, makeReplicaId } from '../../base/ids.ts'
@@ -14,14 +19,14 @@ const ECHO = 77
 
 const asItIs = (bytes: Buffer, writer: ByteWriter): void => writer.raw(bytes)
 
-async function pair(wire: Wire): Promise<[WireNode, WireNode]> {
-  const nodes: [WireNode, WireNode] = [await wire.add(1), await wire.add(2)]
+async function pair(wire: TestNetwork): Promise<[TestNetworkNode, TestNetworkNode]> {
+  const nodes: [TestNetworkNode, TestNetworkNode] = [await wire.add(1), await wire.add(2)]
   wire.connect(nodes)
   await wire.wait(100)
   return nodes
 }
 
-function ask(from: WireNode, to: number, text: string): Promise<string | null> {
+function ask(from: TestNetworkNode, to: number, text: string): Promise<string | null> {
   return new Promise((resolve) => {
     from.transport.request(
       ECHO,
@@ -32,7 +37,7 @@ function ask(from: WireNode, to: number, text: string): Promise<string | null> {
   })
 }
 
-function echo(node: WireNode): void {
+function echo(node: TestNetworkNode): void {
   node.transport.handle(ECHO, (from, body, respond) => {
     const text = body.byteString()
     node.events.push(`asked by ${from}: ${text}`)
@@ -41,12 +46,12 @@ function echo(node: WireNode): void {
   })
 }
 
-function withEvents(kind: string, node: WireNode): string[] {
+function withEvents(kind: string, node: TestNetworkNode): string[] {
   return node.events.filter((event) => event.startsWith(kind))
 }
 
 test("a peer's clock is read on connect, updated by pongs and dropped with the peer", () => {
-  const wire = createWire(1)
+  const wire = createTestNetwork(1)
   return wire.run(async () => {
     const [ahead, peer] = [await wire.add(1), await wire.add(2)]
     const secondsAhead = (): number => Math.floor((ahead.clock.wallMs() - wire.clock.wallMs()) / 1_000)
@@ -63,7 +68,7 @@ test("a peer's clock is read on connect, updated by pongs and dropped with the p
 })
 
 test('members discover each other, and messages and notices arrive in order', () => {
-  const wire = createWire(1)
+  const wire = createTestNetwork(1)
   return wire.run(async () => {
     const [one, two] = await pair(wire)
     assert(withEvents('heard', two).includes('heard of 1 n1'))
@@ -83,7 +88,7 @@ test('members discover each other, and messages and notices arrive in order', ()
 })
 
 test('the receiver is notified while a large message is arriving', () => {
-  const wire = createWire(1)
+  const wire = createTestNetwork(1)
   return wire.run(async () => {
     const [one, two] = await pair(wire)
     one.transport.sendRaft(GROUP, two.id, [Buffer.alloc(2_000_000)], asItIs)
@@ -95,7 +100,7 @@ test('the receiver is notified while a large message is arriving', () => {
 })
 
 test('each request gets its own response or rejection', () => {
-  const wire = createWire(2)
+  const wire = createTestNetwork(2)
   return wire.run(async () => {
     const [one, two] = await pair(wire)
     echo(two)
@@ -106,7 +111,7 @@ test('each request gets its own response or rejection', () => {
 })
 
 test('a request without a handler is rejected', () => {
-  const wire = createWire(3)
+  const wire = createTestNetwork(3)
   return wire.run(async () => {
     const [one] = await pair(wire)
     assert.equal(await ask(one, 2, 'x'), null)
@@ -115,7 +120,7 @@ test('a request without a handler is rejected', () => {
 })
 
 test('requests fail when their connection closes, and both sides are notified', () => {
-  const wire = createWire(4)
+  const wire = createTestNetwork(4)
   return wire.run(async () => {
     const [one, two] = await pair(wire)
     echo(two)
@@ -130,7 +135,7 @@ test('requests fail when their connection closes, and both sides are notified', 
 })
 
 test('a lost connection is re-established, and messages meanwhile are reported as dropped', () => {
-  const wire = createWire(5)
+  const wire = createTestNetwork(5)
   return wire.run(async () => {
     const [one, two] = await pair(wire)
     wire.network.reset('n1', 'n2')
@@ -149,7 +154,7 @@ test('a lost connection is re-established, and messages meanwhile are reported a
 })
 
 test('a silent peer is disconnected after a few seconds and reconnected when it returns', () => {
-  const wire = createWire(6)
+  const wire = createTestNetwork(6)
   return wire.run(async () => {
     const [one, two] = await pair(wire)
     echo(two)
@@ -164,7 +169,7 @@ test('a silent peer is disconnected after a few seconds and reconnected when it 
 })
 
 test('a node of another cluster is rejected in both directions', () => {
-  const wire = createWire(7)
+  const wire = createTestNetwork(7)
   return wire.run(async () => {
     const one = await wire.add(1, 'ours')
     const two = await wire.add(2, 'theirs')
@@ -180,7 +185,7 @@ test('a node of another cluster is rejected in both directions', () => {
 })
 
 test('a joining node may send requests but no Raft messages', () => {
-  const wire = createWire(8)
+  const wire = createTestNetwork(8)
   return wire.run(async () => {
     const member = await wire.add(1)
     const joining = await wire.add(2, '', false)
@@ -196,7 +201,7 @@ test('a joining node may send requests but no Raft messages', () => {
 })
 
 test('a request by address succeeds, and fails instead of hanging if no node is there', () => {
-  const wire = createWire(9)
+  const wire = createTestNetwork(9)
   return wire.run(async () => {
     const one = await wire.add(1)
     const two = await wire.add(2)
@@ -219,7 +224,7 @@ test('a request by address succeeds, and fails instead of hanging if no node is 
 type Raw = { readonly connection: Connection; isClosed: boolean }
 
 /** Opens a connection that sends the given raw frames. */
-async function raw(wire: Wire, from: WireNode, frames: readonly Uint8Array[]): Promise<Raw> {
+async function raw(wire: TestNetwork, from: TestNetworkNode, frames: readonly Uint8Array[]): Promise<Raw> {
   const connection = from.network.connect({ host: 'n1', port: PORT }, { timeoutMs: 1_000 })
   const end: Raw = { connection, isClosed: false }
   connection.handle({
@@ -276,7 +281,7 @@ const VIOLATIONS: readonly [string, readonly Uint8Array[]][] = [
 
 for (const [what, frames] of VIOLATIONS) {
   test(`${what}: the connection is closed, later frames are ignored, the node keeps running`, () => {
-    const wire = createWire(10)
+    const wire = createTestNetwork(10)
     return wire.run(async () => {
       const one = await wire.add(1)
       const two = await wire.add(2)
@@ -294,7 +299,7 @@ for (const [what, frames] of VIOLATIONS) {
 const process = (incarnation: number): Uint8Array => hello('cluster', 2, PROTOCOL_VERSION, incarnation)
 
 test('messages of an earlier incarnation are dropped once a later one has connected', () => {
-  const wire = createWire(14)
+  const wire = createTestNetwork(14)
   return wire.run(async () => {
     const one = await wire.add(1)
     const two = await wire.add(2)
@@ -313,7 +318,7 @@ test('messages of an earlier incarnation are dropped once a later one has connec
 })
 
 test('a connection from an earlier incarnation is rejected', () => {
-  const wire = createWire(15)
+  const wire = createTestNetwork(15)
   return wire.run(async () => {
     const one = await wire.add(1)
     const two = await wire.add(2)
@@ -329,7 +334,7 @@ test('a connection from an earlier incarnation is rejected', () => {
 })
 
 test('responses of an earlier incarnation on an outgoing connection are dropped too', () => {
-  const wire = createWire(16)
+  const wire = createTestNetwork(16)
   return wire.run(async () => {
     const [one, two] = await pair(wire)
     echo(two)
@@ -344,7 +349,7 @@ test('responses of an earlier incarnation on an outgoing connection are dropped 
 })
 
 test('a connection without a hello is closed after a timeout', () => {
-  const wire = createWire(11)
+  const wire = createTestNetwork(11)
   return wire.run(async () => {
     await wire.add(1)
     const two = await wire.add(2)
@@ -356,7 +361,7 @@ test('a connection without a hello is closed after a timeout', () => {
 })
 
 test('messages to a peer that does not read are dropped and reported above the buffer limit', () => {
-  const wire = createWire(12)
+  const wire = createTestNetwork(12)
   return wire.run(async () => {
     const [one, two] = await pair(wire)
     wire.network.block('n1', 'n2')
@@ -370,7 +375,7 @@ test('messages to a peer that does not read are dropped and reported above the b
 })
 
 test('a stop closes all connections and prevents reconnects', () => {
-  const wire = createWire(13)
+  const wire = createTestNetwork(13)
   return wire.run(async () => {
     const [one, two] = await pair(wire)
     await one.transport.stop()

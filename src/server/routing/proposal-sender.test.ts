@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { HandClock } from '../../../test/support/replica-parts.ts'
+import { ManualClock } from '../../../test/support/replica-helpers.ts'
 import { createTinyMachine, type TinyCommand } from '../../../test/support/tiny-machine.ts'
 import { ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'
@@ -31,7 +31,7 @@ type Sender = ProposalSender<TinyCommand, string>
 
 /** A gateway and a leader, connected by a network that the test controls. */
 class Hands {
-  readonly clock = new HandClock()
+  readonly clock = new ManualClock()
   readonly requests: Request[] = []
   readonly taken: (string | null)[] = []
   readonly failures: string[] = []

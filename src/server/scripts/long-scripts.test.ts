@@ -1,7 +1,7 @@
 /** Scripts with many calls on cold state: their replies, their effects and the number of engine reads. */
 import assert from 'node:assert/strict'
 import { after, test } from 'node:test'
-import { FRESH_APPLIED } from '../../../test/support/replica-parts.ts'
+import { INITIAL_APPLIED } from '../../../test/support/replica-helpers.ts'
 import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
 import type { Done } from '../../base/machine.ts'
 import type { Clock } from '../../env/clock.ts'
@@ -42,7 +42,7 @@ type Group = {
 /** Each script also checks that the leader's outcome equals the one that followers compute. */
 async function openGroup(clock: Clock = FROZEN_CLOCK): Promise<Group> {
   const engine = await createMemoryEngineStore().open('group')
-  const found = { applied: FRESH_APPLIED, hash: new StoredHash() }
+  const found = { applied: INITIAL_APPLIED, hash: new StoredHash() }
   const store = new StateStore(engine, found, LIMITS, { onFlushed: () => {}, onFailure: assert.ifError })
   const fetch = store.fetch.bind(store)
   let fetches = 0
@@ -104,7 +104,7 @@ async function apply(store: StateStore, command: KvCommand): Promise<Reply> {
   await view.fulfil(store.unknownOldValues(writes, clearsData, null), [])
   store.write(writes, clearsData, view.fetched, CONTEXT.timeMs)
   const position = { index: makeLogIndex(store.applied.position.index + 1), term: makeTerm(1) }
-  store.finishEntry(position, CONTEXT.timeMs, KV_MACHINE_VERSION, FRESH_APPLIED.membership)
+  store.finishEntry(position, CONTEXT.timeMs, KV_MACHINE_VERSION, INITIAL_APPLIED.membership)
   await store.flushAll()
   return reply
 }

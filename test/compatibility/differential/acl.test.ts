@@ -165,11 +165,11 @@ describe('ACL', { skip: redisServerMissing() ?? false }, () => {
       } finally {
         client.destroy()
       }
-      const stranger = createClient({ socket, RESP, username: 'app', password: 'wrong' }).on(
+      const unauthenticated = createClient({ socket, RESP, username: 'app', password: 'wrong' }).on(
         'error',
         () => {},
       )
-      await assert.rejects(stranger.connect(), /WRONGPASS/)
+      await assert.rejects(unauthenticated.connect(), /WRONGPASS/)
     }
   })
 })

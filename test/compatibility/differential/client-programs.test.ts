@@ -172,7 +172,7 @@ for (const nodes of [1, 3] as const) {
         await Promise.all(clients.map(raise))
         const values = await clients[0]?.mget('counter', 'executed')
         assert.deepEqual(values, [String(WRITERS * INCREMENTS), String(WRITERS * INCREMENTS)])
-        assert.ok(refusals > 0, 'the clients never got in each other’s way')
+        assert.ok(refusals > 0, 'the clients never conflicted')
       } finally {
         for (const client of clients) client.disconnect()
       }

@@ -31,13 +31,13 @@ const WITHOUT_GENERATOR = new Set([
 
 test('every key command is among the random calls', () => {
   // Scripts need a real node: see scripts.test.ts and node-commands.test.ts.
-  const isElsewhere = (name: string): boolean => kvCommands.get(name)?.info.docs.group === 'scripting'
+  const isCoveredElsewhere = (name: string): boolean => kvCommands.get(name)?.info.docs.group === 'scripting'
   const missing = [...kvCommands.keys()].filter(
     (name) =>
       !(name in GENERATORS) &&
       !(name in NEWER_GENERATORS) &&
       !WITHOUT_GENERATOR.has(name) &&
-      !isElsewhere(name),
+      !isCoveredElsewhere(name),
   )
   assert.deepEqual(missing, [])
 })

@@ -182,7 +182,7 @@ async function scanAll(
     if (next.text === '0') return [...found].sort()
     cursor = next.text as string
   }
-  throw new Error(`SCAN did not end in ${SCAN_ROUNDS_MAX} rounds`)
+  throw new Error(`SCAN did not finish within ${SCAN_ROUNDS_MAX} rounds`)
 }
 
 /** A key that expires without being accessed must be absent for every command. */

@@ -129,7 +129,7 @@ function isNil(reply: WireReply): boolean {
 }
 
 function ordered(name: string, reply: WireReply): WireReply {
-  if (!('members' in reply)) return isError(reply) ? cutAtNul(reply) : reply
+  if (!('members' in reply)) return isError(reply) ? truncateAtNul(reply) : reply
   if (name === 'hscan' || name === 'zscan' || name === 'sscan') {
     const order = name === 'sscan' ? 'smembers' : 'hgetall'
     return {
@@ -147,7 +147,7 @@ function ordered(name: string, reply: WireReply): WireReply {
 }
 
 // Redis formats errors as C strings, so a quoted argument ends at a NUL. Holdfast quotes all of it.
-function cutAtNul(reply: WireReply & { readonly text: string | null }): WireReply {
+function truncateAtNul(reply: WireReply & { readonly text: string | null }): WireReply {
   return { type: reply.type, text: (reply.text ?? '').split('\0', 1)[0] ?? '' }
 }
 

@@ -41,7 +41,7 @@ describe('DUMP and RESTORE', { skip: redisServerMissing() ?? false }, () => {
     await ours?.stop()
   })
 
-  async function carry(from: RespClient, to: RespClient): Promise<void> {
+  async function dumpAndRestore(from: RespClient, to: RespClient): Promise<void> {
     for (let round = 0; round < VALUES; round++) {
       const isHash = random.chance(0.5)
       const make = isHash ? ['hset', 'k', ...someHash()] : ['set', 'k', someText()]
@@ -61,8 +61,8 @@ describe('DUMP and RESTORE', { skip: redisServerMissing() ?? false }, () => {
       await connectRespClient(ours.endpoint),
     ]
     try {
-      await carry(theirs, our)
-      await carry(our, theirs)
+      await dumpAndRestore(theirs, our)
+      await dumpAndRestore(our, theirs)
     } finally {
       theirs.close()
       our.close()

@@ -50,7 +50,7 @@ const DIFFERENCES: readonly Difference[] = [
     ours: /^1$/,
   },
   {
-    why: 'hexadecimal numbers are no numbers',
+    why: 'hexadecimal numbers are rejected',
     calls: [
       ['del', 'k'],
       ['incrbyfloat', 'k', '0x10'],

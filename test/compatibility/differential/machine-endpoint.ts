@@ -14,8 +14,8 @@ import {
 } from '../../../src/redis/data-request.ts'
 import { REDIS_COMMANDS } from '../../../src/redis/redis-commands.ts'
 import { createMachineHost } from '../../support/machine-host.ts'
-import { connectLoosely, createLooseServer } from './loose-connection.ts'
 import type { RunningServer } from './redis-server.ts'
+import { connectStubbed, createStubServer } from './stub-connection.ts'
 
 const EXPIRE_LIMIT = 1000
 
@@ -54,11 +54,11 @@ export async function startMachineEndpoint(): Promise<RunningServer> {
     respond(outcome.reply)
   }
 
-  const facts = createLooseServer(REDIS_COMMANDS)
+  const facts = createStubServer(REDIS_COMMANDS)
   const sockets = new Set<Socket>()
   const server = createServer((socket) => {
     sockets.add(socket)
-    const client = connectLoosely(facts, execute, { transact })
+    const client = connectStubbed(facts, execute, { transact })
     socket.on('data', (chunk: Buffer) => {
       client.connection.receive(chunk)
       do client.endTurn()

@@ -76,5 +76,5 @@ async function until<Value>(what: string, probe: () => Promise<Value | null>): P
     if (value !== null) return value
     await new Promise((resolve) => setTimeout(resolve, POLL_MS))
   }
-  return assert.fail(`${what}: not within ${START_MS} ms`)
+  return assert.fail(`timed out after ${START_MS} ms waiting until ${what}`)
 }

@@ -9,12 +9,6 @@ import type { ByteString } from '../../../src/base/bytes.ts'
 import { OK, type Reply } from '../../../src/kv/reply.ts'
 import { REDIS_COMMANDS } from '../../../src/redis/redis-commands.ts'
 import {
-  connectLoosely,
-  createLooseServer,
-  type Executor,
-  type TransactionExecutor,
-} from './loose-connection.ts'
-import {
   ARRAYS,
   BEFORE_AUTH,
   CALLS,
@@ -25,9 +19,15 @@ import {
   LINES,
   PASSWORD,
 } from './protocol-cases.ts'
-import { type Exchange, exchange, exchangeAndHangUp, PROBE } from './raw-exchange.ts'
+import { type Exchange, exchange, exchangeAndClose, PROBE } from './raw-exchange.ts'
 import { type RunningServer, redisServerMissing, startRedisServer } from './redis-server.ts'
 import { encodeRequest } from './resp-request.ts'
+import {
+  connectStubbed,
+  createStubServer,
+  type Executor,
+  type TransactionExecutor,
+} from './stub-connection.ts'
 
 const RANDOM_STREAMS = 1000
 
@@ -47,16 +47,16 @@ function makeExecutor(): Executor {
   }
 }
 
-async function ours(bytes: ByteString, cutEvery: number, password: ByteString): Promise<Exchange> {
+async function ours(bytes: ByteString, chunkBytes: number, password: ByteString): Promise<Exchange> {
   const executor = makeExecutor()
   const transact: TransactionExecutor = ({ commands }, respond) => {
     const replies: Reply[] = []
     for (const command of commands) executor(command, (reply) => replies.push(reply))
     respond(replies)
   }
-  const client = connectLoosely(createLooseServer(REDIS_COMMANDS, password), executor, { transact })
+  const client = connectStubbed(createStubServer(REDIS_COMMANDS, password), executor, { transact })
   const stream = ENDLESS.includes(bytes) ? bytes : bytes + PROBE.request
-  for (let at = 0; at < stream.length; at += cutEvery) client.receive(stream.slice(at, at + cutEvery))
+  for (let at = 0; at < stream.length; at += chunkBytes) client.receive(stream.slice(at, at + chunkBytes))
   if (!client.events.includes('destroy')) await client.settle()
   const received = client.take()
   const isClosed = client.events.includes('end') || client.events.includes('destroy')
@@ -96,11 +96,11 @@ describe('the same bytes as redis-server', { skip: missing ?? false }, () => {
     const theirs = normalise(
       await exchange(reference.endpoint, bytes, ENDLESS.includes(bytes) ? null : PROBE, first),
     )
-    for (const cutEvery of bytes.length < 2000
+    for (const chunkBytes of bytes.length < 2000
       ? [1, 7, Number.MAX_SAFE_INTEGER]
       : [Number.MAX_SAFE_INTEGER]) {
       assert.deepEqual(
-        normalise(await ours(first + bytes, cutEvery, password)),
+        normalise(await ours(first + bytes, chunkBytes, password)),
         theirs,
         JSON.stringify(bytes.slice(0, 200)),
       )
@@ -143,9 +143,9 @@ describe('the same bytes as redis-server', { skip: missing ?? false }, () => {
     const random = createSimRandom(20_260_704)
     for (let round = 0; round < RANDOM_STREAMS; round++) {
       const stream = Array.from({ length: random.between(1, 12) }, () => random.pick(FRAGMENTS)).join('')
-      const client = connectLoosely(createLooseServer(REDIS_COMMANDS), makeExecutor())
+      const client = connectStubbed(createStubServer(REDIS_COMMANDS), makeExecutor())
       client.receive(stream)
-      assert.equal(client.take(), await exchangeAndHangUp(open.endpoint, stream), JSON.stringify(stream))
+      assert.equal(client.take(), await exchangeAndClose(open.endpoint, stream), JSON.stringify(stream))
     }
   })
 

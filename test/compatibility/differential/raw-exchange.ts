@@ -24,7 +24,7 @@ export function exchange(
 }
 
 /** Sends `bytes`, half-closes, and returns the output until the server closes. */
-export async function exchangeAndHangUp(endpoint: Endpoint, bytes: ByteString): Promise<ByteString> {
+export async function exchangeAndClose(endpoint: Endpoint, bytes: ByteString): Promise<ByteString> {
   return (await converse(endpoint, bytes, 'hang up')).received
 }
 

@@ -8,7 +8,7 @@ import { promisify } from 'node:util'
 import type * as Sdk from '@zilliz/milvus2-sdk-node'
 import { PARAMETER_TREATMENTS } from '../../../src/milvus/request-parameters.ts'
 import { startMilvusNode, succeeded } from '../../integration/milvus-client.ts'
-import { type Messages, untreatedFields } from '../../support/vector/request-descriptors.ts'
+import { type Messages, unhandledFields } from '../../support/vector/request-descriptors.ts'
 
 const PROGRAMS = fileURLToPath(new URL('../../../.programs/', import.meta.url))
 /** The last is that of the Python environment itself. */
@@ -131,7 +131,7 @@ test('every request field and parameter of the newest pymilvus has a treatment',
     readonly messages: Messages
     readonly parameters: readonly string[]
   }
-  assert.deepEqual(untreatedFields(messages), [])
+  assert.deepEqual(unhandledFields(messages), [])
   const treated = Object.values(PARAMETER_TREATMENTS).flatMap(({ honoured, inert, refused = {} }) => [
     ...`${honoured} ${inert}`.split(/\s+/),
     ...Object.keys(refused),

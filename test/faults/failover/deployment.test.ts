@@ -303,7 +303,7 @@ function find(manifests: readonly Manifest[], kind: string, name: string): Manif
   return manifests.find((one) => one.kind === kind && one.metadata.name === name)
 }
 
-/** What Kubernetes derives from a StatefulSet: pod names and DNS names. */
+/** The pod names and DNS names that Kubernetes derives from a StatefulSet. */
 function podsOf({ metadata, spec }: Manifest, manifests: readonly Manifest[]): ContainerSpec[] {
   const service = find(manifests, 'Service', spec.serviceName).spec
   assert.deepEqual(

@@ -1,4 +1,4 @@
-/** What a full-disk run does to one kind of data. Data is written in numbered items, whose content follows from the number. */
+/** The operations of a full-disk run on one kind of data. Data is written in numbered items, whose content follows from the number. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { SmallNode } from './small-node.ts'
 

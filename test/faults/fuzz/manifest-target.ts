@@ -109,7 +109,7 @@ async function readSnapshot(bytes: Buffer): Promise<StoredManifest> {
   return stored
 }
 
-/** What every node does with a collection once a restore has added it to the catalog. */
+/** Uses a collection as every node does once a restore has added it to the catalog. */
 function useCollection(collection: Collection): void {
   const { schema, indexes, partitions, properties } = collection
   encodeSchema(collection)

@@ -53,7 +53,7 @@ const PEER = makeReplicaId(1)
 const SNAPSHOT_ID = { group: GROUP, number: 7 }
 const KEY_MACHINE = { encode: encodeCommand, decode: decodeCommand }
 
-/** What is accepted must encode again, and decode to the same value. */
+/** An accepted input must encode again, and decode to the same value. */
 function codec<Value>(
   name: string,
   make: (random: SimRandom) => Value,

@@ -1,4 +1,4 @@
-/** What exits.ts and the application that it runs agree on. */
+/** Definitions shared by exits.ts and the application that it runs. */
 export const EXIT_CODE = 7
 export const DIMENSION = 384
 /** Enough for a vector index. */

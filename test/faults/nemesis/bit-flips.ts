@@ -34,14 +34,14 @@ try {
   const run = new FlipRun(cluster, { seed, isStopped: values.stopped })
   await run.fill()
   for (let at = 1; at <= flips; at++) {
-    const line = await run.strike()
+    const line = await run.inject()
     if (values.verbose) console.log(`${at}: ${line}`)
     else if (at % 25 === 0) console.log(`${at} of ${flips}`)
   }
-  await run.startAllAgain()
-  const { text, isGood } = renderFlips(run.strikes, run.wrong)
+  await run.restartAll()
+  const { text, hasPassed } = renderFlips(run.injections, run.findings)
   console.log(`seed ${seed}, ${nodes} nodes, ${values.stopped ? 'stopped' : 'running'}\n${text}`)
-  if (!isGood) {
+  if (!hasPassed) {
     console.log(cluster.logs())
     process.exitCode = 1
   }

@@ -22,7 +22,8 @@ const ROUNDS_AFTER = 40
 const PAUSE_MS = 5
 
 export async function freeze(cluster: RealCluster, leader: NodeProcess, frozenMs: number): Promise<Frozen> {
-  const other = cluster.nodes.find((node) => node !== leader) ?? assert.fail('nobody takes over')
+  const other =
+    cluster.nodes.find((node) => node !== leader) ?? assert.fail('the cluster has no other node to take over')
   const toLeader = await connectResp(leader.redis)
   const toOther = await connectResp(other.redis)
   await toLeader.call('SET', PROBE, '0')
@@ -54,13 +55,13 @@ async function probe(
   const stale: string[] = []
   const note = (when: string, value: ReplyValue, written: number): void => {
     if (Number(value) < written)
-      stale.push(`stale: ${when}: ${written} was written, the thawed node says ${String(value)}`)
+      stale.push(`stale: ${when}: ${written} was written, but the resumed node returned ${String(value)}`)
   }
   for (let round = 2; round < ROUNDS_AFTER; round++) {
     await toOther.call('SET', PROBE, String(round))
-    note('after the thaw', await toLeader.call('GET', PROBE), round)
+    note('after resuming', await toLeader.call('GET', PROBE), round)
     await sleep(PAUSE_MS)
   }
-  for (const value of await Promise.all(waiting)) note('waiting since the freeze', value, 1)
+  for (const value of await Promise.all(waiting)) note('queued during the freeze', value, 1)
   return stale
 }

@@ -78,9 +78,9 @@ export class HistoryClients {
 
   /** The number of client calls with an unknown outcome. Expirations are not client calls. */
   get unknown(): number {
-    const ofOne = ({ calls }: KeyHistory): number =>
+    const countUnknown = ({ calls }: KeyHistory): number =>
       calls.filter(({ answer, input }) => answer === null && input.kind !== 'expire').length
-    return this.histories.reduce((total, history) => total + ofOne(history), 0)
+    return this.histories.reduce((total, history) => total + countUnknown(history), 0)
   }
 
   async stop(): Promise<void> {
@@ -89,7 +89,7 @@ export class HistoryClients {
   }
 
   /** Ends every history with a read of all its keys through this node. Returns false if the node does not answer. */
-  async askLast(node: { readonly id: string; readonly redis: Endpoint }): Promise<boolean> {
+  async readAllKeys(node: { readonly id: string; readonly redis: Endpoint }): Promise<boolean> {
     const client = new RedisClient(network)
     const keys = Array.from({ length: KEYS_PER_GROUP }, (_value, key) => key)
     const untilMs = performance.now() + LAST_READ_MS_MAX
@@ -119,13 +119,13 @@ export class HistoryClients {
     return true
   }
 
-  judge(): Verdict {
+  checkLinearizability(): Verdict {
     let worst: Verdict = 'linearizable'
     for (const [at, history] of this.histories.entries()) {
       const verdict = history.check()
       if (verdict === 'linearizable') continue
       if (worst !== 'violated') worst = verdict
-      this.#findings.push(`keys of group ${at}: no order explains the answers (${verdict})`)
+      this.#findings.push(`keys of group ${at}: no linearization found (${verdict})`)
     }
     return worst
   }

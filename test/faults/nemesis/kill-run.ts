@@ -4,7 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Frozen, freeze } from './freeze.ts'
-import { type Distribution, distribution, GapWatch } from './gap-watch.ts'
+import { type Distribution, distribution, GapMeter } from './gap-meter.ts'
 import type { Exit, NodeProcess } from './node-process.ts'
 import { checkAll } from './numbered-check.ts'
 import { NumberedClient } from './numbered-client.ts'
@@ -19,7 +19,7 @@ export type KillOptions = {
   readonly clients: number
   readonly seed: number
   readonly connect?: Connect
-  /** Runs between the exit and the restart, for example to simulate a power cut on the node's disk. */
+  /** Runs between the exit and the restart, for example to simulate power loss on the node's disk. */
   readonly afterKill?: (node: NodeProcess) => Promise<void>
   readonly onKill?: (line: string) => void
 }
@@ -56,7 +56,7 @@ export type KillResult = {
 const PAUSE_MS_MIN = 100
 const PAUSE_MS_SPREAD = 300
 /** Measuring continues this long after all clients have resumed, to catch a second election. */
-const AFTERMATH_MS = 300
+const SETTLE_MS = 300
 const RECOVERY_MS_MAX = 30_000
 const CALL_MS_MAX = 20_000
 /** A client can detect a frozen node only by a timeout. */
@@ -73,7 +73,7 @@ export async function runKills(cluster: RealCluster, options: KillOptions): Prom
   } finally {
     await run.stopClients()
   }
-  return run.conclude()
+  return run.verify()
 }
 
 class KillRun {
@@ -82,7 +82,7 @@ class KillRun {
   readonly #connect: Connect
   readonly #random: () => number
   readonly #clients: readonly NumberedClient[]
-  readonly #all = new GapWatch()
+  readonly #all = new GapMeter()
   readonly #gaps: Gaps = { cluster: [], survivors: [], attached: [], rejoin: [] }
   readonly #starts: number[] = []
   readonly #stops: number[] = []
@@ -106,7 +106,7 @@ class KillRun {
           home: at % endpoints.length,
           connect: this.#connect,
           callMsMax: options.signal === 'SIGSTOP' ? CALL_MS_MAX_FREEZE : CALL_MS_MAX,
-          onAcknowledged: (nowMs) => this.#all.note(nowMs),
+          onAcknowledged: (nowMs) => this.#all.record(nowMs),
         }),
     )
   }
@@ -118,7 +118,7 @@ class KillRun {
     await this.#untilAllWrite()
     for (let kill = 1; kill <= this.#options.kills; kill++) {
       await sleep(PAUSE_MS_MIN + this.#random() * PAUSE_MS_SPREAD)
-      await this.#one(kill)
+      await this.#killOnce(kill)
     }
     await sleep(PAUSE_MS_MIN)
   }
@@ -127,11 +127,11 @@ class KillRun {
     await Promise.all(this.#clients.map((client) => client.stop()))
   }
 
-  async conclude(): Promise<KillResult> {
+  async verify(): Promise<KillResult> {
     const { kills, signal, seed } = this.#options
     const { keysRead, lost, doubled } = await checkAll(this.#clients, this.#cluster.endpoints, this.#connect)
     const violations = this.#clients.flatMap((client) => client.violations)
-    const like = (word: string): readonly string[] =>
+    const withPrefix = (word: string): readonly string[] =>
       violations.filter((line) => line.startsWith(`${word}: `))
     const errors: Record<string, number> = {}
     for (const client of this.#clients)
@@ -143,8 +143,8 @@ class KillRun {
       acknowledged: sum(this.#clients.map((client) => client.acknowledged)),
       unknown: sum(this.#clients.map((client) => client.unknown)),
       keysRead,
-      lost: [...lost, ...like('lost')],
-      doubled: [...doubled, ...like('doubled')],
+      lost: [...lost, ...withPrefix('lost')],
+      doubled: [...doubled, ...withPrefix('doubled')],
       stale: [...this.#stale, ...violations.filter((line) => !/^(lost|doubled): /.test(line))],
       errors,
       survivorErrors: this.#survivorErrors,
@@ -160,31 +160,31 @@ class KillRun {
     }
   }
 
-  async #one(kill: number): Promise<void> {
+  async #killOnce(kill: number): Promise<void> {
     const leader = await this.#cluster.leader()
     const index = this.#cluster.nodes.indexOf(leader)
     const attached = this.#clients.filter((client) => client.at === index)
     const survivors = this.#clients.filter((client) => client.at !== index)
-    const troublesBefore = troubles(survivors)
+    const failuresBefore = countFailures(survivors)
     this.#startWatching()
-    const how = await this.#end(leader)
-    this.#exits[how] = (this.#exits[how] ?? 0) + 1
+    const exitReason = await this.#stopLeader(leader)
+    this.#exits[exitReason] = (this.#exits[exitReason] ?? 0) + 1
     // A single node takes no writes until it restarts, so its startup is part of the gap.
-    const isAlone = this.#cluster.nodes.length === 1
-    if (isAlone) await this.#restart(leader)
+    const isSingleNode = this.#cluster.nodes.length === 1
+    if (isSingleNode) await this.#restart(leader)
     await this.#untilAllWrite()
-    await sleep(AFTERMATH_MS)
-    this.#survivorErrors += troubles(survivors) - troublesBefore
+    await sleep(SETTLE_MS)
+    this.#survivorErrors += countFailures(survivors) - failuresBefore
     const gap = this.#takeGaps(survivors, attached)
-    if (!isAlone) {
+    if (!isSingleNode) {
       this.#startWatching()
       await this.#restart(leader)
       const nowMs = performance.now()
       this.#gaps.rejoin.push(...this.#clients.map((client) => client.gap.stop(nowMs)))
     }
-    for (const client of this.#clients) client.goHome()
+    for (const client of this.#clients) client.returnToPreferredNode()
     this.#options.onKill?.(
-      `kill ${kill}: ${leader.id}, no write for ${Math.round(gap)} ms, back after ${Math.round(leader.lastStartMs)} ms`,
+      `kill ${kill}: ${leader.id}, no write for ${Math.round(gap)} ms, restarted in ${Math.round(leader.lastStartMs)} ms`,
     )
   }
 
@@ -201,15 +201,15 @@ class KillRun {
   }
 
   /** Signals the leader, and returns the signal or exit code for the report. */
-  async #end(leader: NodeProcess): Promise<string> {
+  async #stopLeader(leader: NodeProcess): Promise<string> {
     const beforeMs = performance.now()
     const { signal } = this.#options
-    let how: string = signal
+    let exitReason: string = signal
     if (signal === 'SIGKILL') await leader.kill()
     else if (signal === 'SIGSTOP') this.#frozen = await freeze(this.#cluster, leader, FROZEN_MS)
-    else how = describeExit(await leader.terminate())
+    else exitReason = describeExit(await leader.terminate())
     this.#stops.push(performance.now() - beforeMs)
-    return how
+    return exitReason
   }
 
   #startWatching(): void {
@@ -233,9 +233,9 @@ class KillRun {
 
   /** Waits for two acknowledgements per client, because the first may belong to an earlier write. */
   async #untilAllWrite(): Promise<void> {
-    const before = this.#clients.map((client) => client.gap.notes)
+    const before = this.#clients.map((client) => client.gap.count)
     const endMs = performance.now() + RECOVERY_MS_MAX
-    while (!this.#clients.every((client, at) => client.gap.notes >= (before[at] ?? 0) + 2)) {
+    while (!this.#clients.every((client, at) => client.gap.count >= (before[at] ?? 0) + 2)) {
       if (performance.now() > endMs)
         throw new Error(`clients could not write for ${RECOVERY_MS_MAX} ms\n${this.#cluster.logs()}`)
       await sleep(POLL_MS)
@@ -247,7 +247,7 @@ function describeExit({ code, signal }: Exit): string {
   return signal ?? `code ${code}`
 }
 
-function troubles(clients: readonly NumberedClient[]): number {
+function countFailures(clients: readonly NumberedClient[]): number {
   return sum(clients.map((client) => client.unknown + sum([...client.errors.values()])))
 }
 

@@ -9,10 +9,10 @@
 import { parseArgs } from 'node:util'
 import { numberOption } from '../../../tools/number-option.ts'
 import { startSlowCluster } from './disk/slow-cluster.ts'
-import type { Distribution } from './gap-watch.ts'
+import type { Distribution } from './gap-meter.ts'
 import { connectIoredis } from './ioredis-connection.ts'
 import { type KillResult, runKills } from './kill-run.ts'
-import { startCutCluster } from './power-cut/cut-cluster.ts'
+import { startPowerLossCluster } from './power-loss/power-loss-cluster.ts'
 import { startCluster } from './real-cluster.ts'
 import { connectResp } from './resp-connection.ts'
 
@@ -44,13 +44,13 @@ const FINDINGS_SHOWN = 20
 function signalOf(name: string): 'SIGKILL' | 'SIGTERM' | 'SIGSTOP' {
   const signal = `SIG${name}`
   if (signal === 'SIGKILL' || signal === 'SIGTERM' || signal === 'SIGSTOP') return signal
-  throw new Error(`--signal is KILL, TERM or STOP, not ${name}`)
+  throw new Error(`--signal must be KILL, TERM or STOP, not ${name}`)
 }
 
 function connectionOf(client: string): typeof connectResp {
   if (client === 'plain') return connectResp
   if (client === 'ioredis') return connectIoredis
-  throw new Error(`--client is plain or ioredis, not ${client}`)
+  throw new Error(`--client must be plain or ioredis, not ${client}`)
 }
 
 function row(name: string, { count, p50, p90, p99, max }: Distribution): string {
@@ -64,16 +64,16 @@ function summarize(result: KillResult): string {
   return (
     `${result.kills} times ${result.signal}, seed ${result.seed}\n` +
     `acknowledged writes ${result.acknowledged}, unknown ${result.unknown}, keys read back ${result.keysRead}\n` +
-    `lost ${result.lost.length}, doubled ${result.doubled.length}, stale reads ${result.stale.length}, ` +
+    `lost ${result.lost.length}, duplicated ${result.doubled.length}, stale reads ${result.stale.length}, ` +
     `errors for clients of other nodes ${result.survivorErrors}\n` +
     `errors ${JSON.stringify(result.errors)}, exits ${JSON.stringify(result.exits)}\n` +
     `${'ms'.padEnd(44)}${['count', 'p50', 'p90', 'p99', 'max'].map((name) => name.padStart(9)).join('')}\n` +
-    row('no write acknowledged to anybody', gapMs.cluster) +
-    row('no write acknowledged: clients of others', gapMs.survivors) +
-    row('no write acknowledged: clients of the ended', gapMs.attached) +
-    row('no write acknowledged while it came back', gapMs.rejoin) +
-    row('from start to serving', result.startMs) +
-    row('from the signal to the end', result.stopMs) +
+    row('write gap: all clients', gapMs.cluster) +
+    row('write gap: clients of surviving nodes', gapMs.survivors) +
+    row('write gap: clients of the killed node', gapMs.attached) +
+    row('write gap: during the restart', gapMs.rejoin) +
+    row('startup time', result.startMs) +
+    row('shutdown time', result.stopMs) +
     findings
       .slice(0, FINDINGS_SHOWN)
       .map((line) => `  ${line}\n`)
@@ -81,16 +81,17 @@ function summarize(result: KillResult): string {
   )
 }
 
-if (values['power-cut'] && syncDelayMs > 0) throw new Error('--power-cut and --sync-delay do not go together')
-const cuts = values['power-cut']
-  ? await startCutCluster({
+if (values['power-cut'] && syncDelayMs > 0)
+  throw new Error('--power-cut and --sync-delay are mutually exclusive')
+const powerLoss = values['power-cut']
+  ? await startPowerLossCluster({
       nodes,
       seed,
-      syncsNothing: values['no-sync'],
+      ignoresFsync: values['no-sync'],
     })
   : null
 const cluster =
-  cuts?.cluster ??
+  powerLoss?.cluster ??
   (await (syncDelayMs > 0 ? startSlowCluster({ nodes, syncDelayMs }) : startCluster({ nodes })))
 try {
   const result = await runKills(cluster, {
@@ -99,13 +100,13 @@ try {
     clients,
     seed,
     connect: connectionOf(values.client),
-    ...(cuts === null ? {} : { afterKill: cuts.cut }),
+    ...(powerLoss === null ? {} : { afterKill: powerLoss.losePower }),
     onKill: (line) => {
-      if (values.verbose) console.error(line, cuts?.reports.at(-1) ?? '')
+      if (values.verbose) console.error(line, powerLoss?.reports.at(-1) ?? '')
     },
   })
   console.log(values.json ? JSON.stringify(result, null, 2) : summarize(result))
-  if (result.acknowledged === 0) throw new Error('nothing was acknowledged: the run shows nothing')
+  if (result.acknowledged === 0) throw new Error('no write was acknowledged, so the run is inconclusive')
   process.exitCode = result.lost.length + result.doubled.length + result.stale.length > 0 ? 1 : 0
 } catch (error) {
   console.error(error)

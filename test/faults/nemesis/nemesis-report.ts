@@ -2,7 +2,7 @@
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { Fault } from './faults/fault.ts'
-import { distribution } from './gap-watch.ts'
+import { distribution } from './gap-meter.ts'
 import type { RoundResult } from './nemesis-round.ts'
 import type { NemesisWorld } from './nemesis-world.ts'
 
@@ -34,7 +34,7 @@ export class NemesisReport {
     this.#evidence = evidence
   }
 
-  get isBad(): boolean {
+  get hasFailed(): boolean {
     return this.#findings.length > 0
   }
 
@@ -77,13 +77,13 @@ export class NemesisReport {
     const { round, faults, whom, calls, unknown, pauseMs, healedMs, verdict, findings } = result
     return (
       `round ${round}: ${faults.join(' + ')} (${whom}): ${calls} calls, ${unknown} unknown, ` +
-      `no write for ${Math.round(pauseMs)} ms, whole after ${Math.round(healedMs)} ms, ${verdict}` +
+      `no write for ${Math.round(pauseMs)} ms, recovered after ${Math.round(healedMs)} ms, ${verdict}` +
       `${findings.length > 0 ? `, ${findings.length} findings: ${findings[0]?.slice(0, FINDING_CHARS_SHOWN)}` : ''}`
     )
   }
 
   /** Saves what is needed to investigate the round later. */
-  async keepEvidence(result: RoundResult, world: NemesisWorld): Promise<void> {
+  async saveEvidence(result: RoundResult, world: NemesisWorld): Promise<void> {
     const directory = join(this.#evidence, `round-${result.round}`)
     await mkdir(directory, { recursive: true })
     const { histories, ...facts } = result
@@ -98,7 +98,7 @@ export class NemesisReport {
 
   /** Keeps the evidence only if there is any. */
   async finish(): Promise<void> {
-    if (!this.isBad) await rm(this.#evidence, { recursive: true, force: true })
+    if (!this.hasFailed) await rm(this.#evidence, { recursive: true, force: true })
   }
 
   table(): string {
@@ -109,22 +109,22 @@ export class NemesisReport {
       if (row === undefined) return []
       const pause = distribution(row.pausesMs)
       const healed = distribution(row.healedMs)
-      const verdict = row.bad === 0 ? 'good' : `${row.bad} bad`
+      const verdict = row.bad === 0 ? 'passed' : `${row.bad} failed`
       return [
-        `${name.padEnd(16)}${cells(row.rounds, row.calls, row.unknown, pause.p50, pause.max, healed.p50, healed.max)}  ${verdict}\n`,
+        `${name.padEnd(16)}${cells(row.rounds, row.calls, row.unknown, pause.p50, pause.max)}    ${cells(healed.p50, healed.max)}  ${verdict}\n`,
       ]
     })
     const { acknowledged, unknown } = this.#numbered
     return (
       `seed ${this.#seed}\n${'ms'.padEnd(16)}` +
-      `${cells('rounds', 'calls', 'unknown', 'pause p50', ' max', 'whole p50', ' max')}\n${rows.join('')}` +
+      `${cells('rounds', 'calls', 'unknown', 'pause p50', ' max', ' recovery p50', ' max')}\n${rows.join('')}` +
       `numbered writes: ${acknowledged} acknowledged, ${unknown} unknown\n${this.#memoryLine()}` +
-      (this.isBad
+      (this.hasFailed
         ? `${this.#findings.length} findings, evidence in ${this.#evidence}\n${this.#findings
             .slice(0, FINDINGS_SHOWN)
             .map((finding) => `- ${finding.slice(0, FINDING_CHARS_SHOWN)}\n`)
             .join('')}`
-        : 'every answer has its explanation, nothing acknowledged is lost, all replicas are equal\n')
+        : 'all histories are linearizable, no acknowledged write was lost, all replicas are equal\n')
     )
   }
 

@@ -10,7 +10,7 @@ import type { Fault } from './faults/fault.ts'
 import { HistoryClients } from './history-clients.ts'
 import type { NemesisWorld } from './nemesis-world.ts'
 import type { NodeProcess } from './node-process.ts'
-import type { PauseWatch } from './pause-watch.ts'
+import type { PauseMeter } from './pause-meter.ts'
 
 export type RoundResult = {
   readonly round: number
@@ -39,7 +39,7 @@ export type RoundOptions = {
   readonly faults: readonly Fault[]
   readonly durationMs: number
   readonly random: SimRandom
-  readonly pauses: PauseWatch
+  readonly pauses: PauseMeter
 }
 
 export async function runRound(world: NemesisWorld, options: RoundOptions): Promise<RoundResult> {
@@ -56,13 +56,14 @@ export async function runRound(world: NemesisWorld, options: RoundOptions): Prom
       return fault.run(world, random.fork(`${fault.name}-${at}`), durationMs)
     }),
   )
-  const healedMs = await untilWhole(world, findings)
+  const healedMs = await untilRecovered(world, findings)
   await sleep(AFTER_MS)
   const pauseMs = pauses.stop()
   await clients.stop()
   for (const node of world.cluster.nodes)
-    if (!(await clients.askLast(node))) findings.push(`${node.id} did not answer after the harm`)
-  const verdict = clients.judge()
+    if (!(await clients.readAllKeys(node)))
+      findings.push(`${node.id} did not respond after the faults were removed`)
+  const verdict = clients.checkLinearizability()
   findings.push(...world.findings.splice(0))
   world.trim()
   return {
@@ -80,36 +81,40 @@ export async function runRound(world: NemesisWorld, options: RoundOptions): Prom
 }
 
 /** Waits until the cluster has recovered, and returns the elapsed time. */
-async function untilWhole(world: NemesisWorld, findings: string[]): Promise<number> {
+async function untilRecovered(world: NemesisWorld, findings: string[]): Promise<number> {
   const startMs = performance.now()
   const elapsedMs = (): number => performance.now() - startMs
   world.heal()
   await world.untilStarted()
-  let isOperated = false
+  let hasIntervened = false
   for (;;) {
-    const trouble = await world.cluster.trouble()
-    if (trouble === null) return elapsedMs()
+    const unsettledReason = await world.cluster.unsettledReason()
+    if (unsettledReason === null) return elapsedMs()
     if (elapsedMs() > HEALING_MS_MAX) {
-      findings.push(`not whole ${HEALING_MS_MAX} ms after the harm: ${trouble}\n${world.cluster.logs()}`)
+      findings.push(
+        `the cluster did not recover within ${HEALING_MS_MAX} ms: ${unsettledReason}\n${world.cluster.logs()}`,
+      )
       return elapsedMs()
     }
-    if (elapsedMs() > SELF_HEALING_MS && !isOperated) {
-      isOperated = true
-      findings.push(`not whole by itself after ${SELF_HEALING_MS} ms: ${trouble}`)
+    if (elapsedMs() > SELF_HEALING_MS && !hasIntervened) {
+      hasIntervened = true
+      findings.push(
+        `the cluster did not recover automatically within ${SELF_HEALING_MS} ms: ${unsettledReason}`,
+      )
       world.heal()
-      for (const node of world.cluster.nodes) await operate(world, node, findings)
+      for (const node of world.cluster.nodes) await restartIfUnhealthy(world, node, findings)
     }
     await sleep(POLL_MS)
   }
 }
 
 /** Restarts the node if it is unhealthy or does not answer, as an operator would. */
-async function operate(world: NemesisWorld, node: NodeProcess, findings: string[]): Promise<void> {
+async function restartIfUnhealthy(world: NemesisWorld, node: NodeProcess, findings: string[]): Promise<void> {
   // `heal` has already restarted it.
   if (!node.isRunning) return
   const status = await world.cluster.status(node)
   if (!node.isRunning || status?.storage.state === 'healthy') return
-  findings.push(`${node.id} is started anew: ${status?.storage.reason ?? 'it does not answer'}\n${node.log}`)
+  findings.push(`restarting ${node.id}: ${status?.storage.reason ?? 'no response'}\n${node.log}`)
   await world.kill(node)
   world.start(node)
   await world.untilStarted()

@@ -9,34 +9,34 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { SimRandom } from '../../../sim/world/random.ts'
 import { type NodeDiskFaults, prepareNodeDisk } from './disk/node-disk-faults.ts'
-import { unmountAtExit } from './network/own-namespaces.ts'
 import { type PacketNetwork, startPacketNetwork } from './network/packet-network.ts'
+import { unmountAtExit } from './network/private-namespaces.ts'
 import type { Exit, NodeProcess } from './node-process.ts'
 import { type RealCluster, startCluster } from './real-cluster.ts'
 
 export type WorldOptions = {
   readonly nodes: number
   readonly seed: number
-  /** Whether to use namespaces and small disks. Requires `repeatInside`. */
-  readonly isInside: boolean
-  readonly syncsNothing: boolean
+  /** Whether to use namespaces and small disks. Requires `rerunInNamespaces`. */
+  readonly usesNamespaces: boolean
+  readonly ignoresFsync: boolean
 }
 
 /** A startup failure caused by the host's disk, memory or file descriptors. */
-const DISK_REFUSAL = /can't start: 2\d{3} /
+const DISK_STARTUP_ERROR = /can't start: 2\d{3} /
 const LOG_LINES_SHOWN = 12
-/** Probabilities that an unsynced sector survives a power cut. */
+/** Probabilities that an unsynced sector survives power loss. */
 const KEEP_CHANCES = [null, 0.5, 0.9] as const
 
 export class NemesisWorld {
   readonly cluster: RealCluster
   readonly network: PacketNetwork | null
   readonly findings: string[] = []
-  /** The number of power cuts that undid unsynced changes. */
-  cuts = 0
+  /** The number of power losses that undid unsynced changes. */
+  powerLosses = 0
   readonly #directory: string
   readonly #disks: ReadonlyMap<string, NodeDiskFaults>
-  readonly #mayEnd = new Set<NodeProcess>()
+  readonly #expectedExits = new Set<NodeProcess>()
   readonly #claimed = new Set<NodeProcess>()
   readonly #starting = new Set<Promise<void>>()
 
@@ -54,11 +54,11 @@ export class NemesisWorld {
   }
 
   disk(node: NodeProcess): NodeDiskFaults {
-    return this.#disks.get(node.id) ?? assert.fail(`no disk of ${node.id}`)
+    return this.#disks.get(node.id) ?? assert.fail(`${node.id} has no disk`)
   }
 
   /** The node's index in the network. The clients have index 0. */
-  place(node: NodeProcess): number {
+  networkIndex(node: NodeProcess): number {
     return this.cluster.nodes.indexOf(node) + 1
   }
 
@@ -86,32 +86,34 @@ export class NemesisWorld {
   }
 
   async kill(node: NodeProcess): Promise<void> {
-    this.#mayEnd.add(node)
+    this.#expectedExits.add(node)
     await node.kill()
   }
 
-  /** Kills the node and discards unsynced writes, as a power cut would. */
-  async cut(node: NodeProcess, random: SimRandom): Promise<void> {
+  /** Kills the node and discards unsynced writes, as power loss would. */
+  async losePower(node: NodeProcess, random: SimRandom): Promise<void> {
     await this.kill(node)
     // The node has not written anything yet.
     if (this.disk(node).journalBytes === 0) return
     const chance = random.pick(KEEP_CHANCES)
-    const report = this.disk(node).cutPower(chance === null ? null : { chance, random: () => random.next() })
-    if (report.changesUndone + report.namesUndone > 0) this.cuts += 1
+    const report = this.disk(node).simulatePowerLoss(
+      chance === null ? null : { chance, random: () => random.next() },
+    )
+    if (report.changesUndone + report.namesUndone > 0) this.powerLosses += 1
   }
 
   async terminate(node: NodeProcess): Promise<void> {
-    this.#mayEnd.add(node)
+    this.#expectedExits.add(node)
     const exit = await node.terminate()
     if (exit.code !== 0)
-      this.findings.push(`${node.id} was told to stop and ended with ${describeExit(exit)}\n${tail(node)}`)
+      this.findings.push(`${node.id} did not shut down cleanly: ${describeExit(exit)}\n${tail(node)}`)
   }
 
   /** Starts the node in the background; `untilStarted` waits for it. */
   start(node: NodeProcess): void {
-    this.#mayEnd.delete(node)
+    this.#expectedExits.delete(node)
     const starting = node.start().catch((error: unknown) => {
-      if (!this.#mayEnd.has(node)) this.findings.push(`${node.id} did not start: ${String(error)}`)
+      if (!this.#expectedExits.has(node)) this.findings.push(`${node.id} did not start: ${String(error)}`)
     })
     this.#watch(node)
     this.#starting.add(starting)
@@ -134,7 +136,7 @@ export class NemesisWorld {
 
   /** Clears the undo journals between rounds, so that a long run does not fill the host's disk. */
   trim(): void {
-    for (const disk of this.#disks.values()) disk.forgetOldBytes()
+    for (const disk of this.#disks.values()) disk.clearJournal()
   }
 
   memory(): ReadonlyMap<string, { readonly residentMib: number; readonly files: number }> {
@@ -153,14 +155,14 @@ export class NemesisWorld {
   }
 
   /** Copies the nodes' data directories. */
-  async keepDirectories(target: string): Promise<void> {
+  async copyDirectories(target: string): Promise<void> {
     for (const node of this.cluster.nodes)
       await cp(node.directory, join(target, node.id), { recursive: true })
   }
 
   /** Stops all processes and removes all files. Returns the directories that remain. */
   async destroy(): Promise<readonly string[]> {
-    for (const node of this.cluster.nodes) this.#mayEnd.add(node)
+    for (const node of this.cluster.nodes) this.#expectedExits.add(node)
     await this.cluster.stopAll()
     for (const disk of this.#disks.values()) await disk.remove()
     await this.network?.stop()
@@ -171,13 +173,13 @@ export class NemesisWorld {
 
   #watch(node: NodeProcess): void {
     void node.exited.then((exit) => {
-      if (this.#mayEnd.has(node)) return
+      if (this.#expectedExits.has(node)) return
       // The node reported the disk fault that prevents its startup. It is restarted once the fault is removed.
-      if (exit.code === 1 && DISK_REFUSAL.test(node.log)) {
-        this.#mayEnd.add(node)
+      if (exit.code === 1 && DISK_STARTUP_ERROR.test(node.log)) {
+        this.#expectedExits.add(node)
         return
       }
-      this.findings.push(`${node.id} ended by itself: ${describeExit(exit)}\n${tail(node)}`)
+      this.findings.push(`${node.id} exited unexpectedly: ${describeExit(exit)}\n${tail(node)}`)
     })
   }
 }
@@ -185,15 +187,17 @@ export class NemesisWorld {
 export async function createWorld(options: WorldOptions): Promise<NemesisWorld> {
   const directory = await mkdtemp(join(tmpdir(), 'holdfast-nemesis-world-'))
   process.once('exit', () => rmSync(directory, { recursive: true, force: true }))
-  if (options.isInside) unmountAtExit(tmpdir())
+  if (options.usesNamespaces) unmountAtExit(tmpdir())
   const disks = new Map<string, NodeDiskFaults>()
-  const network = options.isInside ? await startPacketNetwork(directory, options.nodes, options.seed) : null
+  const network = options.usesNamespaces
+    ? await startPacketNetwork(directory, options.nodes, options.seed)
+    : null
   const cluster = await startCluster({
     nodes: options.nodes,
-    prepareHome: async (id, place) => {
-      const disk = await prepareNodeDisk(place, {
-        isSmall: options.isInside,
-        syncsNothing: options.syncsNothing,
+    prepareHome: async (id, networkIndex) => {
+      const disk = await prepareNodeDisk(networkIndex, {
+        isSmall: options.usesNamespaces,
+        ignoresFsync: options.ignoresFsync,
       })
       disks.set(id, disk)
       return disk.directory

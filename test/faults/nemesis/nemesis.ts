@@ -27,9 +27,9 @@ import { PROCESS_FAULTS } from './faults/process-faults.ts'
 import { NemesisReport } from './nemesis-report.ts'
 import { runRound } from './nemesis-round.ts'
 import { createWorld, type NemesisWorld } from './nemesis-world.ts'
-import { namespacesMissing, repeatInside } from './network/own-namespaces.ts'
-import { PauseWatch } from './pause-watch.ts'
-import { powerCutsMissing } from './power-cut/build-shim.ts'
+import { namespacesMissing, rerunInNamespaces } from './network/private-namespaces.ts'
+import { PauseMeter } from './pause-meter.ts'
+import { powerLossUnavailable } from './power-loss/build-shim.ts'
 
 const { values } = parseArgs({
   options: {
@@ -51,20 +51,20 @@ const nodes = numberOption('--nodes', values.nodes)
 const together = numberOption('--together', values.together)
 
 const ALL_FAULTS = [...PROCESS_FAULTS, ...NETWORK_FAULTS, ...DISK_FAULTS]
-const HARM_MS_MIN = 300
-const HARM_MS_MAX = 5_000
+const FAULT_MS_MIN = 300
+const FAULT_MS_MAX = 5_000
 
-function chooseFaults(isInside: boolean): readonly Fault[] {
+function chooseFaults(usesNamespaces: boolean): readonly Fault[] {
   const names = values.faults.split(',').filter((name) => name !== '')
   for (const name of names) {
     if (!ALL_FAULTS.some((fault) => fault.name === name || fault.family === name))
       throw new Error(
-        `no fault or family ${name}; there are ${ALL_FAULTS.map((fault) => fault.name).join(', ')}`,
+        `unknown fault or family ${name}; the faults are ${ALL_FAULTS.map((fault) => fault.name).join(', ')}`,
       )
   }
-  const isAsked = ({ name, family }: Fault): boolean =>
+  const isSelected = ({ name, family }: Fault): boolean =>
     names.length === 0 || names.includes(name) || names.includes(family)
-  return ALL_FAULTS.filter((fault) => isAsked(fault) && (isInside || !fault.needsInside))
+  return ALL_FAULTS.filter((fault) => isSelected(fault) && (usesNamespaces || !fault.needsNamespaces))
 }
 
 /** Yields every fault once per cycle, in shuffled order, and sometimes paired with a fault of another family. */
@@ -72,48 +72,52 @@ function* schedule(faults: readonly Fault[], random: SimRandom): Generator<reado
   for (;;) {
     for (const fault of random.shuffle([...faults])) {
       const others = faults.filter(({ family }) => family !== fault.family)
-      const isAlone = others.length === 0 || !random.chance(together)
-      yield isAlone ? [fault] : [fault, random.pick(others)]
+      const isSingleFault = others.length === 0 || !random.chance(together)
+      yield isSingleFault ? [fault] : [fault, random.pick(others)]
     }
   }
 }
 
-async function harm(world: NemesisWorld, report: NemesisReport, faults: readonly Fault[]): Promise<void> {
+async function injectFaults(
+  world: NemesisWorld,
+  report: NemesisReport,
+  faults: readonly Fault[],
+): Promise<void> {
   const random = createSimRandom(seed)
-  const pauses = new PauseWatch(world.cluster.endpoints, seed)
+  const pauses = new PauseMeter(world.cluster.endpoints, seed)
   const endMs = performance.now() + minutes * 60_000
   report.memory(world.memory())
   let round = 0
   try {
     for (const chosen of schedule(faults, random.fork('schedule'))) {
       round += 1
-      const ofRound = random.fork(`round-${round}`)
-      const durationMs = ofRound.between(HARM_MS_MIN, HARM_MS_MAX)
-      const result = await runRound(world, { round, faults: chosen, durationMs, random: ofRound, pauses })
+      const roundRandom = random.fork(`round-${round}`)
+      const durationMs = roundRandom.between(FAULT_MS_MIN, FAULT_MS_MAX)
+      const result = await runRound(world, { round, faults: chosen, durationMs, random: roundRandom, pauses })
       report.add(result)
       report.memory(world.memory())
       if (values.verbose) console.error(report.line(result))
-      if (result.findings.length > 0) await report.keepEvidence(result, world)
+      if (result.findings.length > 0) await report.saveEvidence(result, world)
       if (performance.now() > endMs) break
     }
   } finally {
     await pauses.stopClients()
   }
-  report.numbered(pauses.acknowledged, pauses.unknown, await pauses.conclude())
+  report.numbered(pauses.acknowledged, pauses.unknown, await pauses.verify())
 }
 
 /** Stops all nodes cleanly and compares their replicas. */
-async function conclude(world: NemesisWorld, report: NemesisReport): Promise<void> {
+async function verify(world: NemesisWorld, report: NemesisReport): Promise<void> {
   await Promise.all(world.cluster.nodes.filter((node) => node.isRunning).map((node) => world.terminate(node)))
   report.finding(...world.findings)
   report.finding(...(await compareStopped(world.cluster.nodes)))
 }
 
 async function main(): Promise<number> {
-  const missing = await powerCutsMissing()
+  const missing = await powerLossUnavailable()
   if (missing !== null) throw new Error(missing)
   const faults = chooseFaults(values.inside)
-  if (faults.length === 0) throw new Error('none of these faults is possible here')
+  if (faults.length === 0) throw new Error('this host supports none of the selected faults')
   const evidence = await mkdtemp(join(tmpdir(), 'holdfast-nemesis-evidence-'))
   process.once('exit', () => {
     // An interrupted run has no evidence to keep.
@@ -124,39 +128,39 @@ async function main(): Promise<number> {
   const world = await createWorld({
     nodes,
     seed,
-    isInside: values.inside,
-    syncsNothing: values['no-sync'],
+    usesNamespaces: values.inside,
+    ignoresFsync: values['no-sync'],
   }).catch((error: unknown) => {
     console.error(error)
     process.exit(1)
   })
-  let isOver = false
+  let isFinished = false
   try {
-    await harm(world, report, faults)
-    await conclude(world, report)
-    isOver = true
+    await injectFaults(world, report, faults)
+    await verify(world, report)
+    isFinished = true
   } catch (error) {
-    report.finding(...world.findings.splice(0), `the run could not go on: ${String(error)}`)
+    report.finding(...world.findings.splice(0), `the run was aborted: ${String(error)}`)
   } finally {
-    if (!isOver || report.isBad) await writeFile(join(evidence, 'logs.txt'), world.cluster.logs())
-    if (!isOver || report.isBad) await world.keepDirectories(evidence)
-    report.finding(...(await world.destroy()).map((path) => `${path} is left behind`))
+    if (!isFinished || report.hasFailed) await writeFile(join(evidence, 'logs.txt'), world.cluster.logs())
+    if (!isFinished || report.hasFailed) await world.copyDirectories(evidence)
+    report.finding(...(await world.destroy()).map((path) => `${path} could not be removed`))
   }
   await report.finish()
   console.log(values.json ? report.json() : report.table())
-  return report.isBad ? 1 : 0
+  return report.hasFailed ? 1 : 0
 }
 
 if (import.meta.main) {
   const reason = values.inside ? null : await namespacesMissing()
   try {
     if (!values.inside && reason === null) {
-      process.exitCode = await repeatInside(fileURLToPath(import.meta.url), [
+      process.exitCode = await rerunInNamespaces(fileURLToPath(import.meta.url), [
         ...process.argv.slice(2),
         '--inside',
       ])
     } else {
-      if (reason !== null) console.error(`without network faults and full disks: ${reason}`)
+      if (reason !== null) console.error(`skipping network and full-disk faults: ${reason}`)
       process.exitCode = await main()
     }
   } catch (error) {

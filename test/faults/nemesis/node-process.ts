@@ -92,7 +92,7 @@ export class NodeProcess {
 
   /** Resolves when the node serves. */
   async start(moreFlags: readonly string[] = []): Promise<void> {
-    assert(this.#child === null, `node ${this.id} runs already`)
+    assert(this.#child === null, `node ${this.id} is already running`)
     const startedMs = performance.now()
     const child = this.#spawn(moreFlags)
     await this.#untilReady(child)
@@ -170,7 +170,7 @@ export class NodeProcess {
     clearTimeout(timer)
     if (outcome === 'ready') return
     const how =
-      outcome === 'late' ? `did not serve in ${START_MS_MAX} ms` : `ended (${JSON.stringify(outcome)})`
+      outcome === 'late' ? `was not ready within ${START_MS_MAX} ms` : `exited (${JSON.stringify(outcome)})`
     throw new Error(`node ${this.id} ${how}\n${this.log}`)
   }
 
@@ -180,6 +180,6 @@ export class NodeProcess {
   }
 
   #known(): EndpointsJson {
-    return this.#endpoints ?? assert.fail(`node ${this.id} has never served`)
+    return this.#endpoints ?? assert.fail(`node ${this.id} has never been started`)
   }
 }

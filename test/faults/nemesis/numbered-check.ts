@@ -48,7 +48,9 @@ async function checkSets(
       assert(expected !== undefined)
       const value = values[at] as string | null
       if (value === expected.acknowledged || (expected.unknown !== null && value === expected.unknown)) return
-      lost.push(`${key}: ${shorten(expected.acknowledged)} was acknowledged, ${shorten(value)} is there`)
+      lost.push(
+        `${key}: ${shorten(expected.acknowledged)} was acknowledged, but the read returned ${shorten(value)}`,
+      )
     })
   }
   return keys.length
@@ -58,9 +60,13 @@ function checkCounter(client: NumberedClient, reply: ReplyValue, lost: string[],
   const { acknowledged, unknown } = client.increments
   const value = Number(reply ?? 0)
   if (value < acknowledged)
-    lost.push(`${client.counterKey}: ${acknowledged} were acknowledged, it is ${value}`)
+    lost.push(
+      `${client.counterKey}: ${acknowledged} increments were acknowledged, but the counter is ${value}`,
+    )
   if (value > acknowledged + unknown)
-    doubled.push(`${client.counterKey}: ${acknowledged} acknowledged and ${unknown} unknown, it is ${value}`)
+    doubled.push(
+      `${client.counterKey}: ${acknowledged} acknowledged and ${unknown} unknown increments, but the counter is ${value}`,
+    )
 }
 
 function shorten(value: string | null): string {

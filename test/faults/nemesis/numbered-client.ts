@@ -4,11 +4,11 @@
  * final check (numbered-check.ts).
  *
  * A SET with an unknown outcome may be applied much later and overwrite a newer value, so the client never writes that
- * key again. After such a write, and whenever the harness asks, it switches to fresh keys (`era`), which fixes the
+ * key again. After such a write, and whenever the harness asks, it switches to fresh keys (a new `epoch`), which fixes the
  * expected values of the old ones.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { GapWatch } from './gap-watch.ts'
+import { GapMeter } from './gap-meter.ts'
 import type { Endpoint } from './node-process.ts'
 import { type Connect, ConnectionLost, ReplyError, type TestConnection } from './resp-connection.ts'
 
@@ -25,7 +25,7 @@ export type ClientOptions = {
   readonly onAcknowledged: (nowMs: number) => void
 }
 
-/** Keys per era, written in rotation. */
+/** Keys per epoch, written in rotation. */
 const KEYS = 64
 const READ_EVERY = 16
 const PAUSE_AFTER_ERROR_MS = 2
@@ -37,7 +37,7 @@ const PADDING = 'x'.repeat(64)
 
 export class NumberedClient {
   readonly name: string
-  readonly gap = new GapWatch()
+  readonly gap = new GapMeter()
   readonly expected = new Map<string, Expected>()
   readonly errors = new Map<string, number>()
   /** One message per consistency violation. */
@@ -49,8 +49,8 @@ export class NumberedClient {
   #connection: TestConnection | null = null
   #at: number
   #number = 0
-  #era = 0
-  #wantsHome = false
+  #epoch = 0
+  #shouldReturn = false
   #isStopping = false
   #running: Promise<void> = Promise.resolve()
 
@@ -81,11 +81,11 @@ export class NumberedClient {
 
   /** Switches to new keys. The earlier keys are not written again. */
   freshKeys(): void {
-    this.#era += 1
+    this.#epoch += 1
   }
 
-  goHome(): void {
-    this.#wantsHome = true
+  returnToPreferredNode(): void {
+    this.#shouldReturn = true
   }
 
   async #run(): Promise<void> {
@@ -98,7 +98,7 @@ export class NumberedClient {
   }
 
   async #set(): Promise<void> {
-    const key = `${this.name}:${this.#era}:${this.#number % KEYS}`
+    const key = `${this.name}:${this.#epoch}:${this.#number % KEYS}`
     const value = `${this.#number}:${PADDING}`
     const before = this.expected.get(key)?.acknowledged ?? null
     const reply = await this.#call('SET', key, value)
@@ -109,8 +109,8 @@ export class NumberedClient {
       return
     }
     this.expected.set(key, { acknowledged: value, unknown: null })
-    this.#noteAcknowledged()
-    if (reply !== 'OK') this.#violate(`${this.name}: SET answered ${JSON.stringify(reply)}`)
+    this.#recordAcknowledged()
+    if (reply !== 'OK') this.#reportViolation(`${this.name}: SET answered ${JSON.stringify(reply)}`)
   }
 
   async #increment(): Promise<void> {
@@ -122,14 +122,14 @@ export class NumberedClient {
       return
     }
     increments.acknowledged += 1
-    this.#noteAcknowledged()
+    this.#recordAcknowledged()
     const value = Number(reply)
     const { acknowledged, unknown, last } = increments
     if (value < acknowledged || value <= last) {
-      this.#violate(`lost: ${this.name}: INCR ${acknowledged} answered ${value} after ${last}`)
+      this.#reportViolation(`lost: ${this.name}: INCR ${acknowledged} answered ${value} after ${last}`)
     } else if (value > acknowledged + unknown) {
-      this.#violate(
-        `doubled: ${this.name}: INCR answered ${value} with ${acknowledged} done and ${unknown} unknown`,
+      this.#reportViolation(
+        `doubled: ${this.name}: INCR answered ${value} with ${acknowledged} acknowledged and ${unknown} unknown`,
       )
     }
     increments.last = Math.max(last, value)
@@ -137,14 +137,14 @@ export class NumberedClient {
 
   /** Checks read-your-writes: every node must return the client's last acknowledged write. */
   async #read(): Promise<void> {
-    const key = `${this.name}:${this.#era}:${(this.#number - 1) % KEYS}`
+    const key = `${this.name}:${this.#epoch}:${(this.#number - 1) % KEYS}`
     const expected = this.expected.get(key)
     if (expected === undefined) return
     const reply = await this.#call('GET', key)
     if (reply === REFUSED) return
     if (reply !== undefined && reply !== expected.acknowledged && reply !== expected.unknown) {
       const was = expected.acknowledged?.split(':')[0]
-      this.#violate(
+      this.#reportViolation(
         `stale: ${this.name}: GET ${key} answered ${JSON.stringify(reply).slice(0, 20)}, not ${was}`,
       )
     }
@@ -154,13 +154,13 @@ export class NumberedClient {
   async #call(...words: readonly string[]): Promise<unknown> {
     try {
       const connection = await this.#connected()
-      return await this.#inTime(connection, connection.call(...words))
+      return await this.#withTimeout(connection, connection.call(...words))
     } catch (error) {
       if (!(error instanceof ConnectionLost || error instanceof ReplyError)) throw error
       const isRefused = error instanceof ReplyError && REFUSED.test(error.message)
       if (words[0] !== 'GET' && !isRefused) this.unknown += 1
       if (error instanceof ConnectionLost) {
-        this.#leave()
+        this.#failOver()
         return undefined
       }
       const line = error.message.slice(0, 60)
@@ -170,7 +170,7 @@ export class NumberedClient {
     }
   }
 
-  async #inTime(connection: TestConnection, answer: Promise<unknown>): Promise<unknown> {
+  async #withTimeout(connection: TestConnection, answer: Promise<unknown>): Promise<unknown> {
     const timer = setTimeout(() => connection.close(), this.#options.callMsMax)
     try {
       return await answer
@@ -180,37 +180,37 @@ export class NumberedClient {
   }
 
   async #connected(): Promise<TestConnection> {
-    if (this.#wantsHome) {
-      this.#wantsHome = false
-      if (this.#at !== this.#options.home) this.#leave(this.#options.home)
+    if (this.#shouldReturn) {
+      this.#shouldReturn = false
+      if (this.#at !== this.#options.home) this.#failOver(this.#options.home)
     }
     const { endpoints, connect } = this.#options
     while (this.#connection === null || !this.#connection.isOpen) {
-      if (this.#isStopping) throw new ConnectionLost('told to stop')
+      if (this.#isStopping) throw new ConnectionLost('the client is stopping')
       try {
         this.#connection = await connect(endpoints[this.#at] as Endpoint)
       } catch {
-        this.#leave()
+        this.#failOver()
         await sleep(PAUSE_AFTER_ERROR_MS)
       }
     }
     return this.#connection as TestConnection
   }
 
-  #leave(to = (this.#at + 1) % this.#options.endpoints.length): void {
+  #failOver(to = (this.#at + 1) % this.#options.endpoints.length): void {
     this.#connection?.close()
     this.#connection = null
     this.#at = to
   }
 
-  #violate(what: string): void {
+  #reportViolation(what: string): void {
     if (this.violations.length < VIOLATIONS_MAX) this.violations.push(what)
   }
 
-  #noteAcknowledged(): void {
+  #recordAcknowledged(): void {
     const nowMs = performance.now()
     this.acknowledged += 1
-    this.gap.note(nowMs)
+    this.gap.record(nowMs)
     this.#options.onAcknowledged(nowMs)
   }
 }

@@ -20,7 +20,7 @@ export type ClusterOptions = {
   readonly hosts?: readonly string[]
   readonly launcher?: (id: string) => readonly string[]
   /** Prepares a node's home directory, and returns the data directory within it. */
-  readonly prepareHome?: (id: string, place: string) => Promise<string>
+  readonly prepareHome?: (id: string, nodeDirectory: string) => Promise<string>
 }
 
 export type GroupView = {
@@ -72,8 +72,8 @@ export async function startCluster(options: ClusterOptions): Promise<RealCluster
   const nodes: NodeProcess[] = []
   for (let at = 0; at < options.nodes; at++) {
     const id = `n${at + 1}`
-    const place = join(directory, id)
-    const home = (await options.prepareHome?.(id, place)) ?? place
+    const nodeDirectory = join(directory, id)
+    const home = (await options.prepareHome?.(id, nodeDirectory)) ?? nodeDirectory
     const [redis, http, peer] = ports.slice(at * 3, at * 3 + 3)
     const [milvus] = options.fixedMilvusPorts === true ? await takeFreePorts(1) : [0]
     const host = options.hosts?.[at]
@@ -98,7 +98,7 @@ export async function startCluster(options: ClusterOptions): Promise<RealCluster
   const cluster = new RealCluster(directory, nodes)
   try {
     const [first, ...others] = nodes
-    assert(first !== undefined, 'a cluster has a node')
+    assert(first !== undefined, 'a cluster needs at least one node')
     await first.start()
     for (const node of others) await node.start([`--join=${first.peer.host}:${first.peer.port}`])
     await cluster.untilSettled()
@@ -153,19 +153,19 @@ export class RealCluster {
   /** Waits until every node is running, healthy, following the same leader and nearly caught up. */
   async untilSettled(): Promise<void> {
     const endMs = performance.now() + SETTLED_MS_MAX
-    let trouble = 'nothing was asked yet'
+    let unsettledReason = 'no status was requested yet'
     while (performance.now() < endMs) {
-      const found = await this.trouble()
+      const found = await this.unsettledReason()
       if (found === null) return
-      trouble = found
+      unsettledReason = found
       await sleep(POLL_MS)
     }
-    throw new Error(`the cluster did not settle in ${SETTLED_MS_MAX} ms: ${trouble}\n${this.logs()}`)
+    throw new Error(`the cluster did not settle in ${SETTLED_MS_MAX} ms: ${unsettledReason}\n${this.logs()}`)
   }
 
   /** Returns why the cluster is not settled, or null if it is. */
-  async trouble(): Promise<string | null> {
-    return findTrouble(await this.#statuses(), this.nodes.length)
+  async unsettledReason(): Promise<string | null> {
+    return findUnsettledReason(await this.#statuses(), this.nodes.length)
   }
 
   logs(): string {
@@ -199,8 +199,8 @@ function leaderOf(statuses: readonly StatusView[]): string | null {
   return first !== undefined && first !== null && leaders.every((leader) => leader === first) ? first : null
 }
 
-function findTrouble(statuses: readonly StatusView[], count: number): string | null {
-  if (statuses.length < count) return `${statuses.length} of ${count} nodes answer`
+function findUnsettledReason(statuses: readonly StatusView[], count: number): string | null {
+  if (statuses.length < count) return `${statuses.length} of ${count} nodes respond`
   const votersMin = Math.min(VOTERS, count)
   const serving = statuses.filter(({ groups }) => groups.some(({ gid }) => gid === DATA_GROUP))
   if (serving.length < votersMin) return `${serving.length} nodes have a replica of the data group`

@@ -26,13 +26,13 @@ async function survivesKill(cluster: RealCluster): Promise<void> {
   await leader.kill()
   console.log(`${count} node(s): ${leader.id} was killed with SIGKILL`)
   if (count === 1) await leader.start()
-  const heir = await cluster.leader()
-  await verifyWords(heir.redis, (line) => console.log(`${count} node(s): ${line}`))
+  const newLeader = await cluster.leader()
+  await verifyWords(newLeader.redis, (line) => console.log(`${count} node(s): ${line}`))
   if (count === 1) return
   await leader.start()
   await cluster.untilSettled()
   await verifyWords(leader.redis, (line) =>
-    console.log(`${count} node(s), read through the one that was killed: ${line}`),
+    console.log(`${count} node(s), read through the restarted node: ${line}`),
   )
 }
 
@@ -51,7 +51,7 @@ async function servesTools(node: NodeProcess, requests: string): Promise<void> {
     const found = new RegExp(`^ ?${name}[^\\r\\n]*: ([\\d.]+) requests per second`, 'm').exec(
       stdout.replaceAll('\r', '\n'),
     )
-    assert(found !== null, `redis-benchmark says nothing about ${name}:\n${stdout}\n${stderr}`)
+    assert(found !== null, `redis-benchmark printed no result for ${name}:\n${stdout}\n${stderr}`)
     console.log(`${node.id}: redis-benchmark ${name} ${found[1]} requests per second`)
   }
 }
@@ -67,4 +67,4 @@ for (const nodes of [1, 3]) {
     await cluster.destroy()
   }
 }
-console.log('all good')
+console.log('passed')

@@ -79,7 +79,7 @@ class RespConnection implements TestConnection {
       if (parsed === null) break
       at = parsed.next
       const waiter = this.#waiters.shift()
-      assert(waiter !== undefined, 'an answer that nobody asked for')
+      assert(waiter !== undefined, 'received a reply with no request pending')
       if (parsed.value instanceof ReplyError) waiter.reject(parsed.value)
       else waiter.resolve(parsed.value)
     }

@@ -63,7 +63,7 @@ export const BLOCKING_CASES: Cases = {
     assert.equal(await keys.command('LLEN', 'b:empty'), 1)
   },
 
-  async 'aborts that race with pushes lose and double no element'({ keys }) {
+  async 'aborts that race with pushes neither lose nor duplicate elements'({ keys }) {
     const count = 150
     const taken: number[] = []
     const work = async (worker: number): Promise<void> => {

@@ -59,12 +59,12 @@ test('three hosts use the documented configuration', { skip: process.platform !=
   assert.equal(await client.call('SET', 'greeting', 'hello'), 'OK')
   client.close()
 
-  const stranger = startHoldfast(t, [
+  const untrusted = startHoldfast(t, [
     'start',
     ...['--data-dir', join(directory, 'stranger'), '--join', `${network}1:7400`, '--host', `${network}9`],
     ...['--password', 'of the page', ...OTHER_PORTS],
   ])
-  await stranger.waitForOutput(/no node of the cluster to join answers/, 'err')
+  await untrusted.waitForOutput(/no node of the cluster to join answers/, 'err')
   const { out } = await runHoldfast(t, ['status', ...flags])
   assert.doesNotMatch(out, /stranger|\.9:/)
 })

@@ -22,12 +22,12 @@ test('clients see no errors while all nodes, one of them dead, are replaced and 
   const connections = await Promise.all(
     added.map(async ({ data }) => connectResp((await readEndpointsJson(data)).redis)),
   )
-  let isOver = false
+  let isFinished = false
   const counting = connections.map((connection, writer) =>
     count(
       connection,
       Array.from({ length: KEYS }, (_, at) => `count:${writer}:${at}`),
-      () => isOver,
+      () => isFinished,
     ),
   )
   for (const failed of counting) failed.catch(() => {})
@@ -54,7 +54,7 @@ test('clients see no errors while all nodes, one of them dead, are replaced and 
   assert.match(await holdfast('remove-group', '1'), /group 1 is being removed/)
   while (!/ 1 +n\d +0 +-\n/.test(await holdfast('show')));
 
-  isOver = true
+  isFinished = true
   const rounds = await Promise.all(counting)
   assert.ok(Math.min(...rounds) > 3, `${rounds.join()} rounds`)
   assert.equal(await connections[0]?.call('DBSIZE'), KEYS * added.length)

@@ -10,15 +10,15 @@ import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { createWorld, type NemesisWorld } from '../../faults/nemesis/nemesis-world.ts'
-import { namespacesMissing, repeatInside } from '../../faults/nemesis/network/own-namespaces.ts'
+import { namespacesMissing, rerunInNamespaces } from '../../faults/nemesis/network/private-namespaces.ts'
 import type { NodeProcess } from '../../faults/nemesis/node-process.ts'
 import { connectResp, ReplyError, type TestConnection } from '../../faults/nemesis/resp-connection.ts'
 
 const MAIN = fileURLToPath(new URL('../../../src/cli/main.js', import.meta.url))
-const PATIENCE_MS = 60_000
+const WAIT_TIMEOUT_MS = 60_000
 
 async function main(): Promise<void> {
-  const world = await createWorld({ nodes: 3, seed: 1, isInside: true, syncsNothing: false })
+  const world = await createWorld({ nodes: 3, seed: 1, usesNamespaces: true, ignoresFsync: false })
   try {
     await drill(world)
   } finally {
@@ -28,13 +28,13 @@ async function main(): Promise<void> {
 
 async function drill(world: NemesisWorld): Promise<void> {
   const [first, second, third] = world.cluster.nodes as [NodeProcess, NodeProcess, NodeProcess]
-  const network = world.network ?? assert.fail('no network of its own')
-  await untilDoctorSays(first, 0, /no problems found/)
+  const network = world.network ?? assert.fail('no private network namespace')
+  await untilDoctorReports(first, 0, /no problems found/)
   for (const other of [first, second]) {
-    network.setLink(world.place(third), world.place(other), { drop: 1 })
-    network.setLink(world.place(other), world.place(third), { drop: 1 })
+    network.setLink(world.networkIndex(third), world.networkIndex(other), { drop: 1 })
+    network.setLink(world.networkIndex(other), world.networkIndex(third), { drop: 1 })
   }
-  await untilDoctorSays(
+  await untilDoctorReports(
     first,
     2,
     /node n1: not connected to n3, although both are running\n.*network partition/,
@@ -43,19 +43,21 @@ async function drill(world: NemesisWorld): Promise<void> {
   assert.equal(await majority.call('SET', 'written', 'by the majority'), 'OK')
   await assert.rejects(minority.call('SET', 'written', 'by nobody'), /CLUSTERDOWN/)
   network.heal()
-  await untilDoctorSays(first, 0, /no problems found/)
+  await untilDoctorReports(first, 0, /no problems found/)
   assert.equal(await eventually(minority, 'GET', 'written'), 'by the majority')
   majority.close()
   minority.close()
-  console.log('a cut network is found, the majority goes on, and all is well when it is mended')
+  console.log(
+    'the partition was detected, the majority kept serving, and the cluster recovered after it healed',
+  )
 }
 
-async function untilDoctorSays(node: NodeProcess, code: number, expected: RegExp): Promise<void> {
-  const endMs = performance.now() + PATIENCE_MS
+async function untilDoctorReports(node: NodeProcess, code: number, expected: RegExp): Promise<void> {
+  const endMs = performance.now() + WAIT_TIMEOUT_MS
   for (;;) {
-    const said = await doctor(node)
-    if (said.code === code && expected.test(said.out)) return
-    if (performance.now() > endMs) assert.fail(`doctor said (${said.code}):\n${said.out}`)
+    const output = await doctor(node)
+    if (output.code === code && expected.test(output.out)) return
+    if (performance.now() > endMs) assert.fail(`doctor said (${output.code}):\n${output.out}`)
   }
 }
 
@@ -68,7 +70,7 @@ function doctor({ http }: NodeProcess): Promise<{ readonly code: number; readonl
 }
 
 async function eventually(connection: TestConnection, ...words: readonly string[]): Promise<unknown> {
-  const endMs = performance.now() + PATIENCE_MS
+  const endMs = performance.now() + WAIT_TIMEOUT_MS
   for (;;) {
     try {
       return await connection.call(...words)
@@ -78,8 +80,8 @@ async function eventually(connection: TestConnection, ...words: readonly string[
   }
 }
 
-const isInside = process.argv.includes('--inside')
-const missing = isInside ? null : await namespacesMissing()
+const usesNamespaces = process.argv.includes('--inside')
+const missing = usesNamespaces ? null : await namespacesMissing()
 if (missing !== null) console.log(`skipped: ${missing}`)
-else if (isInside) await main()
-else process.exitCode = await repeatInside(fileURLToPath(import.meta.url), ['--inside'])
+else if (usesNamespaces) await main()
+else process.exitCode = await rerunInNamespaces(fileURLToPath(import.meta.url), ['--inside'])

@@ -9,7 +9,7 @@ export const ROWS = 60_000
 const BATCH_ROWS = 1_000
 const QUERIES = 100
 const LIMIT = 10
-const INDEX_PATIENCE_MS = 600_000
+const INDEX_TIMEOUT_MS = 600_000
 const RECALL_MIN = 0.95
 
 export type IndexType = 'HNSW' | 'AUTOINDEX'
@@ -59,18 +59,18 @@ export class PictureCollection {
   }
 
   async untilIndexed(client: MilvusClient, name: string): Promise<void> {
-    const untilMs = performance.now() + INDEX_PATIENCE_MS
+    const untilMs = performance.now() + INDEX_TIMEOUT_MS
     while (performance.now() < untilMs) {
       const { index_descriptions: indexes } = await client.describeIndex({ collection_name: name })
       if (Number(indexes[0]?.total_rows) === ROWS && Number(indexes[0]?.pending_index_rows) === 0) return
       await sleep(200)
     }
-    assert.fail('the index takes too long')
+    assert.fail('timed out waiting for the index')
   }
 
   async check(client: MilvusClient, name: string, report: Report): Promise<void> {
     let found = 0
-    const beganMs = performance.now()
+    const startedAtMs = performance.now()
     for (let at = 0; at < QUERIES; at++) {
       const { results } = await succeeded(
         client.search({
@@ -83,8 +83,8 @@ export class PictureCollection {
       found += results.filter(({ score }) => score <= (this.#bounds[at] as number)).length
     }
     const recall = found / (QUERIES * LIMIT)
-    const tookMs = (performance.now() - beganMs) / QUERIES
-    report(`${name}: recall@${LIMIT} ${recall.toFixed(4)}, ${tookMs.toFixed(2)} ms a search by the client`)
+    const tookMs = (performance.now() - startedAtMs) / QUERIES
+    report(`${name}: recall@${LIMIT} ${recall.toFixed(4)}, ${tookMs.toFixed(2)} ms per search at the client`)
     assert(recall >= RECALL_MIN, `recall ${recall}`)
   }
 }

@@ -7,8 +7,8 @@ import { PictureCollection, ROWS } from './picture-collection.ts'
 
 const pictures = new PictureCollection()
 
-function secondsFrom(beganMs: number): string {
-  return ((performance.now() - beganMs) / 1_000).toFixed(1)
+function secondsFrom(startedAtMs: number): string {
+  return ((performance.now() - startedAtMs) / 1_000).toFixed(1)
 }
 
 test('60,000 images are searchable before and after a kill', async (t) => {
@@ -18,11 +18,11 @@ test('60,000 images are searchable before and after a kill', async (t) => {
   for (const type of ['HNSW', 'AUTOINDEX'] as const) {
     const name = type.toLowerCase()
     await pictures.create(client, name, type)
-    const beganMs = performance.now()
+    const startedAtMs = performance.now()
     await pictures.fill(client, name)
-    report(`${type}: ${secondsFrom(beganMs)} s to insert`)
+    report(`${type}: ${secondsFrom(startedAtMs)} s to insert`)
     await pictures.untilIndexed(client, name)
-    report(`${type}: ${secondsFrom(beganMs)} s until all are indexed`)
+    report(`${type}: ${secondsFrom(startedAtMs)} s until all rows are indexed`)
     await pictures.check(client, name, report)
   }
   first.process.kill('SIGKILL')
@@ -31,7 +31,7 @@ test('60,000 images are searchable before and after a kill', async (t) => {
   const again = await connectMilvus(t, await startMilvusNode(t, [], first.directory))
   for (const name of ['hnsw', 'autoindex']) {
     await pictures.untilIndexed(again, name)
-    report(`${name} after the kill: ${secondsFrom(restartedMs)} s until it is searched by its index`)
+    report(`${name} after the kill: ${secondsFrom(restartedMs)} s until searches use the index`)
     await pictures.check(again, name, report)
   }
 })
@@ -45,16 +45,16 @@ test('three nodes: after a leader kill during the insert, every node finds the s
   assert(near !== undefined && far !== undefined)
   const client = await connectMilvus(t, { address: await milvusAddress(near.directory) })
   await pictures.create(client, 'pictures', 'HNSW')
-  const beganMs = performance.now()
+  const startedAtMs = performance.now()
   await pictures.fill(client, 'pictures', async (rows) => {
     if (rows === ROWS / 2) await leader.kill()
   })
-  report(`${secondsFrom(beganMs)} s to insert, with the leader killed at half of it`)
+  report(`${secondsFrom(startedAtMs)} s to insert, with the leader killed halfway`)
   await leader.start()
   for (const { id, directory } of [near, far, leader]) {
     const asked = await connectMilvus(t, { address: await milvusAddress(directory) })
     await pictures.untilIndexed(asked, 'pictures')
-    report(`asked through ${id}, after ${secondsFrom(beganMs)} s`)
+    report(`asked through ${id}, after ${secondsFrom(startedAtMs)} s`)
     await pictures.check(asked, 'pictures', report)
   }
 })

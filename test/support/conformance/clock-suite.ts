@@ -1,4 +1,4 @@
-/** What every `Clock` must do. Call it in a test file with a factory that gives a running clock. */
+/** The conformance suite for `Clock`. Call it in a test file with a factory that returns a running clock. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { type Clock, sleep } from '../../../src/env/clock.ts'
@@ -32,7 +32,7 @@ function describeTime(check: Check): void {
     assert(clock.wallMs() > Date.UTC(2020, 0, 1))
   })
 
-  check('monotonic time never runs backwards and passes', async (clock) => {
+  check('monotonic time advances and never runs backwards', async (clock) => {
     const start = clock.monotonicMs()
     let last = start
     for (let round = 0; round < 20; round++) {
@@ -46,7 +46,7 @@ function describeTime(check: Check): void {
 }
 
 function describeTimers(check: Check): void {
-  check('a timer runs once, later, and never too soon', async (clock) => {
+  check('a timer fires once, asynchronously, and never early', async (clock) => {
     for (const delayMs of [0, 0.2, 1, 1.5, 7, 20]) {
       const start = clock.monotonicMs()
       let runs = 0
@@ -74,14 +74,14 @@ function describeTimers(check: Check): void {
     other.cancel()
   })
 
-  check('timers run in the order of their times', async (clock) => {
+  check('timers run in the order of their deadlines', async (clock) => {
     const order: number[] = []
     for (const delayMs of [40, 5, 20]) clock.setTimer(delayMs, () => order.push(delayMs))
     await sleep(clock, 60)
     assert.deepEqual(order, [5, 20, 40])
   })
 
-  check('a timer can cancel another that is due with it', async (clock) => {
+  check('a timer can cancel another that is due at the same time', async (clock) => {
     let runs = 0
     const timers = [0, 1].map((index) =>
       clock.setTimer(5, () => {
@@ -93,7 +93,7 @@ function describeTimers(check: Check): void {
     assert.equal(runs, 1)
   })
 
-  check('an impossible delay is a mistake, not a timer', async (clock) => {
+  check('an invalid delay throws', async (clock) => {
     for (const delayMs of [-1, Number.NaN, Number.POSITIVE_INFINITY]) {
       assert.throws(() => clock.setTimer(delayMs, () => undefined))
     }
@@ -101,7 +101,7 @@ function describeTimers(check: Check): void {
 }
 
 function describeTurns(check: Check): void {
-  check('endOfTurn never runs inside the call', async (clock) => {
+  check('endOfTurn never runs its callback synchronously', async (clock) => {
     let isRun = false
     await new Promise<void>((resolve) => {
       clock.endOfTurn(() => {
@@ -129,7 +129,7 @@ function describeTurns(check: Check): void {
     },
   )
 
-  check('what the end of a turn queues for its end still runs before the next timer', async (clock) => {
+  check('a nested endOfTurn callback still runs before the next timer', async (clock) => {
     const order: string[] = []
     await new Promise<void>((resolve) => {
       clock.setTimer(1, () => {

@@ -57,7 +57,7 @@ async function get(disk: Disk, path: string): Promise<string> {
 }
 
 function describeFiles(check: Check): void {
-  check('what was written is read, at any offset', async (disk) => {
+  check('a read returns the written bytes at any offset', async (disk) => {
     const file = await disk.open('a', 'create')
     assert.equal(file.path, 'a')
     assert.equal(await file.size(), 0)
@@ -69,7 +69,7 @@ function describeFiles(check: Check): void {
     assert.equal(await file.size(), 11)
     await file.close()
   })
-  check('a read gives fewer bytes only at the end of the file', async (disk) => {
+  check('a short read occurs only at the end of the file', async (disk) => {
     const file = await disk.open('a', 'create')
     await file.write([Buffer.from('12345')], 0)
     assert.equal((await file.read(3, 100)).toString(), '45')
@@ -78,7 +78,7 @@ function describeFiles(check: Check): void {
     assert.equal((await file.read(0, 0)).length, 0)
     await file.close()
   })
-  check('a gap and a growing truncate read as zeros; a shrinking one forgets', async (disk) => {
+  check('holes and extended ranges read as zeros, and truncation discards data', async (disk) => {
     const file = await disk.open('a', 'create')
     await file.write([Buffer.from('x')], 1000)
     assert.deepEqual(await file.read(0, 1000), Buffer.alloc(1000))
@@ -90,20 +90,20 @@ function describeFiles(check: Check): void {
     assert.deepEqual(await file.read(0, 2000), Buffer.alloc(2000))
     await file.close()
   })
-  check('a large vector of chunks arrives whole and in order', async (disk) => {
+  check('a large vectored write is complete and in order', async (disk) => {
     const chunks = Array.from({ length: 3000 }, (_, index) => Buffer.alloc(1 + (index % 700), index % 251))
     const file = await disk.open('a', 'create')
     await file.writeAndSync(chunks, 5)
     assert(Buffer.concat(chunks).equals(await file.read(5, await file.size())))
     await file.close()
   })
-  check('writeAndSync of nothing is a sync', async (disk) => {
+  check('writeAndSync without data still syncs', async (disk) => {
     const file = await disk.open('a', 'create')
     await file.writeAndSync([], 0)
     assert.equal(await file.size(), 0)
     await file.close()
   })
-  check('bytes read belong to the reader', async (disk) => {
+  check('the caller owns the buffer that a read returns', async (disk) => {
     await put(disk, 'a', 'kept')
     const file = await disk.open('a', 'write')
     const bytes = await file.read(0, 4)
@@ -111,7 +111,7 @@ function describeFiles(check: Check): void {
     assert.equal(bytes.toString(), 'kept')
     await file.close()
   })
-  check('many operations at once do not disturb each other', async (disk) => {
+  check('concurrent operations do not interfere', async (disk) => {
     const file = await disk.open('a', 'create')
     await Promise.all(Array.from({ length: 64 }, (_, at) => file.write([Buffer.alloc(100, at)], at * 100)))
     await Promise.all([file.datasync(), file.datasync()])
@@ -122,7 +122,7 @@ function describeFiles(check: Check): void {
 }
 
 function describeNames(check: Check): void {
-  check('open tells apart what exists', async (disk) => {
+  check('open distinguishes existing files from missing ones', async (disk) => {
     await expectFault(disk.open('a', 'read'), 'open', 'ENOENT')
     await expectFault(disk.open('a', 'write'), 'open', 'ENOENT')
     await put(disk, 'a', 'one')
@@ -130,7 +130,7 @@ function describeNames(check: Check): void {
     await expectFault(disk.open('folder/a', 'create'), 'open', 'ENOENT')
     assert.equal(await get(disk, 'a'), 'one')
   })
-  check('rename replaces, atomically for later readers', async (disk) => {
+  check('rename replaces its target atomically', async (disk) => {
     await put(disk, 'a', 'one')
     await put(disk, 'b', 'two')
     await disk.rename('a', 'b')
@@ -139,42 +139,45 @@ function describeNames(check: Check): void {
     assert.equal(await disk.exists('a'), false)
     await expectFault(disk.rename('a', 'c'), 'rename', 'ENOENT')
   })
-  check('rename moves folders with what is in them', async (disk) => {
+  check('rename moves a directory with its contents', async (disk) => {
     await disk.makeDirectory('from/inner')
     await put(disk, 'from/inner/a', 'one')
     await disk.rename('from', 'to')
     assert.equal(await get(disk, 'to/inner/a'), 'one')
     assert.deepEqual(await disk.list('from'), [])
   })
-  check('remove removes files, and only those that exist', async (disk) => {
+  check('remove deletes a file and fails for a missing one', async (disk) => {
     await put(disk, 'a', 'one')
     await disk.remove('a')
     assert.equal(await disk.exists('a'), false)
     await expectFault(disk.remove('a'), 'remove', 'ENOENT')
   })
-  check('an open file outlives its name', async (disk) => {
+  check('an open file stays usable after it is unlinked', async (disk) => {
     await put(disk, 'a', 'one')
     const file = await disk.open('a', 'read')
     await disk.remove('a')
     assert.equal((await file.read(0, 3)).toString(), 'one')
     await file.close()
   })
-  check('folders are made with their parents, listed sorted, removed whole', async (disk) => {
-    await disk.makeDirectory('x/y/z')
-    await disk.makeDirectory('x/y')
-    for (const name of ['b', 'a', 'B', '10', '9']) await put(disk, `x/y/${name}`, name)
-    assert.deepEqual(await disk.list('x/y'), ['10', '9', 'B', 'a', 'b', 'z'])
-    assert.deepEqual(await disk.list('.'), ['x'])
-    assert.deepEqual(await disk.list('nowhere'), [])
-    assert.equal(await disk.exists('x/y'), true)
-    await disk.syncDirectory('x/y')
-    await disk.syncDirectory('.')
-    await disk.removeDirectory('x')
-    await disk.removeDirectory('x')
-    assert.deepEqual(await disk.list('.'), [])
-    await expectFault(disk.syncDirectory('x'), 'syncDirectory', 'ENOENT')
-  })
-  check('free space is known', async (disk) => {
+  check(
+    'directories are created with their parents, listed in order and removed recursively',
+    async (disk) => {
+      await disk.makeDirectory('x/y/z')
+      await disk.makeDirectory('x/y')
+      for (const name of ['b', 'a', 'B', '10', '9']) await put(disk, `x/y/${name}`, name)
+      assert.deepEqual(await disk.list('x/y'), ['10', '9', 'B', 'a', 'b', 'z'])
+      assert.deepEqual(await disk.list('.'), ['x'])
+      assert.deepEqual(await disk.list('nowhere'), [])
+      assert.equal(await disk.exists('x/y'), true)
+      await disk.syncDirectory('x/y')
+      await disk.syncDirectory('.')
+      await disk.removeDirectory('x')
+      await disk.removeDirectory('x')
+      assert.deepEqual(await disk.list('.'), [])
+      await expectFault(disk.syncDirectory('x'), 'syncDirectory', 'ENOENT')
+    },
+  )
+  check('free space is reported', async (disk) => {
     const space = await disk.freeSpace()
     assert(space.freeBytes >= 0 && space.freeBytes <= space.totalBytes)
     assert(space.freeInodes >= 0 && space.freeInodes <= space.totalInodes)
@@ -182,7 +185,7 @@ function describeNames(check: Check): void {
 }
 
 function describeDedicated(check: Check): void {
-  check('a dedicated file is a file like any other', async (disk) => {
+  check('a dedicated file behaves like a regular file', async (disk) => {
     const file = await disk.open('log', 'create', { dedicated: true })
     await file.truncate(8192)
     await file.writeAndSync([Buffer.alloc(512, 1), Buffer.alloc(512, 2)], 1024)
@@ -196,7 +199,7 @@ function describeDedicated(check: Check): void {
     assert.equal((await reader.read(1024, 1))[0], 1)
     await reader.close()
   })
-  check('several dedicated files at once', async (disk) => {
+  check('several dedicated files can be open concurrently', async (disk) => {
     const files = await Promise.all(
       ['a', 'b', 'c'].map((name) => disk.open(name, 'create', { dedicated: true })),
     )
@@ -207,7 +210,7 @@ function describeDedicated(check: Check): void {
       await file.close()
     }
   })
-  check('a dedicated open of what does not exist fails as usual', async (disk) => {
+  check('a dedicated open of a missing file fails with the usual error', async (disk) => {
     await expectFault(disk.open('a', 'write', { dedicated: true }), 'open', 'ENOENT')
   })
 }

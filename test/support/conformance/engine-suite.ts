@@ -78,7 +78,7 @@ function batchTests(withEngine: WithEngine): void {
       assert.deepEqual(pairs(await engine.range(all())), ['a=3', 'x=3'])
     }))
 
-  it('removes [from, to) and nothing else, and takes an empty or reversed range', () =>
+  it('deletes exactly [from, to), and accepts an empty or reversed range', () =>
     withEngine(async (engine) => {
       await engine.write(['a', 'b', 'b\x00', 'c', 'c\x00'].map((key) => put(key, key)))
       await engine.write([delRange('c', 'a'), delRange('b', 'b'), delRange('', '')])
@@ -95,7 +95,7 @@ function batchTests(withEngine: WithEngine): void {
       assert.deepEqual(pairs(await engine.range(all())), ['c=c', 'c\x00=c\x00'])
     }))
 
-  it('shows batches in the order of the calls, to reads called after them', () =>
+  it('applies batches in call order, and later reads see them', () =>
     withEngine(async (engine) => {
       const writes: Promise<void>[] = []
       const reads: Promise<readonly (string | null)[]>[] = []
@@ -112,14 +112,14 @@ function batchTests(withEngine: WithEngine): void {
       }
     }))
 
-  it('takes an empty batch, and deletes what is not there', () =>
+  it('accepts an empty batch and the deletion of a missing key', () =>
     withEngine(async (engine) => {
       await engine.write([])
       await engine.write([del('nothing')])
       assert.deepEqual(await engine.range(all()), [])
     }))
 
-  it('does not notice that the caller changes the list after the call', () =>
+  it('ignores changes to the operation list after the call', () =>
     withEngine(async (engine) => {
       const operations = [put('a', '1')]
       const written = engine.write(operations)
@@ -131,14 +131,14 @@ function batchTests(withEngine: WithEngine): void {
 }
 
 function readTests(withEngine: WithEngine): void {
-  it('answers getMany in the order of the keys, twice for a key named twice', () =>
+  it('returns getMany results in request order, including duplicates', () =>
     withEngine(async (engine) => {
       assert.deepEqual(await engine.getMany([]), [])
       await engine.write([put('a', '1'), put('b', '2')])
       assert.deepEqual(await engine.getMany(['b', 'missing', 'a', 'b', '']), ['2', null, '1', '2', null])
     }))
 
-  it('keeps range bounds and limits', () =>
+  it('respects range bounds and limits', () =>
     withEngine(async (engine) => {
       const keys = Array.from({ length: 3000 }, (_, index) => `k${String(index).padStart(5, '0')}`)
       await engine.write(keys.map((key) => put(key, key)))
@@ -166,7 +166,7 @@ function readTests(withEngine: WithEngine): void {
       assert.deepEqual(await engine.range({ from: '', to: '', limit: 10 }), [])
     }))
 
-  it('ends a range with the record with which it has more bytes than wanted', () =>
+  it('ends a range at the first record that exceeds the byte limit', () =>
     withEngine(async (engine) => {
       const keys = Array.from({ length: 300 }, (_, index) => `k${String(index).padStart(3, '0')}`)
       await engine.write(keys.map((key) => put(key, 'x'.repeat(996))))
@@ -188,7 +188,7 @@ function readTests(withEngine: WithEngine): void {
 }
 
 function valueTests(withEngine: WithEngine): void {
-  it('keeps binary keys apart and in bytewise order', () =>
+  it('stores binary keys distinctly and in bytewise order', () =>
     withEngine(async (engine) => {
       const keys = [
         '\x00',
@@ -225,7 +225,7 @@ function valueTests(withEngine: WithEngine): void {
       )
     }))
 
-  it('keeps every byte value, the empty value and a large one', () =>
+  it('stores every byte value, an empty value and a large value', () =>
     withEngine(async (engine) => {
       const bytes = String.fromCharCode(...Array.from({ length: 256 }, (_, byte) => byte))
       const large = bytes.repeat(LARGE_VALUE_BYTES / bytes.length)
@@ -265,7 +265,7 @@ function snapshotTests(withEngine: WithEngine): void {
       await rejectsClosed(() => second.range(all()))
     }))
 
-  it('takes every write called before into a snapshot', () =>
+  it('includes every earlier write in a snapshot', () =>
     withEngine(async (engine) => {
       const written = engine.write([put('a', '1')])
       const snapshot = await engine.snapshot()
@@ -285,7 +285,7 @@ function snapshotTests(withEngine: WithEngine): void {
 }
 
 function lifeCycleTests(withStore: WithStore): void {
-  it('keeps data over close and open, persisted or not', () =>
+  it('keeps data across close and reopen, with or without persist', () =>
     withStore(async (store) => {
       for (let round = 0; round < 4; round++) {
         const engine = await store.open('group-1')
@@ -298,7 +298,7 @@ function lifeCycleTests(withStore: WithStore): void {
       }
     }))
 
-  it('lists and destroys, and keeps engines apart', () =>
+  it('lists and destroys engines, and isolates them from each other', () =>
     withStore(async (store) => {
       assert.deepEqual(await store.list(), [])
       const one = await store.open('group-1')
@@ -318,7 +318,7 @@ function lifeCycleTests(withStore: WithStore): void {
 }
 
 function namesTests(withStore: WithStore): void {
-  it('puts engines into quarantine, where they are no engines any more', () =>
+  it('quarantines an engine and no longer lists it', () =>
     withStore(async (store) => {
       for (const value of ['first', 'second']) {
         const engine = await store.open('group-1')
@@ -333,7 +333,7 @@ function namesTests(withStore: WithStore): void {
       await store.destroy('group-1')
     }))
 
-  it("gives an engine another name, and nobody else's", () =>
+  it('renames an engine, but not to a name in use', () =>
     withStore(async (store) => {
       const engine = await store.open('refill-1')
       await engine.write([put('a', 'value')])
@@ -348,7 +348,7 @@ function namesTests(withStore: WithStore): void {
       await assert.rejects(store.rename('refill-1', 'group-1'), { name: 'AssertionError' })
     }))
 
-  it('refuses a second opener, and to destroy what is open', () =>
+  it('refuses to open or destroy an engine that is open', () =>
     withStore(async (store) => {
       const engine = await store.open('group-1')
       await assert.rejects(store.open('group-1'), { name: 'AssertionError' })
@@ -359,7 +359,7 @@ function namesTests(withStore: WithStore): void {
 }
 
 function closingTests(withStore: WithStore): void {
-  it('answers a closed fault after close, which may be called twice', () =>
+  it('rejects calls after close, and close is idempotent', () =>
     withStore(async (store) => {
       const engine = await store.open('group-1')
       const written = engine.write([put('a', '1')])
@@ -440,7 +440,7 @@ function propertyTests(withStore: WithStore, runs: number): void {
       }),
     },
   )
-  it('does what a naive model does', () =>
+  it('matches a reference model', () =>
     fc.assert(
       fc.asyncProperty(fc.array(step, { maxLength: 40 }), (steps) =>
         withStore((store) => runAgainstModel(store, steps)),

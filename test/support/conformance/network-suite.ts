@@ -44,13 +44,13 @@ export function describeNetwork(name: string, make: () => NetworkUnderTest): voi
   describe(`${name}: turns`, () => describeTurns(check))
   describe(`${name}: back-pressure`, () => describeBackPressure(check))
   describe(`${name}: closing`, () => describeClosing(check))
-  describe(`${name}: the end of what the other side sends`, () => describeInputEnd(check))
-  describe(`${name}: closing at once`, () => describeDestroying(check))
+  describe(`${name}: half-close`, () => describeInputEnd(check))
+  describe(`${name}: destroy`, () => describeDestroying(check))
 }
 
 type Check = (title: string, body: (world: World) => Promise<void>) => void
 
-const PATIENCE_MS = 10_000
+const WAIT_TIMEOUT_MS = 10_000
 const TIMEOUT_MS = 5_000
 
 /** One end of a connection, and everything it was told. */
@@ -113,7 +113,7 @@ class End {
   }
 
   #note(): void {
-    assert(!this.isInsideCall, 'a handler ran inside a call')
+    assert(!this.isInsideCall, 'a handler ran synchronously inside a call')
     if (this.isClosed) this.callsAfterClose++
   }
 }
@@ -163,8 +163,8 @@ class World {
     const start = clock.monotonicMs()
     while (!isTrue()) {
       assert(
-        clock.monotonicMs() - start < PATIENCE_MS,
-        `still not so after ${PATIENCE_MS} ms: ${isTrue.toString()}`,
+        clock.monotonicMs() - start < WAIT_TIMEOUT_MS,
+        `condition still false after ${WAIT_TIMEOUT_MS} ms: ${isTrue.toString()}`,
       )
       await sleep(clock, 1)
     }
@@ -186,25 +186,25 @@ class World {
 }
 
 function describeConnecting(check: Check): void {
-  check('port 0 becomes a real one, and the client sees onOpen once', async (world) => {
+  check('port 0 binds a free port, and the client sees onOpen once', async (world) => {
     const { client, server } = await world.pair()
     assert(client.connection.remote.port > 0)
     assert(server.connection.remote.port > 0)
     assert.equal(server.opens, 0)
   })
 
-  check('a port that is taken is refused to the second listener', async (world) => {
+  check('listening on a port in use fails', async (world) => {
     const { address } = await world.listen()
     const again = world.under.server.listen(address, () => undefined)
     await assert.rejects(again, (error) => error instanceof NetworkFault && error.errno === 'EADDRINUSE')
   })
 
-  check('an address of another machine cannot be listened on', async (world) => {
+  check('listening on an address of another host fails', async (world) => {
     const foreign = world.under.server.listen({ host: '192.0.2.1', port: 0 }, () => undefined)
     await assert.rejects(foreign, (error) => error instanceof NetworkFault && error.errno === 'EADDRNOTAVAIL')
   })
 
-  check('nobody listening: ECONNREFUSED, in a later turn', async (world) => {
+  check('connecting to a closed port fails asynchronously with ECONNREFUSED', async (world) => {
     const listener = await world.listen()
     await listener.close()
     const client = world.connect({ host: world.under.host, port: listener.address.port })
@@ -214,23 +214,26 @@ function describeConnecting(check: Check): void {
     assert.equal(client.opens, 0)
   })
 
-  check('a closed listener accepts nobody, its connections go on, its port is free', async (world) => {
-    let server: End | null = null as End | null
-    const listener = await world.listen((end) => {
-      server = end
-    })
-    const address = { host: world.under.host, port: listener.address.port }
-    const client = world.connect(address)
-    await world.until(() => server !== null && client.opens === 1)
-    await listener.close()
-    client.connection.write('still here')
-    await world.until(() => server?.received.toString() === 'still here')
-    const late = world.connect(address)
-    await world.until(() => late.isClosed)
-    assert.equal(late.faults[0]?.errno, 'ECONNREFUSED')
-    const second = await world.under.server.listen(address, () => undefined)
-    await second.close()
-  })
+  check(
+    'closing a listener stops accepting, keeps its connections open and frees the port',
+    async (world) => {
+      let server: End | null = null as End | null
+      const listener = await world.listen((end) => {
+        server = end
+      })
+      const address = { host: world.under.host, port: listener.address.port }
+      const client = world.connect(address)
+      await world.until(() => server !== null && client.opens === 1)
+      await listener.close()
+      client.connection.write('still here')
+      await world.until(() => server?.received.toString() === 'still here')
+      const late = world.connect(address)
+      await world.until(() => late.isClosed)
+      assert.equal(late.faults[0]?.errno, 'ECONNREFUSED')
+      const second = await world.under.server.listen(address, () => undefined)
+      await second.close()
+    },
+  )
 
   check('a connection destroyed while connecting closes without a fault and never opens', async (world) => {
     const listener = await world.listen()
@@ -261,7 +264,7 @@ function describeBytes(check: Check): void {
     assert(server.received.equals(whole))
   })
 
-  check('both directions at once', async (world) => {
+  check('data flows in both directions concurrently', async (world) => {
     const { client, server } = await world.pair()
     server.onData = (chunk) => server.connection.write(chunk)
     const text = 'abcdefghij'.repeat(30_000)
@@ -272,7 +275,7 @@ function describeBytes(check: Check): void {
     assert.equal(client.received.toString('latin1'), text)
   })
 
-  check('what is written before the connection is open is sent when it is', async (world) => {
+  check('data written while connecting is sent once the connection opens', async (world) => {
     let server: End | null = null as End | null
     const listener = await world.listen((end) => {
       server = end
@@ -286,7 +289,7 @@ function describeBytes(check: Check): void {
 }
 
 function describeTurns(check: Check): void {
-  check('writes at the end of a turn leave with it', async (world) => {
+  check('writes at the end of a turn are flushed in that turn', async (world) => {
     const { client, server } = await world.pair()
     const { clock } = world.under
     server.onData = () => {
@@ -300,7 +303,7 @@ function describeTurns(check: Check): void {
     await world.until(() => client.received.toString() === 'abc')
   })
 
-  check('a chunk belongs to who got it', async (world) => {
+  check('the receiver owns each chunk', async (world) => {
     const { client, server } = await world.pair()
     client.connection.write('first')
     await world.until(() => server.received.length === 5)
@@ -309,7 +312,7 @@ function describeTurns(check: Check): void {
     assert.equal(server.received.toString(), 'firstSECOND')
   })
 
-  check('a connection is not kept from closing by a large write', async (world) => {
+  check('a large write does not prevent a connection from closing', async (world) => {
     const { client, server } = await world.pair()
     const bytes = Buffer.alloc(4_000_000, 'x')
     client.call((connection) => connection.write(bytes))
@@ -322,7 +325,7 @@ function describeTurns(check: Check): void {
 }
 
 function describeBackPressure(check: Check): void {
-  check('a paused reader gets nothing, and everything once it resumes', async (world) => {
+  check('a paused reader receives no data until it resumes, and loses none', async (world) => {
     const { client, server } = await world.pair()
     server.call((connection) => connection.pause())
     client.connection.write('held back')
@@ -332,28 +335,31 @@ function describeBackPressure(check: Check): void {
     await world.until(() => server.received.toString() === 'held back')
   })
 
-  check('bufferedBytes counts what a slow reader leaves, onDrain tells when it is gone', async (world) => {
-    const { client, server } = await world.pair()
-    server.connection.pause()
-    const piece = Buffer.alloc(256 * 1024, 1)
-    let written = 0
-    // Operating systems take a few megabytes before they push back.
-    while (client.connection.bufferedBytes < HIGH_WATER_BYTES) {
-      while (client.connection.bufferedBytes < HIGH_WATER_BYTES * 2) {
-        client.call((connection) => connection.write(piece))
-        written += piece.length
+  check(
+    'bufferedBytes counts the backlog of a slow reader, and onDrain fires when it is sent',
+    async (world) => {
+      const { client, server } = await world.pair()
+      server.connection.pause()
+      const chunk = Buffer.alloc(256 * 1024, 1)
+      let written = 0
+      // Operating systems take a few megabytes before they push back.
+      while (client.connection.bufferedBytes < HIGH_WATER_BYTES) {
+        while (client.connection.bufferedBytes < HIGH_WATER_BYTES * 2) {
+          client.call((connection) => connection.write(chunk))
+          written += chunk.length
+        }
+        await world.pause(30)
+        assert(written < 512 * 1024 * 1024, 'a paused reader caused no backpressure')
       }
-      await world.pause(30)
-      assert(written < 512 * 1024 * 1024, 'a paused reader never made its writer wait')
-    }
-    const drains = client.drains
-    server.call((connection) => connection.resume())
-    await world.until(() => client.drains === drains + 1 && server.received.length === written)
-    await world.until(() => client.connection.bufferedBytes === 0)
-    assert.equal(client.drains, drains + 1)
-  })
+      const drains = client.drains
+      server.call((connection) => connection.resume())
+      await world.until(() => client.drains === drains + 1 && server.received.length === written)
+      await world.until(() => client.connection.bufferedBytes === 0)
+      assert.equal(client.drains, drains + 1)
+    },
+  )
 
-  check('a writer that stays below the mark hears no onDrain', async (world) => {
+  check('onDrain does not fire below the high-water mark', async (world) => {
     const { client, server } = await world.pair()
     for (let round = 0; round < 20; round++) {
       client.connection.write(Buffer.alloc(10_000))
@@ -365,7 +371,7 @@ function describeBackPressure(check: Check): void {
 }
 
 function describeClosing(check: Check): void {
-  check('end sends what is queued, then closes both ends without a fault', async (world) => {
+  check('end flushes queued data, then closes both ends without a fault', async (world) => {
     const { client, server } = await world.pair()
     client.call((connection) => connection.write('last words'))
     client.call((connection) => connection.end())
@@ -389,7 +395,7 @@ function describeClosing(check: Check): void {
 
 function describeInputEnd(check: Check): void {
   check(
-    'whoever wants to, hears that the other side sends no more, and ends the connection itself',
+    'a connection with an onEnd handler is told of a half-close and stays open until it calls end',
     async (world) => {
       const { client, server } = await world.pair((end) => end.connection.write('last reply'))
       client.call((connection) => connection.write('request'))
@@ -412,7 +418,7 @@ function describeInputEnd(check: Check): void {
     assert.deepEqual([client.faults[0], server.faults[0]], [undefined, undefined])
   })
 
-  check('what a paused reader has not seen comes before the end of the other side', async (world) => {
+  check('a paused reader receives pending data before the half-close', async (world) => {
     const { client, server } = await world.pair((end) => end.connection.end())
     server.call((connection) => connection.pause())
     client.call((connection) => connection.write('unread'))
@@ -427,7 +433,7 @@ function describeInputEnd(check: Check): void {
 }
 
 function describeDestroying(check: Check): void {
-  check('an ended connection hears no more data, and closes even if it was paused', async (world) => {
+  check('an ended connection receives no more data, and closes even if it was paused', async (world) => {
     const { client, server } = await world.pair()
     client.connection.pause()
     server.connection.write('unread')
@@ -437,7 +443,7 @@ function describeDestroying(check: Check): void {
     assert.equal(client.received.length, 0)
   })
 
-  check('destroy closes in a later turn, without a fault, and the other end hears of it', async (world) => {
+  check('destroy closes in a later turn, without a fault, and the peer sees the close', async (world) => {
     const { client, server } = await world.pair()
     client.call((connection) => connection.destroy())
     assert(!client.isClosed)
@@ -452,7 +458,7 @@ function describeDestroying(check: Check): void {
     assert.equal(server.received.length, 0)
   })
 
-  check('destroy from within onData ends it there', async (world) => {
+  check('destroy from within onData stops further data', async (world) => {
     const { client, server } = await world.pair()
     server.onData = () => server.connection.destroy()
     client.connection.write('x'.repeat(1_000_000))
@@ -460,7 +466,7 @@ function describeDestroying(check: Check): void {
     assert.equal(server.chunks.length, 1)
   })
 
-  check('destroy with unread bytes is no orderly close or an orderly one, but a close', async (world) => {
+  check('destroy with unread bytes closes the peer, with or without a reset', async (world) => {
     const { client, server } = await world.pair()
     client.connection.pause()
     server.connection.write('unread')

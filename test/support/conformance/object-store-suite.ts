@@ -42,7 +42,7 @@ export function describeObjectStore(name: string, make: () => Promise<ObjectStor
   describe(`${name}: streams`, () => describeStreams(check))
   describe(`${name}: conditions`, () => describeConditions(check))
   describe(`${name}: lists`, () => describeLists(check))
-  describe(`${name}: the store itself`, () => describeItself(check))
+  describe(`${name}: probe, location and close`, () => describeLifecycle(check))
 }
 
 export const named = (name: ErrorName) => (error: unknown) => {
@@ -58,15 +58,15 @@ function assertSame(actual: ObjectInfo | null | undefined, expected: ObjectInfo 
   assert(actual && expected)
   assert.deepEqual({ ...actual, modifiedMs: 0 }, { ...expected, modifiedMs: 0 })
   const apartMs = Math.abs(actual.modifiedMs - expected.modifiedMs)
-  assert(apartMs <= TICK_MS, `written at two times, ${apartMs} ms apart`)
+  assert(apartMs <= TICK_MS, `the modification times are ${apartMs} ms apart`)
 }
 
-async function* pieces(...texts: readonly string[]): AsyncGenerator<Uint8Array> {
+async function* chunksOf(...texts: readonly string[]): AsyncGenerator<Uint8Array> {
   for (const text of texts) yield Buffer.from(text)
 }
 
 function describeObjects(check: Check): void {
-  check('what was written is read, by everybody', async (store, other) => {
+  check('every client reads the written object', async (store, other) => {
     const bytes = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte))
     const info = await store.put('folder/inner/a=1._-', bytes)
     assert.deepEqual([info.name, info.sizeBytes], ['folder/inner/a=1._-', 256])
@@ -74,19 +74,19 @@ function describeObjects(check: Check): void {
     assert.deepEqual(await other.get('folder/inner/a=1._-'), bytes)
     assertSame(await other.head('folder/inner/a=1._-'), info)
   })
-  check('nothing can be written too', async (store) => {
+  check('an empty object can be written', async (store) => {
     assert.equal((await store.put('empty', Buffer.alloc(0))).sizeBytes, 0)
     assert.equal((await store.get('empty')).length, 0)
     assert.equal((await store.get('empty', { offset: 0, length: 5 })).length, 0)
   })
-  check('a later write replaces the whole and its version', async (store) => {
+  check('a later write replaces the object and its version', async (store) => {
     const first = await store.put('a', Buffer.from('something long'))
     const second = await store.put('a', Buffer.from('short'))
     assert.notEqual(first.version, second.version)
     assert.equal((await store.get('a')).toString(), 'short')
     assertSame(await store.head('a'), second)
   })
-  check('ranges end where the object ends', async (store) => {
+  check('a range is clamped to the end of the object', async (store) => {
     await store.put('a', Buffer.from('0123456789'))
     const read = async (offset: number, length: number): Promise<string> =>
       (await store.get('a', { offset, length })).toString()
@@ -97,13 +97,13 @@ function describeObjects(check: Check): void {
     assert.equal(await read(900, 1), '')
     assert.equal(await read(2, 0), '')
   })
-  check('what is missing is told apart from what fails', async (store) => {
+  check('a missing object is distinguished from a failure', async (store) => {
     await assert.rejects(store.get('a'), named('objectMissing'))
     await assert.rejects(store.get('a', { offset: 0, length: 1 }), named('objectMissing'))
     await assert.rejects(store.get('a', { offset: 1, length: 0 }), named('objectMissing'))
     assert.equal(await store.head('a/b'), null)
   })
-  check('deleted is gone; deleting what is not there is no error', async (store) => {
+  check('delete removes an object, and succeeds for a missing one', async (store) => {
     for (const name of ['a/b/c', 'a/d', 'e']) await store.put(name, Buffer.from(name))
     await store.delete(['a/b/c', 'never', 'a/never', 'e'])
     await store.delete([])
@@ -114,13 +114,13 @@ function describeObjects(check: Check): void {
     await store.put('a/b', Buffer.from('again'))
     assert.equal((await store.get('a/b')).toString(), 'again')
   })
-  check('the bytes belong to the caller again once put has returned', async (store) => {
+  check('the caller may reuse the buffer once put has returned', async (store) => {
     const bytes = Buffer.from('kept')
     await store.put('a', bytes)
     bytes.fill(0)
     assert.equal((await store.get('a')).toString(), 'kept')
   })
-  check('names that are none are refused before anything is asked', async (store) => {
+  check('invalid names are rejected before any request', async (store) => {
     const bad = ['', '/a', 'a/', 'a//b', '.', '../a', 'a/..', 'a b', 'ä', 'a\0', '~incoming', 'x'.repeat(201)]
     for (const name of bad) {
       await assert.rejects(async () => store.put(name, Buffer.alloc(1)), { name: 'AssertionError' }, name)
@@ -132,14 +132,14 @@ function describeObjects(check: Check): void {
 }
 
 function describeStreams(check: Check): void {
-  check('pieces of any size become one object', async (store) => {
-    const info = await store.putStream('a', pieces('one ', '', 'two ', 'three'))
+  check('chunks of any size become one object', async (store) => {
+    const info = await store.putStream('a', chunksOf('one ', '', 'two ', 'three'))
     assert.equal(info.sizeBytes, 13)
     assert.equal((await store.get('a')).toString(), 'one two three')
     assertSame(await store.head('a'), info)
-    assert.equal((await store.putStream('b', pieces())).sizeBytes, 0)
+    assert.equal((await store.putStream('b', chunksOf())).sizeBytes, 0)
   })
-  check('a large one arrives whole, and ranges of it too', async (store) => {
+  check('a large streamed object can be read whole and in ranges', async (store) => {
     const bytes = Buffer.alloc(LARGE_BYTES)
     for (let at = 0; at + 4 < bytes.length; at += 997) bytes.writeUInt32BE(at, at)
     const info = await store.putStream('large', slices(bytes, 1_500_001))
@@ -149,17 +149,17 @@ function describeStreams(check: Check): void {
     assert(tail.equals(bytes.subarray(LARGE_BYTES - 5_000_000)))
     assertSame(await store.head('large'), info)
   })
-  check('what is too large to be read at once is refused, and read in ranges', async (store) => {
-    const piece = Buffer.alloc(1024 * 1024, 7)
+  check('an object too large for one read is rejected, but can be read in ranges', async (store) => {
+    const chunk = Buffer.alloc(1024 * 1024, 7)
     async function* tooMuch(): AsyncGenerator<Uint8Array> {
-      for (let at = 0; at < OBJECT_BYTES_MAX; at += piece.length) yield piece
+      for (let at = 0; at < OBJECT_BYTES_MAX; at += chunk.length) yield chunk
       yield Buffer.from('end')
     }
     await store.putStream('a', tooMuch())
     await assert.rejects(store.get('a'), named('valueOutOfRange'))
     assert.equal((await store.get('a', { offset: OBJECT_BYTES_MAX, length: 9 })).toString(), 'end')
   })
-  check('when the source fails, its error comes out and nothing appears', async (store) => {
+  check('a failing source propagates its error and creates no object', async (store) => {
     async function* failing(): AsyncGenerator<Uint8Array> {
       yield Buffer.alloc(9_000_000)
       throw new StorageError('checksumMismatch', 'corruption', {})
@@ -177,7 +177,7 @@ async function* slices(bytes: Buffer, length: number): AsyncGenerator<Uint8Array
 }
 
 function describeConditions(check: Check): void {
-  check('ifAbsent creates, and replaces nothing', async (store, other) => {
+  check('ifAbsent creates an object but never replaces one', async (store, other) => {
     await store.put('a', Buffer.from('first'), { kind: 'ifAbsent' })
     await assert.rejects(other.put('a', Buffer.from('second'), { kind: 'ifAbsent' }), named('objectExists'))
     assert.equal((await store.get('a')).toString(), 'first')
@@ -198,7 +198,7 @@ function describeConditions(check: Check): void {
     await assert.rejects(store.put('a', Buffer.from('5'), late), named('objectChanged'))
     assert.equal(await store.head('a'), null)
   })
-  check('of racing creations exactly one succeeds, and is what is there', async (store, other) => {
+  check('exactly one concurrent creation succeeds, and its content is stored', async (store, other) => {
     const wins = await race((racer) =>
       (racer % 2 === 0 ? store : other).put('a/b', Buffer.from(`racer ${racer}`), { kind: 'ifAbsent' }),
     )
@@ -206,7 +206,7 @@ function describeConditions(check: Check): void {
     for (const error of wins.errors) named('objectExists')(error)
     assert.equal((await store.get('a/b')).toString(), `racer ${wins.won[0]}`)
   })
-  check('of racing replacements of one version exactly one succeeds', async (store, other) => {
+  check('exactly one concurrent replacement of a version succeeds', async (store, other) => {
     const { version } = await store.put('a', Buffer.from('before'))
     const wins = await race((racer) =>
       (racer % 2 === 0 ? store : other).put('a', Buffer.from(`racer ${racer}`), {
@@ -235,7 +235,7 @@ async function names(store: ObjectStore, prefix: string): Promise<readonly strin
 }
 
 function describeLists(check: Check): void {
-  check('names come in the order of their bytes, whatever their folders', async (store) => {
+  check('names are listed in byte order across folders', async (store) => {
     const all = ['B', 'a-b', 'a.b/c', 'a/b', 'a/b-', 'a/c/d', 'a0', 'a=', 'a_b', 'ab']
     for (const name of all.toReversed()) await store.put(name, Buffer.from(name))
     assert.deepEqual(await names(store, ''), all)
@@ -246,7 +246,7 @@ function describeLists(check: Check): void {
     const [first] = await store.list('a/c')
     assertSame(first, await store.head('a/c/d'))
   })
-  check('pages join without a gap or a repeat, also after names that are gone', async (store) => {
+  check('pagination has no gaps or duplicates, even after a deleted name', async (store) => {
     const all = Array.from(
       { length: 25 },
       (_, at) => `p/${String(at).padStart(2, '0')}${at % 3 === 0 ? '/x' : ''}`,
@@ -272,8 +272,8 @@ function describeLists(check: Check): void {
   })
 }
 
-function describeItself(check: Check): void {
-  check('the probe finds everything in order, and leaves nothing', async (store) => {
+function describeLifecycle(check: Check): void {
+  check('the probe succeeds and leaves no objects', async (store) => {
     const { tookMs, ...abilities } = await store.probe()
     assert.deepEqual(abilities, {
       createsOnce: true,
@@ -284,10 +284,10 @@ function describeItself(check: Check): void {
     assert(tookMs >= 0)
     assert.deepEqual(await names(store, PROBE_PREFIX), [])
   })
-  check('its location has no secrets in it and begins like a URL', async (store) => {
+  check('the location is a URL without secrets', async (store) => {
     assert.match(store.location, /^[a-z0-9]+:\/\/[^@?]+$/)
   })
-  check('once closed, it gives up what is under way and takes nothing more', async (store, other) => {
+  check('close aborts requests in flight and rejects new ones', async (store, other) => {
     await store.put('a', Buffer.from('a'))
     async function* stalling(): AsyncGenerator<Uint8Array> {
       yield Buffer.from('begun')

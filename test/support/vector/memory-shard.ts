@@ -28,7 +28,7 @@ export class MemoryShard {
     const reply = executeShardStep(access, args, false)
     assert(reply !== undefined)
     for (const { key, value } of writes) {
-      if (value === null) assert(this.records.delete(key), 'only what is there is removed')
+      if (value === null) assert(this.records.delete(key), 'cannot remove a record that does not exist')
       else this.records.set(key, value)
     }
     this.#onWrites(writes)

@@ -30,7 +30,7 @@ export function ourMessages(): Messages {
 }
 
 /** The problems in the messages that served requests can contain. Empty if there are none. */
-export function untreatedFields(messages: Messages): readonly string[] {
+export function unhandledFields(messages: Messages): readonly string[] {
   const ours = ourMessages()
   const service = definition['milvus.proto.milvus.MilvusService'] as Record<
     string,

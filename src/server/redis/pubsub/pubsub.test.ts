@@ -4,9 +4,9 @@ import { connectStoryClient, leaderOf } from '../../../../sim/cluster/redis-stor
 import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
 import { beginStory } from '../../../../sim/cluster/story.ts'
 import {
-  connectLoosely,
-  createLooseServer,
-} from '../../../../test/compatibility/differential/loose-connection.ts'
+  connectStubbed,
+  createStubServer,
+} from '../../../../test/compatibility/differential/stub-connection.ts'
 import { REDIS_COMMANDS } from '../../../redis/redis-commands.ts'
 
 /** Four nodes, so one has no replica of the data group. */
@@ -64,8 +64,8 @@ test('committed events arrive once on every node, also across a leader crash', a
 })
 
 test('a subscriber that does not read is disconnected at the limit, and the others are not', () => {
-  const server = createLooseServer(REDIS_COMMANDS)
-  const [slow, quick] = [0, 1].map(() => connectLoosely(server, () => assert.fail('no data command')))
+  const server = createStubServer(REDIS_COMMANDS)
+  const [slow, quick] = [0, 1].map(() => connectStubbed(server, () => assert.fail('no data command')))
   assert(slow !== undefined && quick !== undefined)
   for (const client of [slow, quick]) client.receive('SUBSCRIBE news\r\n')
   slow.bufferedBytes = 17 * 1024 * 1024

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { createRequire } from 'node:module'
 import { test } from 'node:test'
-import { ourMessages, untreatedFields } from '../../../../test/support/vector/request-descriptors.ts'
+import { ourMessages, unhandledFields } from '../../../../test/support/vector/request-descriptors.ts'
 import { FIELD_TREATMENTS, refuseFields } from '../../../milvus/request-fields.ts'
 import { METHODS } from './method-table.ts'
 
@@ -33,8 +33,8 @@ function sdkMessages(): ReturnType<typeof ourMessages> {
 }
 
 test('every field of every served request has one treatment', () => {
-  assert.deepEqual(untreatedFields(sdkMessages()), [])
-  assert.deepEqual(untreatedFields(ourMessages()), [])
+  assert.deepEqual(unhandledFields(sdkMessages()), [])
+  assert.deepEqual(unhandledFields(ourMessages()), [])
 })
 
 test('a new upstream field is reported, also in a nested message', () => {
@@ -43,7 +43,7 @@ test('a new upstream field is reported, also in a nested message', () => {
     ...messages,
     FieldSchema: [...(messages['FieldSchema'] ?? []), ['novel', 99, 'bool'] as const],
   }
-  assert.deepEqual(untreatedFields(extended), ['FieldSchema.novel has 0 treatments'])
+  assert.deepEqual(unhandledFields(extended), ['FieldSchema.novel has 0 treatments'])
 })
 
 test('every refused field is declared, reachable from a request, and refused by name', () => {

@@ -2,7 +2,7 @@
  * Injects disk faults into a process: writes and syncs of the files in one directory fail or are delayed, as a control
  * file specifies.
  *
- * Loaded with LD_PRELOAD. If the power-cut shim is loaded too, this one comes first, so a call that fails here never
+ * Loaded with LD_PRELOAD. If the power-loss shim is loaded too, this one comes first, so a call that fails here never
  * reaches it. The control file is memory-mapped, so a test changes the faults by writing to it.
  *
  *   HOLDFAST_FAULT_DIRECTORY  absolute path, without symlinks

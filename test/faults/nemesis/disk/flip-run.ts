@@ -11,7 +11,7 @@ import {
   type ReplyValue,
   type TestConnection,
 } from '../resp-connection.ts'
-import { type Damage, spoilOne } from './rot.ts'
+import { type Corruption, corruptRandomFile } from './corrupt-file.ts'
 
 /** Only the even keys exist. */
 const KEYS = 30_000
@@ -19,15 +19,15 @@ const VALUE_BYTES = 2_000
 const READS = 40
 const WRITES = 10
 /** A node that has not recovered by then is assumed to need an operator. */
-const WELL_MS_MAX = 20_000
+const RECOVERY_TIMEOUT_MS = 20_000
 const POLL_MS = 20
 
-export type Strike = {
-  readonly damage: Damage
+export type Injection = {
+  readonly corruption: Corruption
   /** What detected the corruption; null if it was undetected and harmless. */
-  readonly noticedBy: 'read' | 'scrub' | 'start' | null
+  readonly detectedBy: 'read' | 'scrub' | 'start' | null
   /** The time from the corruption to recovery; null if an operator had to restore the file. */
-  readonly wellAfterMs: number | null
+  readonly recoveryMs: number | null
 }
 
 export type FlipOptions = { readonly seed: number; readonly isStopped: boolean }
@@ -37,8 +37,8 @@ export class FlipRun {
   readonly #options: FlipOptions
   readonly #random: () => number
   readonly #versions = new Map<number, number>()
-  readonly strikes: Strike[] = []
-  readonly wrong: string[] = []
+  readonly injections: Injection[] = []
+  readonly findings: string[] = []
 
   constructor(cluster: RealCluster, options: FlipOptions) {
     this.#cluster = cluster
@@ -57,36 +57,36 @@ export class FlipRun {
   }
 
   /** Injects one corruption, waits for recovery, and returns a line that describes the outcome. */
-  async strike(): Promise<string> {
+  async inject(): Promise<string> {
     const node = this.#cluster.nodes[Math.floor(this.#random() * this.#cluster.nodes.length)] as NodeProcess
     if (this.#options.isStopped) await node.kill()
-    let damage: Damage | null = null
-    while (damage === null) damage = spoilOne(node.directory, this.#random)
+    let corruption: Corruption | null = null
+    while (corruption === null) corruption = corruptRandomFile(node.directory, this.#random)
     const startMs = performance.now()
     // A node that repairs corruption at startup logs it before it serves.
-    const mustBePutBack = this.#options.isStopped && !(await this.#starts(node, damage))
+    const neededManualRestore = this.#options.isStopped && !(await this.#tryStart(node, corruption))
     const wasRepaired = this.#options.isStopped && /damage|rotten|unreadable/.test(node.log)
     const client = await connectResp(node.redis)
     const readError = await this.#read(client)
     const scrubbed = await ask(client, 'SCRUB')
     client.close()
-    const isWell = await this.#untilWell(node, damage)
-    const noticedBy =
-      mustBePutBack || wasRepaired
+    const hasRecovered = await this.#untilRecovered(node, corruption)
+    const detectedBy =
+      neededManualRestore || wasRepaired
         ? 'start'
         : readError !== null
           ? 'read'
           : scrubbed === 'OK'
             ? null
             : 'scrub'
-    const wellAfterMs = isWell && !mustBePutBack ? performance.now() - startMs : null
-    this.strikes.push({ damage, noticedBy, wellAfterMs })
-    const { kind, what, path, offset } = damage
-    return `${node.id} ${kind}: ${what} at ${offset} of ${path}: ${noticedBy ?? 'unnoticed'}, ${wellAfterMs?.toFixed(0) ?? 'put back'} ms; ${readError ?? ''} ${String(scrubbed).slice(0, 160)}`
+    const recoveryMs = hasRecovered && !neededManualRestore ? performance.now() - startMs : null
+    this.injections.push({ corruption, detectedBy, recoveryMs })
+    const { kind, what, path, offset } = corruption
+    return `${node.id} ${kind}: ${what} at ${offset} of ${path}: ${detectedBy ?? 'undetected'}, ${recoveryMs?.toFixed(0) ?? 'restored'} ms; ${readError ?? ''} ${String(scrubbed).slice(0, 160)}`
   }
 
   /** Checks that undetected corruption does not affect a restart either. */
-  async startAllAgain(): Promise<void> {
+  async restartAll(): Promise<void> {
     for (const node of this.#cluster.nodes) await node.kill()
     await Promise.all(this.#cluster.nodes.map((node) => node.start()))
     await this.#cluster.untilSettled()
@@ -94,19 +94,19 @@ export class FlipRun {
       const client = await connectResp(node.redis)
       for (let round = 0; round < 20; round++) await this.#read(client)
       const scrubbed = await ask(client, 'SCRUB')
-      if (scrubbed !== 'OK') this.wrong.push(`${node.id} after the last start: ${String(scrubbed)}`)
+      if (scrubbed !== 'OK') this.findings.push(`${node.id} after the final restart: ${String(scrubbed)}`)
       client.close()
     }
   }
 
   /** Returns false if the node refused to start, with a reason, until the file was restored. */
-  async #starts(node: NodeProcess, damage: Damage): Promise<boolean> {
+  async #tryStart(node: NodeProcess, corruption: Corruption): Promise<boolean> {
     try {
       await node.start()
       return true
     } catch (error) {
       if (!/can't start: \d{4} \w+: /.test(String(error))) throw error
-      damage.undo()
+      corruption.undo()
       await node.start()
       return false
     }
@@ -125,7 +125,7 @@ export class FlipRun {
       const now = await ask(client, 'GET', `k${key}`)
       const found = [version, (version ?? 0) + 1].find((one) => now === valueOf(key, one ?? 0))
       if (found === undefined && isValue(now))
-        this.wrong.push(`k${key} after a refused write: ${String(now).slice(0, 40)}`)
+        this.findings.push(`k${key} after a failed write: ${String(now).slice(0, 40)}`)
       this.#versions.set(key, found ?? version ?? 0)
     }
     const keys = Array.from({ length: READS }, () => Math.floor(this.#random() * KEYS))
@@ -135,7 +135,7 @@ export class FlipRun {
       const version = this.#versions.get(key)
       if (answer === (version === undefined ? null : valueOf(key, version))) continue
       if (isValue(answer))
-        this.wrong.push(`k${key} is ${String(answer).slice(0, 40)}, not version ${version}`)
+        this.findings.push(`k${key} is ${String(answer).slice(0, 40)}, not version ${version}`)
       else error.push(String(answer))
     }
     return error[0] ?? null
@@ -149,19 +149,19 @@ export class FlipRun {
   }
 
   /** Returns false if an operator had to restore the file. */
-  async #untilWell(node: NodeProcess, damage: Damage): Promise<boolean> {
-    if (await this.#isWellWithin(node, WELL_MS_MAX)) return true
-    damage.undo()
+  async #untilRecovered(node: NodeProcess, corruption: Corruption): Promise<boolean> {
+    if (await this.#isHealthyWithin(node, RECOVERY_TIMEOUT_MS)) return true
+    corruption.undo()
     const client = await connectResp(node.redis)
-    await Promise.race([ask(client, 'RESUME'), sleep(WELL_MS_MAX)])
+    await Promise.race([ask(client, 'RESUME'), sleep(RECOVERY_TIMEOUT_MS)])
     client.close()
-    if (!(await this.#isWellWithin(node, WELL_MS_MAX))) {
-      this.wrong.push(`${node.id} is not well although ${damage.path} was put back`)
+    if (!(await this.#isHealthyWithin(node, RECOVERY_TIMEOUT_MS))) {
+      this.findings.push(`${node.id} did not recover although ${corruption.path} was restored`)
     }
     return false
   }
 
-  async #isWellWithin(node: NodeProcess, ms: number): Promise<boolean> {
+  async #isHealthyWithin(node: NodeProcess, ms: number): Promise<boolean> {
     const endMs = performance.now() + ms
     const { length } = this.#cluster.nodes
     while (performance.now() < endMs) {

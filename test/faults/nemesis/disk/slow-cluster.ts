@@ -12,8 +12,8 @@ export async function startSlowCluster({ nodes, syncDelayMs }: SlowClusterOption
   const disks = new Map<string, NodeDiskFaults>()
   const cluster = await startCluster({
     nodes,
-    prepareHome: async (id, place) => {
-      const disk = await prepareNodeDisk(place, { isSmall: false, syncsNothing: false })
+    prepareHome: async (id, home) => {
+      const disk = await prepareNodeDisk(home, { isSmall: false, ignoresFsync: false })
       disks.set(id, disk)
       return disk.directory
     },

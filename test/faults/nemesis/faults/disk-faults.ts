@@ -1,26 +1,26 @@
 /** Disk faults on one node at a time: I/O errors, a full disk and delays. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { SimRandom } from '../../../../sim/world/random.ts'
-import type { DiskTrouble } from '../disk/node-disk-faults.ts'
-import { type Fault, onOne } from './fault.ts'
+import type { DiskFaultSpec } from '../disk/node-disk-faults.ts'
+import { type Fault, onOneNode } from './fault.ts'
 
-function trouble(name: string, draw: (random: SimRandom) => DiskTrouble): Fault {
+function ioFault(name: string, draw: (random: SimRandom) => DiskFaultSpec): Fault {
   return {
     name,
     family: 'disk',
-    needsInside: false,
+    needsNamespaces: false,
     run: async (world, random, durationMs) => {
       const drawn = draw(random)
       let calls = 0
-      const whom = await onOne(world, random, async (node) => {
+      const targets = await onOneNode(world, random, async (node) => {
         const disk = world.disk(node)
-        const before = disk.troubled
+        const before = disk.affectedCalls
         disk.fail(drawn)
         await sleep(durationMs)
         disk.fail({})
-        calls = disk.troubled - before
+        calls = disk.affectedCalls - before
       })
-      return `${whom}: ${calls} calls`
+      return `${targets}: ${calls} calls`
     },
   }
 }
@@ -28,9 +28,9 @@ function trouble(name: string, draw: (random: SimRandom) => DiskTrouble): Fault 
 const full: Fault = {
   name: 'full',
   family: 'disk',
-  needsInside: true,
+  needsNamespaces: true,
   run: (world, random, durationMs) =>
-    onOne(world, random, async (node) => {
+    onOneNode(world, random, async (node) => {
       const disk = world.disk(node)
       await disk.fill()
       await sleep(durationMs)
@@ -42,14 +42,14 @@ const share = (random: SimRandom): number => (random.chance(0.5) ? 1 : random.be
 
 export const DISK_FAULTS: readonly Fault[] = [
   full,
-  trouble('no-space', (random) => ({ write: 'ENOSPC', name: 'ENOSPC', share: share(random) })),
-  trouble('bad-write', (random) => ({ write: 'EIO', share: share(random) })),
-  trouble('bad-sync', (random) => ({ sync: 'EIO', share: share(random) })),
+  ioFault('no-space', (random) => ({ write: 'ENOSPC', name: 'ENOSPC', share: share(random) })),
+  ioFault('bad-write', (random) => ({ write: 'EIO', share: share(random) })),
+  ioFault('bad-sync', (random) => ({ sync: 'EIO', share: share(random) })),
   // The WAL abandons its segment and cannot create another.
-  trouble('no-files', () => ({ write: 'EIO', name: 'EMFILE' })),
-  trouble('slow-disk', (random) => ({
+  ioFault('no-files', () => ({ write: 'EIO', name: 'EMFILE' })),
+  ioFault('slow-disk', (random) => ({
     syncDelayMs: random.between(20, 300),
     writeDelayMs: random.between(0, 5),
   })),
-  trouble('stuck-disk', (random) => ({ syncDelayMs: random.between(1_000, 3_000) })),
+  ioFault('stuck-disk', (random) => ({ syncDelayMs: random.between(1_000, 3_000) })),
 ]

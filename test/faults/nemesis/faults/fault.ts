@@ -9,7 +9,7 @@ export type Fault = {
   readonly name: string
   readonly family: Family
   /** Whether the fault needs namespaces, for a simulated network or a small disk. */
-  readonly needsInside: boolean
+  readonly needsNamespaces: boolean
   /**
    * Takes about `durationMs`. Resolves with a description of the targets once the fault has undone what it can; nodes
    * may still be starting.
@@ -17,22 +17,22 @@ export type Fault = {
   readonly run: (world: NemesisWorld, random: SimRandom, durationMs: number) => Promise<string>
 }
 
-/** Claims one node, runs `act` on it, and returns its ID. */
-export async function onOne(
+/** Claims one node, runs `action` on it, and returns its ID. */
+export async function onOneNode(
   world: NemesisWorld,
   random: SimRandom,
-  act: (node: NodeProcess) => Promise<unknown>,
+  action: (node: NodeProcess) => Promise<unknown>,
 ): Promise<string> {
   const node = await world.claim(random)
-  if (node === null) return 'nobody'
+  if (node === null) return 'no node'
   try {
-    await act(node)
+    await action(node)
   } finally {
     world.release(node)
   }
   return node.id
 }
 
-export async function repeat(durationMs: number, act: () => Promise<unknown>): Promise<void> {
-  for (const endMs = performance.now() + durationMs; performance.now() < endMs; ) await act()
+export async function repeat(durationMs: number, action: () => Promise<unknown>): Promise<void> {
+  for (const endMs = performance.now() + durationMs; performance.now() < endMs; ) await action()
 }

@@ -10,7 +10,7 @@ import type { LinkConditions, PacketNetwork } from '../network/packet-network.ts
 import { type Fault, repeat } from './fault.ts'
 
 const CLIENTS = 0
-const NOTHING: LinkConditions = { drop: 1 }
+const DROP_ALL: LinkConditions = { drop: 1 }
 const FLAP_MS_MIN = 50
 const FLAP_MS_MAX = 600
 const RESET_PAUSE_MS_MAX = 300
@@ -29,13 +29,13 @@ function networkFault(
   return {
     name,
     family: 'network',
-    needsInside: true,
+    needsNamespaces: true,
     run: async (world, random, durationMs) => {
       const { network } = world
       assert(network !== null)
-      const whom = await run(world, network, random, durationMs)
+      const targets = await run(world, network, random, durationMs)
       network.heal()
-      return whom
+      return targets
     },
   }
 }
@@ -54,32 +54,32 @@ function betweenNodes(conditions: LinkConditions): Conditions {
   return (from, to) => (from === CLIENTS || to === CLIENTS ? null : conditions)
 }
 
-async function somebody(world: NemesisWorld, random: SimRandom, isLeader: boolean): Promise<number> {
-  return world.place(isLeader ? await world.cluster.leader() : random.pick(world.cluster.nodes))
+async function pickNode(world: NemesisWorld, random: SimRandom, isLeader: boolean): Promise<number> {
+  return world.networkIndex(isLeader ? await world.cluster.leader() : random.pick(world.cluster.nodes))
 }
 
 /** A fault around one node. `fails` selects which of its links drop all packets. */
-function aroundOne(
+function isolateNode(
   name: string,
   isLeader: boolean,
-  fails: (isFromIt: boolean, hasClientEnd: boolean) => boolean,
+  fails: (isOutbound: boolean, isClientLink: boolean) => boolean,
 ): Fault {
   return networkFault(name, async (world, network, random, durationMs) => {
-    const it = await somebody(world, random, isLeader)
+    const target = await pickNode(world, random, isLeader)
     set(network, (from, to) => {
-      if (from !== it && to !== it) return null
-      return fails(from === it, from === CLIENTS || to === CLIENTS) ? NOTHING : null
+      if (from !== target && to !== target) return null
+      return fails(from === target, from === CLIENTS || to === CLIENTS) ? DROP_ALL : null
     })
     await sleep(durationMs)
-    return `n${it}`
+    return `n${target}`
   })
 }
 
 /** Two nodes cannot reach each other, and the others can reach both. */
 const bridge = networkFault('bridge', async (world, network, random, durationMs) => {
-  const [left = 0, right = 0] = random.shuffle(world.cluster.nodes.map((node) => world.place(node)))
+  const [left = 0, right = 0] = random.shuffle(world.cluster.nodes.map((node) => world.networkIndex(node)))
   set(network, (from, to) =>
-    (from === left && to === right) || (from === right && to === left) ? NOTHING : null,
+    (from === left && to === right) || (from === right && to === left) ? DROP_ALL : null,
   )
   await sleep(durationMs)
   return `n${left}/n${right}`
@@ -89,26 +89,26 @@ const bridge = networkFault('bridge', async (world, network, random, durationMs)
 const ring = networkFault('ring', async (world, network, _random, durationMs) => {
   const count = world.cluster.nodes.length
   set(network, (from, to) =>
-    from === CLIENTS || to === CLIENTS || to === (from % count) + 1 ? null : NOTHING,
+    from === CLIENTS || to === CLIENTS || to === (from % count) + 1 ? null : DROP_ALL,
   )
   await sleep(durationMs)
   return 'all'
 })
 
 const flapping = networkFault('flapping', async (world, network, random, durationMs) => {
-  const it = await somebody(world, random, random.chance(0.6))
+  const target = await pickNode(world, random, random.chance(0.6))
   await repeat(durationMs, async () => {
     set(network, (from, to) =>
-      (from === it || to === it) && from !== CLIENTS && to !== CLIENTS ? NOTHING : null,
+      (from === target || to === target) && from !== CLIENTS && to !== CLIENTS ? DROP_ALL : null,
     )
     await sleep(random.between(FLAP_MS_MIN, FLAP_MS_MAX))
     network.heal()
     await sleep(random.between(FLAP_MS_MIN, FLAP_MS_MAX))
   })
-  return `n${it}`
+  return `n${target}`
 })
 
-function everywhere(name: string, draw: (random: SimRandom) => LinkConditions): Fault {
+function onAllLinks(name: string, draw: (random: SimRandom) => LinkConditions): Fault {
   return networkFault(name, async (_world, network, random, durationMs) => {
     const conditions = draw(random)
     set(network, betweenNodes(conditions))
@@ -118,10 +118,10 @@ function everywhere(name: string, draw: (random: SimRandom) => LinkConditions): 
 }
 
 const reset = networkFault('reset', async (world, network, random, durationMs) => {
-  const places = [CLIENTS, ...world.cluster.nodes.map((node) => world.place(node))]
+  const indexes = [CLIENTS, ...world.cluster.nodes.map((node) => world.networkIndex(node))]
   let resets = 0
   await repeat(durationMs, async () => {
-    const [from = 0, to = 0] = random.shuffle([...places])
+    const [from = 0, to = 0] = random.shuffle([...indexes])
     await network.reset(from, to)
     resets += 1
     await sleep(random.next() * RESET_PAUSE_MS_MAX)
@@ -130,17 +130,17 @@ const reset = networkFault('reset', async (world, network, random, durationMs) =
 })
 
 export const NETWORK_FAULTS: readonly Fault[] = [
-  aroundOne('isolate-leader', true, (_isFromIt, hasClientEnd) => !hasClientEnd),
-  aroundOne('partition', false, (_isFromIt, hasClientEnd) => !hasClientEnd),
-  aroundOne('deaf-leader', true, (isFromIt, hasClientEnd) => !isFromIt && !hasClientEnd),
-  aroundOne('mute-leader', true, (isFromIt, hasClientEnd) => isFromIt && !hasClientEnd),
-  aroundOne('silent', true, () => true),
+  isolateNode('isolate-leader', true, (_isOutbound, isClientLink) => !isClientLink),
+  isolateNode('partition', false, (_isOutbound, isClientLink) => !isClientLink),
+  isolateNode('deaf-leader', true, (isOutbound, isClientLink) => !isOutbound && !isClientLink),
+  isolateNode('mute-leader', true, (isOutbound, isClientLink) => isOutbound && !isClientLink),
+  isolateNode('silent', true, () => true),
   bridge,
   ring,
   flapping,
-  everywhere('slow', (random) => ({ delayMs: random.between(5, 60), jitterMs: random.between(0, 10) })),
-  everywhere('lossy', (random) => ({ drop: random.between(1, 20) / 100 })),
-  everywhere('jumbled', (random) => ({
+  onAllLinks('slow', (random) => ({ delayMs: random.between(5, 60), jitterMs: random.between(0, 10) })),
+  onAllLinks('lossy', (random) => ({ drop: random.between(1, 20) / 100 })),
+  onAllLinks('jumbled', (random) => ({
     duplicate: random.between(1, 30) / 100,
     jitterMs: random.between(1, 25),
   })),

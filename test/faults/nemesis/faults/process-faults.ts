@@ -1,43 +1,43 @@
-/** Process faults: kills, clean stops and power cuts of one node or of all, and pauses with SIGSTOP. */
+/** Process faults: kills, clean stops and power loss of one node or of all, and pauses with SIGSTOP. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { SimRandom } from '../../../../sim/world/random.ts'
 import type { NemesisWorld } from '../nemesis-world.ts'
 import type { NodeProcess } from '../node-process.ts'
-import { type Fault, onOne, repeat } from './fault.ts'
+import { type Fault, onOneNode, repeat } from './fault.ts'
 
-type End = (world: NemesisWorld, node: NodeProcess, random: SimRandom) => Promise<void>
+type StopNode = (world: NemesisWorld, node: NodeProcess, random: SimRandom) => Promise<void>
 
-const kill: End = (world, node) => world.kill(node)
-const cut: End = (world, node, random) => world.cut(node, random)
-const terminate: End = (world, node) => world.terminate(node)
+const kill: StopNode = (world, node) => world.kill(node)
+const losePower: StopNode = (world, node, random) => world.losePower(node, random)
+const terminate: StopNode = (world, node) => world.terminate(node)
 
 const LOOP_LIFE_MS_MIN = 30
 const LOOP_LIFE_MS_MAX = 900
 const FLICKER_MS_MIN = 30
 const FLICKER_MS_MAX = 400
 
-function endOne(name: string, end: End): Fault {
+function restartOne(name: string, stopNode: StopNode): Fault {
   return {
     name,
     family: 'process',
-    needsInside: false,
+    needsNamespaces: false,
     run: (world, random, durationMs) =>
-      onOne(world, random, async (node) => {
-        await end(world, node, random)
+      onOneNode(world, random, async (node) => {
+        await stopNode(world, node, random)
         await sleep(random.next() * durationMs)
         world.start(node)
       }),
   }
 }
 
-function endAll(name: string, end: End): Fault {
+function restartAll(name: string, stopNode: StopNode): Fault {
   return {
     name,
     family: 'process',
-    needsInside: false,
+    needsNamespaces: false,
     run: async (world, random, durationMs) => {
       const nodes = world.claimAll()
-      await Promise.all(nodes.map((node) => end(world, node, random)))
+      await Promise.all(nodes.map((node) => stopNode(world, node, random)))
       await sleep((random.next() * durationMs) / 4)
       for (const node of random.shuffle([...nodes])) {
         world.start(node)
@@ -53,14 +53,14 @@ function endAll(name: string, end: End): Fault {
 const restartLoop: Fault = {
   name: 'loop',
   family: 'process',
-  needsInside: false,
+  needsNamespaces: false,
   run: (world, random, durationMs) =>
-    onOne(world, random, async (node) => {
+    onOneNode(world, random, async (node) => {
       await world.kill(node)
       await repeat(durationMs, async () => {
         world.start(node)
         await sleep(random.between(LOOP_LIFE_MS_MIN, LOOP_LIFE_MS_MAX))
-        if (node.isRunning) await (random.chance(0.5) ? kill : cut)(world, node, random)
+        if (node.isRunning) await (random.chance(0.5) ? kill : losePower)(world, node, random)
       })
       world.start(node)
     }),
@@ -69,9 +69,9 @@ const restartLoop: Fault = {
 const stop: Fault = {
   name: 'stop',
   family: 'process',
-  needsInside: false,
+  needsNamespaces: false,
   run: (world, random, durationMs) =>
-    onOne(world, random, async (node) => {
+    onOneNode(world, random, async (node) => {
       node.signal('SIGSTOP')
       await sleep(durationMs)
       node.signal('SIGCONT')
@@ -82,9 +82,9 @@ const stop: Fault = {
 const flicker: Fault = {
   name: 'flicker',
   family: 'process',
-  needsInside: false,
+  needsNamespaces: false,
   run: (world, random, durationMs) =>
-    onOne(world, random, (node) =>
+    onOneNode(world, random, (node) =>
       repeat(durationMs, async () => {
         node.signal('SIGSTOP')
         await sleep(random.between(FLICKER_MS_MIN, FLICKER_MS_MAX))
@@ -95,11 +95,11 @@ const flicker: Fault = {
 }
 
 export const PROCESS_FAULTS: readonly Fault[] = [
-  endOne('kill', kill),
-  endOne('cut', cut),
-  endOne('term', terminate),
-  endAll('kill-all', kill),
-  endAll('cut-all', cut),
+  restartOne('kill', kill),
+  restartOne('cut', losePower),
+  restartOne('term', terminate),
+  restartAll('kill-all', kill),
+  restartAll('cut-all', losePower),
   restartLoop,
   stop,
   flicker,

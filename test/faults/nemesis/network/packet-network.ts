@@ -3,7 +3,7 @@
  * and duplicates packets on request. Its partitions look real to the kernel: packets vanish, without a reset or an
  * error. Index 0 is this process's namespace, where the clients run.
  *
- * Use it only from private namespaces (own-namespaces.ts), so that the setup disappears with their last process.
+ * Use it only from private namespaces (private-namespaces.ts), so that the setup disappears with their last process.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'

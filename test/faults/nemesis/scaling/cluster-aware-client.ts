@@ -34,7 +34,7 @@ export class ClusterAwareClient {
   }
 
   /** Returns the latencies since the last call, in milliseconds and in ascending order. */
-  takeTimes(): readonly number[] {
+  takeLatencies(): readonly number[] {
     const times = this.#tookMs.sort((left, right) => left - right)
     this.#tookMs = []
     return times
@@ -42,8 +42,9 @@ export class ClusterAwareClient {
 
   async stop(): Promise<void> {
     this.#isStopping = true
-    const isOver = await Promise.race([this.#running.then(() => true), sleep(LAST_ANSWER_MS_MAX, false)])
-    if (!isOver) this.findings.push(`${this.#name}: no answer for ${LAST_ANSWER_MS_MAX} ms at the end`)
+    const isFinished = await Promise.race([this.#running.then(() => true), sleep(LAST_ANSWER_MS_MAX, false)])
+    if (!isFinished)
+      this.findings.push(`${this.#name}: the last request got no reply within ${LAST_ANSWER_MS_MAX} ms`)
     this.#cluster.disconnect()
   }
 
@@ -58,9 +59,9 @@ export class ClusterAwareClient {
         const other = `${this.#name}:${(number * 7) % KEYS}`
         const found = await this.#timed(() => this.#cluster.get(other))
         if (found !== (this.#written.get(other) ?? null))
-          this.findings.push(`${other} is not what was written`)
+          this.findings.push(`${other} does not hold the value that was written`)
       } catch (error) {
-        this.findings.push(`${this.#name}: the client could not hide: ${String(error)}`)
+        this.findings.push(`${this.#name}: an error reached the application: ${String(error)}`)
         // The outcome of the write is unknown.
         this.#written.delete(key)
         if (this.#isStopping) return
@@ -70,9 +71,9 @@ export class ClusterAwareClient {
   }
 
   async #timed<Answer>(ask: () => Promise<Answer>): Promise<Answer> {
-    const beganMs = performance.now()
+    const startedAtMs = performance.now()
     const answer = await ask()
-    const tookMs = performance.now() - beganMs
+    const tookMs = performance.now() - startedAtMs
     this.#tookMs.push(tookMs)
     this.longestMs = Math.max(this.longestMs, tookMs)
     this.answered += 1

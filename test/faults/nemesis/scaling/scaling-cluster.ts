@@ -29,7 +29,7 @@ export class ScalingCluster {
   /** Members, oldest first. */
   #nodes: readonly NodeProcess[] = []
   /** Nodes whose exit is expected, because they are being removed or were killed. */
-  readonly #mayEnd = new Set<NodeProcess>()
+  readonly #expectedExits = new Set<NodeProcess>()
   readonly #leaving = new Set<NodeProcess>()
   #lastNumber = 0
   /** Nodes that exited unexpectedly or failed to restart. */
@@ -47,13 +47,13 @@ export class ScalingCluster {
     return this.#nodes.map((node) => node.redis)
   }
 
-  async found(groups: number): Promise<void> {
+  async bootstrap(groups: number): Promise<void> {
     await this.#add([`--groups=${groups}`])
   }
 
   /** Resolves when the new node serves. It receives its replicas later. */
   async join(): Promise<void> {
-    const member = this.#nodes.find((node) => node.isRunning) ?? assert.fail('no node runs')
+    const member = this.#nodes.find((node) => node.isRunning) ?? assert.fail('no node is running')
     await this.#add([`--join=${member.peer.host}:${member.peer.port}`])
   }
 
@@ -75,22 +75,22 @@ export class ScalingCluster {
 
   #watch(node: NodeProcess): void {
     void node.exited.then((exit) => {
-      if (!this.#mayEnd.has(node))
-        this.findings.push(`${node.id} ended by itself: ${JSON.stringify(exit)}\n${node.log}`)
+      if (!this.#expectedExits.has(node))
+        this.findings.push(`${node.id} exited unexpectedly: ${JSON.stringify(exit)}\n${node.log}`)
     })
   }
 
-  /** Sends SIGKILL, without a power cut, and restarts the node after a delay unless it has been removed. */
+  /** Sends SIGKILL, without power loss, and restarts the node after a delay unless it has been removed. */
   async killAndStart(node: NodeProcess, afterMs: number): Promise<void> {
-    this.#mayEnd.add(node)
+    this.#expectedExits.add(node)
     await node.kill()
     await sleep(afterMs)
     if (!this.#nodes.includes(node)) return
-    if (!this.#leaving.has(node)) this.#mayEnd.delete(node)
+    if (!this.#leaving.has(node)) this.#expectedExits.delete(node)
     const starting = node.start()
     this.#watch(node)
     await starting.catch((error: unknown) => {
-      if (!this.#leaving.has(node)) this.findings.push(`${node.id} did not start again: ${String(error)}`)
+      if (!this.#leaving.has(node)) this.findings.push(`${node.id} did not restart: ${String(error)}`)
     })
   }
 
@@ -104,7 +104,7 @@ export class ScalingCluster {
       }
       await sleep(POLL_MS)
     }
-    throw new Error(`nobody answered ${words.join(' ')} for ${CHANGE_MS_MAX} ms\n${this.logs()}`)
+    throw new Error(`no node answered ${words.join(' ')} within ${CHANGE_MS_MAX} ms\n${this.logs()}`)
   }
 
   /** Waits until no placement change or slot move is pending. */
@@ -115,7 +115,7 @@ export class ScalingCluster {
       if (placement.changes.length === 0 && placement.moves.length === 0) return placement
       if (performance.now() > endMs) {
         const left = `${placement.changes.join('; ')}, ${placement.moves.length} moves`
-        throw new Error(`not done in ${CHANGE_MS_MAX} ms: ${left}\n${this.logs()}`)
+        throw new Error(`the placement did not settle within ${CHANGE_MS_MAX} ms: ${left}\n${this.logs()}`)
       }
       await sleep(POLL_MS)
     }
@@ -124,12 +124,12 @@ export class ScalingCluster {
   /** Waits until the cluster has removed the node and its process has exited. */
   async remove(node: NodeProcess): Promise<void> {
     this.#leaving.add(node)
-    this.#mayEnd.add(node)
+    this.#expectedExits.add(node)
     await this.ask('REMOVENODE', node.id)
     await this.untilSettled()
     this.#nodes = this.#nodes.filter((one) => one !== node)
     const isGone = await Promise.race([node.exited.then(() => true), sleep(CHANGE_MS_MAX, false)])
-    if (!isGone) throw new Error(`${node.id} was removed and goes on\n${node.log}`)
+    if (!isGone) throw new Error(`${node.id} was removed but is still running\n${node.log}`)
     await rm(node.directory, { recursive: true, force: true })
   }
 
@@ -138,7 +138,7 @@ export class ScalingCluster {
   }
 
   async destroy(): Promise<void> {
-    for (const node of this.#nodes) this.#mayEnd.add(node)
+    for (const node of this.#nodes) this.#expectedExits.add(node)
     await Promise.all(this.#nodes.filter(({ isRunning }) => isRunning).map((node) => node.kill()))
     await rm(this.#directory, { recursive: true, force: true })
   }

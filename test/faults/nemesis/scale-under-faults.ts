@@ -3,7 +3,7 @@
  * removes the oldest nodes and groups, so it replaces the whole cluster. The first cycle has no faults and compares
  * latencies; after it, a random process is killed every few seconds.
  *
- *   node test/faults/nemesis/scale-under-fire.ts [--minutes 10] [--kill-every 5] [--values 20000] [--seed 1] [--verbose]
+ *   node test/faults/nemesis/scale-under-faults.ts [--minutes 10] [--kill-every 5] [--values 20000] [--seed 1] [--verbose]
  *
  * Exits with 1 if a history is not linearizable, a cluster-aware client saw an error, a node exited unexpectedly or did
  * not restart, or more slots moved than necessary.
@@ -50,7 +50,7 @@ const WAIT_MS_MAX = 10_000
 const MOVES_NEEDED = SLOT_COUNT
 const FINDINGS_SHOWN = 20
 
-function say(line: string): void {
+function logProgress(line: string): void {
   if (values.verbose) console.error(`${(performance.now() / 1_000).toFixed(1)} s: ${line}`)
 }
 
@@ -74,7 +74,7 @@ async function withEachValue(
 async function findLost(cluster: ScalingCluster, findings: string[]): Promise<void> {
   const values = await withEachValue(cluster, (connection, key) => connection.call('GET', key))
   const lost = values.filter((value) => value !== VALUE).length
-  if (lost > 0) findings.push(`${lost} of ${valueCount} values that nobody touched are not there`)
+  if (lost > 0) findings.push(`${lost} of ${valueCount} static values are missing or wrong`)
 }
 
 /** Doubles the nodes and groups, then removes the old ones. Returns the number of slots that moved. */
@@ -82,25 +82,25 @@ async function growAndShrink(cluster: ScalingCluster): Promise<number> {
   const before = await cluster.untilSettled()
   const old = { nodes: cluster.nodes, groups: before.groups.map(({ group }) => group) }
   for (let node = 0; node < NODES; node++) await cluster.join()
-  say(`nodes ${cluster.nodes.map(({ id }) => id).join()}`)
+  logProgress(`nodes ${cluster.nodes.map(({ id }) => id).join()}`)
   while ((await cluster.untilSettled()).groups.length < 2 * GROUPS) await cluster.ask('ADDGROUP')
   await cluster.ask('REBALANCE')
   const grown = await cluster.untilSettled()
-  say(`groups ${grown.groups.map(({ group }) => group).join()}`)
+  logProgress(`groups ${grown.groups.map(({ group }) => group).join()}`)
   for (const group of old.groups) await cluster.ask('REMOVEGROUP', group)
   const shrunk = await cluster.untilSettled()
-  say(`groups ${shrunk.groups.map(({ group }) => group).join()}`)
+  logProgress(`groups ${shrunk.groups.map(({ group }) => group).join()}`)
   for (const node of old.nodes) {
     await cluster.remove(node)
-    say(`nodes ${cluster.nodes.map(({ id }) => id).join()}`)
+    logProgress(`nodes ${cluster.nodes.map(({ id }) => id).join()}`)
   }
   return countMovedSlots(cluster, before.configuration, shrunk.configuration)
 }
 
-/** Runs the simulator's clients, with fresh keys every few seconds, until `isOver` returns true. */
-async function judgeHistories(cluster: ScalingCluster, findings: string[], isOver: () => boolean) {
+/** Runs the simulator's clients, with fresh keys every few seconds, until `isFinished` returns true. */
+async function checkHistories(cluster: ScalingCluster, findings: string[], isFinished: () => boolean) {
   const total = { calls: 0, unknown: 0 }
-  for (let round = 0; !isOver(); round++) {
+  for (let round = 0; !isFinished(); round++) {
     const clients = new HistoryClients(
       round,
       cluster.endpoints,
@@ -111,21 +111,21 @@ async function judgeHistories(cluster: ScalingCluster, findings: string[], isOve
     await sleep(ROUND_MS)
     await clients.stop()
     // Read through every node. One that is killed or removed in the meantime does not answer.
-    const answered = await Promise.all(cluster.nodes.map((node) => clients.askLast(node)))
-    if (!answered.includes(true)) findings.push(`round ${round}: no node answered at its end`)
-    clients.judge()
+    const answered = await Promise.all(cluster.nodes.map((node) => clients.readAllKeys(node)))
+    if (!answered.includes(true)) findings.push(`round ${round}: no node answered the final read`)
+    clients.checkLinearizability()
     total.calls += clients.calls
     total.unknown += clients.unknown
   }
   return total
 }
 
-async function killAgainAndAgain(cluster: ScalingCluster, from: SimRandom, isOver: () => boolean) {
+async function killRepeatedly(cluster: ScalingCluster, from: SimRandom, isFinished: () => boolean) {
   let kills = 0
-  while (!isOver()) {
+  while (!isFinished()) {
     const nextMs = performance.now() + killEveryMs
     const node = from.pick(cluster.nodes.filter(({ isRunning }) => isRunning))
-    say(`kill ${node.id}`)
+    logProgress(`kill ${node.id}`)
     await cluster.killAndStart(node, from.next() * DOWN_MS_MAX)
     kills += 1
     await sleep(Math.max(0, nextMs - performance.now()))
@@ -134,7 +134,7 @@ async function killAgainAndAgain(cluster: ScalingCluster, from: SimRandom, isOve
 }
 
 function checkMoved(moved: number, findings: string[]): void {
-  if (moved > MOVES_NEEDED * 1.1) findings.push(`${moved} slots moved, ${MOVES_NEEDED} had to`)
+  if (moved > MOVES_NEEDED * 1.1) findings.push(`${moved} slots moved (minimum ${MOVES_NEEDED})`)
 }
 
 function percentile(sorted: readonly number[], share: number): number {
@@ -145,35 +145,35 @@ async function main(): Promise<number> {
   const cluster = new ScalingCluster(await mkdtemp(join(tmpdir(), 'holdfast-scaling-')))
   const findings: string[] = []
   const running: Promise<unknown>[] = []
-  let isOver = false
+  let isFinished = false
   try {
-    await cluster.found(GROUPS)
+    await cluster.bootstrap(GROUPS)
     while (cluster.nodes.length < NODES) await cluster.join()
     await cluster.untilSettled()
     await withEachValue(cluster, (connection, key) => connection.call('SET', key, VALUE))
     const application = new ClusterAwareClient('app', cluster.endpoints)
     await sleep(IDLE_MS / 5)
-    application.takeTimes()
+    application.takeLatencies()
     await sleep(IDLE_MS)
-    const idle = percentile(application.takeTimes(), 0.99)
+    const idle = percentile(application.takeLatencies(), 0.99)
     const moved = await growAndShrink(cluster)
-    const busy = percentile(application.takeTimes(), 0.99)
+    const busy = percentile(application.takeLatencies(), 0.99)
     await findLost(cluster, findings)
-    console.log(`in peace: ${moved} slots moved, ${MOVES_NEEDED} had to`)
+    console.log(`without faults: ${moved} slots moved (minimum ${MOVES_NEEDED})`)
     console.log(
-      `a cluster-aware client waited at most ${idle.toFixed(1)} ms for 99 % of its answers at rest, ${busy.toFixed(1)} ms while all moved: ${(busy / idle).toFixed(1)} times`,
+      `p99 latency of a cluster-aware client: ${idle.toFixed(1)} ms when idle, ${busy.toFixed(1)} ms during migration: ${(busy / idle).toFixed(1)} times`,
     )
     checkMoved(moved, findings)
 
     const endMs = performance.now() + minutes * 60_000
-    const histories = judgeHistories(cluster, findings, () => isOver)
-    const killing = killAgainAndAgain(cluster, random.fork('kills'), () => isOver)
+    const histories = checkHistories(cluster, findings, () => isFinished)
+    const killing = killRepeatedly(cluster, random.fork('kills'), () => isFinished)
     running.push(histories, killing)
     for (const one of running) one.catch((error: unknown) => findings.push(String(error)))
     let rounds = 0
     for (; performance.now() < endMs && findings.length === 0; rounds++)
       checkMoved(await growAndShrink(cluster), findings)
-    isOver = true
+    isFinished = true
     const [{ calls, unknown }, kills] = [await histories, await killing]
     await application.stop()
     await findLost(cluster, findings)
@@ -181,12 +181,12 @@ async function main(): Promise<number> {
     if (application.longestMs > WAIT_MS_MAX)
       findings.push(`the application waited ${Math.round(application.longestMs)} ms for an answer`)
     console.log(
-      `under fire: all was replaced ${rounds} times, ${kills} processes killed, ${calls} calls judged (${unknown} without an answer), ${application.answered} answers to the cluster-aware client`,
+      `with faults: the cluster was replaced ${rounds} times, ${kills} processes killed, ${calls} calls checked (${unknown} with an unknown outcome), ${application.answered} replies to the cluster-aware client`,
     )
     const left = await cluster.ask('SHOW')
-    console.log(`left: ${left.nodes.length} nodes, ${left.groups.length} groups`)
+    console.log(`remaining: ${left.nodes.length} nodes, ${left.groups.length} groups`)
   } finally {
-    isOver = true
+    isFinished = true
     await Promise.allSettled(running)
     await cluster.destroy()
   }

@@ -1,5 +1,5 @@
 /**
- * Validates the simulated power cuts of test/faults/nemesis: synced changes to files and directories survive, unsynced
+ * Validates the simulated power loss of test/faults/nemesis: synced changes to files and directories survive, unsynced
  * ones from any thread are lost, and a node that does not sync is detected.
  */
 import assert from 'node:assert/strict'
@@ -9,18 +9,18 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { createRocksEngineStore } from '../../src/env-node/engine/rocksdb-store.ts'
 import { runKills } from '../faults/nemesis/kill-run.ts'
-import { buildShim, powerCutsMissing } from '../faults/nemesis/power-cut/build-shim.ts'
-import { startCutCluster } from '../faults/nemesis/power-cut/cut-cluster.ts'
+import { buildShim, powerLossUnavailable } from '../faults/nemesis/power-loss/build-shim.ts'
 import {
-  type CutReport,
-  cutPower,
-  type PowerCut,
+  type PowerLoss,
+  type PowerLossReport,
   shimEnvironment,
-} from '../faults/nemesis/power-cut/power-cut.ts'
+  simulatePowerLoss,
+} from '../faults/nemesis/power-loss/power-loss.ts'
+import { startPowerLossCluster } from '../faults/nemesis/power-loss/power-loss-cluster.ts'
 import { pseudoRandom } from '../faults/nemesis/pseudo-random.ts'
 import { temporaryDirectory } from './holdfast-process.ts'
 
-const skip = (await powerCutsMissing()) ?? false
+const skip = (await powerLossUnavailable()) ?? false
 
 type Place = { readonly directory: string; readonly journal: string }
 
@@ -41,7 +41,7 @@ const PRELUDE = `
     fs.closeSync(fd)
   }
 `
-const DIE = `process.kill(process.pid, 'SIGKILL')`
+const KILL_SELF = `process.kill(process.pid, 'SIGKILL')`
 
 async function prepare(t: TestContext): Promise<Place> {
   const directory = join(realpathSync(await temporaryDirectory(t)), 'data')
@@ -49,34 +49,34 @@ async function prepare(t: TestContext): Promise<Place> {
   return { directory, journal: `${directory}.undo` }
 }
 
-/** Runs the code until it kills its own process, then simulates a power cut. */
-async function runAndCut(
+/** Runs the code until it kills its own process, then simulates power loss. */
+async function runUntilPowerLoss(
   place: Place,
   code: string,
-  keep: PowerCut['keep'] = null,
-  syncsNothing = false,
-): Promise<CutReport> {
-  const environment = shimEnvironment(await buildShim(), place, { syncsNothing })
+  keep: PowerLoss['keep'] = null,
+  ignoresFsync = false,
+): Promise<PowerLossReport> {
+  const environment = shimEnvironment(await buildShim(), place, { ignoresFsync })
   const child = spawn(process.execPath, ['-e', PRELUDE + code, place.directory], {
     env: { ...process.env, ...environment },
     stdio: ['ignore', 'inherit', 'inherit'],
   })
   const signal = await new Promise((resolve) => child.once('close', (_code, by) => resolve(by)))
   assert.equal(signal, 'SIGKILL')
-  return cutPower({ ...place, keep })
+  return simulatePowerLoss({ ...place, keep })
 }
 
 const read = ({ directory }: Place, name: string): string => readFileSync(join(directory, name), 'utf8')
 
 test('file data: synced writes survive, and later ones are lost', { skip }, async (t) => {
   const place = await prepare(t)
-  const report = await runAndCut(
+  const report = await runUntilPowerLoss(
     place,
     `write('log', 'aaaaaaaaaa', 0, true)
      syncDirectory()
      write('log', 'BB', 2, false)
      write('log', 'CCCC', 8, false)
-     ${DIE}`,
+     ${KILL_SELF}`,
   )
   assert.equal(read(place, 'log'), 'aaaaaaaaaa')
   assert.equal(report.changesUndone, 2)
@@ -84,7 +84,7 @@ test('file data: synced writes survive, and later ones are lost', { skip }, asyn
 
 test('file data: a sync covers only its own file', { skip }, async (t) => {
   const place = await prepare(t)
-  await runAndCut(
+  await runUntilPowerLoss(
     place,
     `write('log', 'aaaa', 0, true)
      write('other', 'oooo', 0, true)
@@ -92,7 +92,7 @@ test('file data: a sync covers only its own file', { skip }, async (t) => {
      write('log', 'bbbb', 0, false)
      write('other', 'pppp', 0, true)
      fs.truncateSync(at('other'), 1)
-     ${DIE}`,
+     ${KILL_SELF}`,
   )
   assert.equal(read(place, 'log'), 'aaaa')
   assert.equal(read(place, 'other'), 'pppp')
@@ -100,7 +100,7 @@ test('file data: a sync covers only its own file', { skip }, async (t) => {
 
 test('file data: every kind of write is tracked, in every thread', { skip }, async (t) => {
   const place = await prepare(t)
-  await runAndCut(
+  await runUntilPowerLoss(
     place,
     `const names = ['worker', 'async', 'vector', 'appended', 'replaced', 'stream']
      for (const name of names) write(name, 'old!', 0, true)
@@ -121,7 +121,7 @@ test('file data: every kind of write is tracked, in every thread', { skip }, asy
        await fs.promises.writeFile(at('replaced'), 'new')
        await require('node:stream/promises').pipeline([Buffer.from('new')], fs.createWriteStream(at('stream')))
        for (const name of names) if (!fs.readFileSync(at(name), 'utf8').includes('new')) throw new Error(name)
-       ${DIE}
+       ${KILL_SELF}
      }
      run()`,
   )
@@ -131,7 +131,7 @@ test('file data: every kind of write is tracked, in every thread', { skip }, asy
 
 test('directory entries: changes are lost without a sync of the directory', { skip }, async (t) => {
   const place = await prepare(t)
-  await runAndCut(
+  await runUntilPowerLoss(
     place,
     `write('kept', 'kept', 0, true)
      write('renamed', 'renamed', 0, true)
@@ -147,7 +147,7 @@ test('directory entries: changes are lost without a sync of the directory', { sk
      write('folder/deeper/file', 'file', 0, true)
      fs.rmSync(at('folder/in'))
      syncDirectory('folder')
-     ${DIE}`,
+     ${KILL_SELF}`,
   )
   assert.equal(existsSync(join(place.directory, 'created')), false)
   assert.equal(read(place, 'renamed'), 'renamed')
@@ -162,22 +162,22 @@ test('directory entries: synced changes survive, and writes are tracked across r
   skip,
 }, async (t) => {
   const place = await prepare(t)
-  await runAndCut(
+  await runUntilPowerLoss(
     place,
     `write('new.tmp', 'durable', 0, true)
      write('new.tmp', 'DURABLE', 0, false)
      fs.renameSync(at('new.tmp'), at('new'))
      syncDirectory()
-     ${DIE}`,
+     ${KILL_SELF}`,
   )
   assert.equal(read(place, 'new'), 'durable')
   assert.equal(existsSync(join(place.directory, 'new.tmp')), false)
 })
 
-test('a new data directory and its engines survive a power cut', { skip }, async (t) => {
+test('a new data directory and its engines survive power loss', { skip }, async (t) => {
   const place = await prepare(t)
   const source = new URL('../../src/', import.meta.url).href
-  await runAndCut(
+  await runUntilPowerLoss(
     place,
     `const make = async () => {
        const { acquireDataDirectory } = await import('${source}runtime/data-directory.ts')
@@ -186,7 +186,7 @@ test('a new data directory and its engines survive a power cut', { skip }, async
        const engine = await createRocksEngineStore({ directory: path.join(directory, 'engines') }).open('group-1')
        await engine.write([{ kind: 'put', key: 'a', value: '1' }])
        await engine.persist()
-       ${DIE}
+       ${KILL_SELF}
      }
      make().catch((error) => { console.error(error) })`,
   )
@@ -199,12 +199,12 @@ test('a new data directory and its engines survive a power cut', { skip }, async
 
 test('a partial loss keeps or loses each sector as a whole', { skip }, async (t) => {
   const place = await prepare(t)
-  await runAndCut(
+  await runUntilPowerLoss(
     place,
     `write('log', Buffer.alloc(64 * 512, 'a').toString(), 0, true)
      syncDirectory()
      write('log', Buffer.alloc(64 * 512, 'b').toString(), 0, false)
-     ${DIE}`,
+     ${KILL_SELF}`,
     { chance: 0.5, random: pseudoRandom(7) },
   )
   const text = read(place, 'log')
@@ -215,31 +215,31 @@ test('a partial loss keeps or loses each sector as a whole', { skip }, async (t)
 
 test('nothing survives on a disk that ignores fsync', { skip }, async (t) => {
   const place = await prepare(t)
-  const code = `write('log', 'aaaa', 0, true); syncDirectory(); ${DIE}`
-  const report = await runAndCut(place, code, null, true)
+  const code = `write('log', 'aaaa', 0, true); syncDirectory(); ${KILL_SELF}`
+  const report = await runUntilPowerLoss(place, code, null, true)
   assert.equal(report.syncs, 0)
   assert.equal(existsSync(join(place.directory, 'log')), false)
 })
 
-test('acknowledged writes survive power cuts if the disk honours fsync, and are detected as lost otherwise', {
+test('acknowledged writes survive power loss if the disk honours fsync, and are detected as lost otherwise', {
   skip,
 }, async () => {
-  for (const syncsNothing of [false, true]) {
-    const cut = await startCutCluster({ nodes: 1, seed: 1, syncsNothing })
+  for (const ignoresFsync of [false, true]) {
+    const powerLoss = await startPowerLossCluster({ nodes: 1, seed: 1, ignoresFsync })
     try {
-      const result = await runKills(cut.cluster, {
-        kills: syncsNothing ? 1 : 2,
+      const result = await runKills(powerLoss.cluster, {
+        kills: ignoresFsync ? 1 : 2,
         signal: 'SIGKILL',
         clients: 4,
         seed: 1,
-        afterKill: cut.cut,
+        afterKill: powerLoss.losePower,
       })
       assert.ok(result.acknowledged > 0)
       assert.deepEqual(result.doubled, [])
-      if (syncsNothing) assert.ok(result.lost.length > 0, 'nothing was lost although nothing was synced')
+      if (ignoresFsync) assert.ok(result.lost.length > 0, 'nothing was lost although nothing was synced')
       else assert.deepEqual([result.lost, result.stale], [[], []])
     } finally {
-      await cut.destroy()
+      await powerLoss.destroy()
     }
   }
 })

@@ -14,37 +14,37 @@ import { join } from 'node:path'
 
 export const FILE_KINDS = [
   'identity',
-  'log, written',
-  'log, room',
+  'WAL, written',
+  'WAL, unused',
   'table',
-  'engine log',
+  'engine WAL',
   'MANIFEST',
   'CURRENT',
   'WITNESS',
-  'advice',
+  'other',
 ] as const
 export type FileKind = (typeof FILE_KINDS)[number]
 
 /** The relative probability of each kind of file. */
 const WEIGHTS: Readonly<Record<FileKind, number>> = {
   identity: 1,
-  'log, written': 5,
-  'log, room': 2,
+  'WAL, written': 5,
+  'WAL, unused': 2,
   table: 5,
-  'engine log': 2,
+  'engine WAL': 2,
   MANIFEST: 1,
   CURRENT: 1,
   WITNESS: 1,
-  advice: 1,
+  other: 1,
 }
 const BLOCK_BYTES = 4096
 /** A newer table may have no checksum yet, so only a read detects its corruption (docs/internals/design/scrubbing.md). */
-const SUMMED_MS = 3_000
+const CHECKSUM_DELAY_MS = 3_000
 const WINDOW_BYTES = 1024 * 1024
 
-export type Damage = {
+export type Corruption = {
   readonly kind: FileKind
-  readonly what: 'flip' | 'swap' | 'cut'
+  readonly what: 'flip' | 'swap' | 'truncate'
   /** Relative to the data directory. */
   readonly path: string
   readonly offset: number
@@ -53,14 +53,14 @@ export type Damage = {
 }
 
 /** Returns null if there is no file of the chosen kind, or if the corruption would change nothing. */
-export function spoilOne(directory: string, random: () => number): Damage | null {
+export function corruptRandomFile(directory: string, random: () => number): Corruption | null {
   const kind = drawKind(random)
   const files = filesOf(directory, kind)
   const path = files[Math.floor(random() * files.length)]
   if (path === undefined) return null
   const file = openSync(join(directory, path), 'r+')
   try {
-    return spoil(file, kind, path, join(directory, path), random)
+    return corruptFile(file, kind, path, join(directory, path), random)
   } finally {
     closeSync(file)
   }
@@ -68,12 +68,12 @@ export function spoilOne(directory: string, random: () => number): Damage | null
 
 function drawKind(random: () => number): FileKind {
   let at = random() * FILE_KINDS.reduce((sum, kind) => sum + WEIGHTS[kind], 0)
-  return FILE_KINDS.find((kind) => (at -= WEIGHTS[kind]) < 0) ?? 'advice'
+  return FILE_KINDS.find((kind) => (at -= WEIGHTS[kind]) < 0) ?? 'other'
 }
 
 function filesOf(directory: string, kind: FileKind): readonly string[] {
   if (kind === 'identity') return ['identity']
-  if (kind === 'log, written' || kind === 'log, room') {
+  if (kind === 'WAL, written' || kind === 'WAL, unused') {
     return readdirSync(join(directory, 'log'))
       .filter((name) => name.endsWith('.segment'))
       .map((name) => `log/${name}`)
@@ -84,56 +84,58 @@ function filesOf(directory: string, kind: FileKind): readonly string[] {
       readdirSync(join(directory, 'engines', engine)).map((name) => `engines/${engine}/${name}`),
     )
     .filter((path) => kindOf(path) === kind)
-    .filter((path) => kind !== 'table' || Date.now() - statSync(join(directory, path)).mtimeMs > SUMMED_MS)
+    .filter(
+      (path) => kind !== 'table' || Date.now() - statSync(join(directory, path)).mtimeMs > CHECKSUM_DELAY_MS,
+    )
 }
 
 function kindOf(path: string): FileKind {
   if (path.endsWith('.sst')) return 'table'
-  if (path.endsWith('.log')) return 'engine log'
+  if (path.endsWith('.log')) return 'engine WAL'
   const name = path.slice(path.lastIndexOf('/') + 1)
   if (name.startsWith('MANIFEST-')) return 'MANIFEST'
-  return name === 'CURRENT' || name === 'WITNESS' ? name : 'advice'
+  return name === 'CURRENT' || name === 'WITNESS' ? name : 'other'
 }
 
-function spoil(
+function corruptFile(
   file: number,
   kind: FileKind,
   path: string,
-  place: string,
+  absolutePath: string,
   random: () => number,
-): Damage | null {
+): Corruption | null {
   const { size } = fstatSync(file)
-  const [from, to] = kind.startsWith('log') ? boundsOf(file, size, kind) : [0, size]
+  const [from, to] = kind.startsWith('WAL') ? boundsOf(file, size, kind) : [0, size]
   if (to <= from) return null
   const offset = from + Math.floor(random() * (to - from))
-  const dice = random()
-  const whole = { kind, path, offset }
-  if (dice < 0.15 && kind !== 'log, room')
-    return cut(
+  const roll = random()
+  const position = { kind, path, offset }
+  if (roll < 0.15 && kind !== 'WAL, unused')
+    return truncate(
       file,
-      place,
-      { ...whole, offset: Math.max(from, to - 1 - Math.floor(random() * BLOCK_BYTES)) },
+      absolutePath,
+      { ...position, offset: Math.max(from, to - 1 - Math.floor(random() * BLOCK_BYTES)) },
       size,
     )
-  if (dice < 0.3 && to - from > 2 * BLOCK_BYTES) {
+  if (roll < 0.3 && to - from > 2 * BLOCK_BYTES) {
     const other = from + Math.floor(random() * (to - from))
-    return swap(file, place, whole, other)
+    return swap(file, absolutePath, position, other)
   }
   const [byte = 0] = readAt(file, offset, 1)
   writeSync(file, Uint8Array.of(byte ^ (1 << Math.floor(random() * 8))), 0, 1, offset)
-  return { ...whole, what: 'flip', undo: () => restore(place, [[offset, Buffer.of(byte)]]) }
+  return { ...position, what: 'flip', undo: () => restore(absolutePath, [[offset, Buffer.of(byte)]]) }
 }
 
-type Place = Pick<Damage, 'kind' | 'path' | 'offset'>
+type FilePosition = Pick<Corruption, 'kind' | 'path' | 'offset'>
 
-function cut(file: number, place: string, where: Place, size: number): Damage | null {
+function truncate(file: number, absolutePath: string, where: FilePosition, size: number): Corruption | null {
   const end = readAt(file, where.offset, size - where.offset)
   if (end.every((byte) => byte === 0)) return null
   ftruncateSync(file, where.offset)
-  return { ...where, what: 'cut', undo: () => restore(place, [[where.offset, end]]) }
+  return { ...where, what: 'truncate', undo: () => restore(absolutePath, [[where.offset, end]]) }
 }
 
-function swap(file: number, place: string, where: Place, second: number): Damage | null {
+function swap(file: number, absolutePath: string, where: FilePosition, second: number): Corruption | null {
   const [one, other] = [where.offset, second].map((at) => Math.floor(at / BLOCK_BYTES) * BLOCK_BYTES) as [
     number,
     number,
@@ -143,15 +145,15 @@ function swap(file: number, place: string, where: Place, second: number): Damage
   writeSync(file, right, 0, right.length, one)
   writeSync(file, left, 0, left.length, other)
   const undo = () =>
-    restore(place, [
+    restore(absolutePath, [
       [one, left],
       [other, right],
     ])
   return { ...where, offset: one, what: 'swap', undo }
 }
 
-function restore(place: string, parts: readonly (readonly [number, Buffer])[]): void {
-  const file = openSync(place, 'r+')
+function restore(absolutePath: string, parts: readonly (readonly [number, Buffer])[]): void {
+  const file = openSync(absolutePath, 'r+')
   for (const [offset, bytes] of parts) writeSync(file, bytes, 0, bytes.length, offset)
   closeSync(file)
 }
@@ -165,7 +167,7 @@ function boundsOf(file: number, size: number, kind: FileKind): readonly [number,
     used = at + last + 1
   }
   // Skip the sectors that are written next, because corruption there would be overwritten.
-  return kind === 'log, written' ? [0, used] : [Math.min(size, used + WINDOW_BYTES), size]
+  return kind === 'WAL, written' ? [0, used] : [Math.min(size, used + WINDOW_BYTES), size]
 }
 
 function readAt(file: number, offset: number, length: number): Buffer {

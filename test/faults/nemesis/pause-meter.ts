@@ -2,7 +2,7 @@
  * Clients that write sequence numbers throughout a run. They measure the pauses in write availability, and finally
  * check that each write was applied exactly once.
  */
-import { GapWatch } from './gap-watch.ts'
+import { GapMeter } from './gap-meter.ts'
 import type { Endpoint } from './node-process.ts'
 import { checkAll } from './numbered-check.ts'
 import { NumberedClient } from './numbered-client.ts'
@@ -11,10 +11,10 @@ import { connectResp } from './resp-connection.ts'
 /** After this timeout, a client fails over to another node. */
 const CALL_MS_MAX = 1_000
 
-export class PauseWatch {
+export class PauseMeter {
   readonly #clients: readonly NumberedClient[]
   readonly #endpoints: readonly Endpoint[]
-  readonly #gap = new GapWatch()
+  readonly #gap = new GapMeter()
 
   constructor(endpoints: readonly Endpoint[], seed: number) {
     this.#endpoints = endpoints
@@ -26,7 +26,7 @@ export class PauseWatch {
           home,
           connect: connectResp,
           callMsMax: CALL_MS_MAX,
-          onAcknowledged: (nowMs) => this.#gap.note(nowMs),
+          onAcknowledged: (nowMs) => this.#gap.record(nowMs),
         }),
     )
     for (const client of this.#clients) client.start()
@@ -35,7 +35,7 @@ export class PauseWatch {
   start(): void {
     for (const client of this.#clients) {
       client.freshKeys()
-      client.goHome()
+      client.returnToPreferredNode()
     }
     this.#gap.start(performance.now())
   }
@@ -58,7 +58,7 @@ export class PauseWatch {
   }
 
   /** Returns one message per consistency violation. Call it after `stopClients`. */
-  async conclude(): Promise<readonly string[]> {
+  async verify(): Promise<readonly string[]> {
     const { lost, doubled } = await checkAll(this.#clients, this.#endpoints, connectResp)
     return [...this.#clients.flatMap((client) => client.violations), ...lost, ...doubled]
   }

@@ -30,7 +30,7 @@ export async function namespacesMissing(): Promise<string | null> {
 }
 
 /** Reruns the same command in new namespaces, and resolves with its exit code. */
-export async function repeatInside(script: string, words: readonly string[]): Promise<number> {
+export async function rerunInNamespaces(script: string, words: readonly string[]): Promise<number> {
   const child = spawn('unshare', [...UNSHARE, process.execPath, script, ...words], { stdio: 'inherit' })
   // These listeners run before any other that would exit this process on the signal.
   for (const signal of ['SIGINT', 'SIGTERM'] as const)

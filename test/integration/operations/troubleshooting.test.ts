@@ -24,9 +24,9 @@ test('a dead node is detected and healthy after a restart; slots move to another
   const moved = await holdfast('cluster', 'move', '0-1999', '2', '--wait')
   assert.match(moved.said, / 1 +n\d +6192 +2000-8191\n +2 +n\d +10192 /)
   assert.match((await holdfast('cluster', 'show', '1')).out, / 1 +- +8192 +0-8191/)
-  const back = await holdfast('cluster', 'rollback', '1', '--wait')
-  assert.equal(back.code, 0, back.said)
-  assert.match(back.said, /configuration \d+\n.*\n +1 +n\d +8192 +0-8191\n/)
+  const rollback = await holdfast('cluster', 'rollback', '1', '--wait')
+  assert.equal(rollback.code, 0, rollback.said)
+  assert.match(rollback.said, /configuration \d+\n.*\n +1 +n\d +8192 +0-8191\n/)
   assert.match((await holdfast('cluster', 'rollback', '99')).err, /there is no configuration 99/)
 })
 

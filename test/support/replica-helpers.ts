@@ -18,7 +18,7 @@ export const STORE_LIMITS: StateStoreLimits = {
   cacheBytes: 100_000,
 }
 
-export const FRESH_APPLIED: AppliedRecord = {
+export const INITIAL_APPLIED: AppliedRecord = {
   position: { term: makeTerm(0), index: makeLogIndex(0) },
   commandsAhead: 0,
   timeMs: 0,
@@ -29,7 +29,7 @@ export const FRESH_APPLIED: AppliedRecord = {
 }
 
 /** A manual clock. Time advances, and timers and `endOfTurn` callbacks run, only when the test says so. */
-export class HandClock implements Clock {
+export class ManualClock implements Clock {
   wall = 1_000
   monotonic = 0
   /** Each read of the monotonic clock advances it by this much. */
@@ -86,11 +86,11 @@ export function recordingLogger(lines: string[]): Logger {
   return logger
 }
 
-export function freshStore(
+export function emptyStore(
   engine: Engine,
   limits: Partial<StateStoreLimits> = {},
   callbacks: { onFlushed?: () => void; onFailure?: (error: unknown) => void } = {},
-  found = { applied: FRESH_APPLIED, hash: new StoredHash() },
+  found = { applied: INITIAL_APPLIED, hash: new StoredHash() },
 ): StateStore {
   return new StateStore(
     engine,

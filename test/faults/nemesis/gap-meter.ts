@@ -1,15 +1,15 @@
 /** Measures the gaps between acknowledged writes. */
 
-export class GapWatch {
+export class GapMeter {
   #lastMs: number | null = null
   #longestMs: number | null = null
-  #notes = 0
+  #count = 0
 
   /** Records an acknowledged write. */
-  note(nowMs: number): void {
+  record(nowMs: number): void {
     if (this.#longestMs !== null) {
       this.#longestMs = Math.max(this.#longestMs, nowMs - (this.#lastMs ?? nowMs))
-      this.#notes += 1
+      this.#count += 1
     }
     this.#lastMs = nowMs
   }
@@ -18,12 +18,12 @@ export class GapWatch {
   start(nowMs: number): void {
     this.#lastMs ??= nowMs
     this.#longestMs = 0
-    this.#notes = 0
+    this.#count = 0
   }
 
   /** Acknowledgements since the start. */
-  get notes(): number {
-    return this.#notes
+  get count(): number {
+    return this.#count
   }
 
   /** Returns the longest gap between acknowledgements, including the one that is still open. */

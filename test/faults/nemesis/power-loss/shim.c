@@ -3,7 +3,7 @@
  *
  * Loaded with LD_PRELOAD. Before a write changes a file, the shim appends the old bytes and size to a journal outside
  * the directory. When fsync or fdatasync of that file returns, it journals the sync. After the process is killed,
- * power-cut.ts undoes the changes that no sync covers, which leaves the directory as a power cut might. Directory
+ * power-loss.ts undoes the changes that no sync covers, which leaves the directory as power loss might. Directory
  * entries are tracked too: a create, rename or unlink becomes durable with an fsync of its directory.
  *
  *   HOLDFAST_SHIM_DIRECTORY  absolute path; only files below it are tracked
@@ -15,7 +15,7 @@
  * of the writes and a sync covers exactly the records before it.
  *
  * Not tracked: stores to mapped memory, stdio writes (RocksDB's text log) and direct system calls. Untracked writes
- * survive, which a power cut also allows.
+ * survive, which power loss also allows.
  *
  * A record is a 48-byte header (struct record, little endian), `path_length` bytes of text and `data_length` old bytes.
  * A record that a kill truncated belongs to a write that did not happen.
@@ -68,7 +68,7 @@ REAL(int, linkat, int, const char *, int, const char *, int)
 REAL(int, mkdirat, int, const char *, mode_t)
 
 static void die(const char *what) {
-  dprintf(2, "power-cut shim: %s: %s\n", what, strerror(errno));
+  dprintf(2, "power-loss shim: %s: %s\n", what, strerror(errno));
   abort();
 }
 

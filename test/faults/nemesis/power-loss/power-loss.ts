@@ -1,5 +1,5 @@
 /**
- * Simulates a power cut on a killed node by undoing the unsynced changes in its directory.
+ * Simulates power loss on a killed node by undoing the unsynced changes in its directory.
  *
  * A disk may lose all of them, or keep a random subset: data by sector (a sector keeps all of its unsynced writes or
  * none), and for each directory a prefix of the changes to its entries. POSIX allows both outcomes, and ext4 produces
@@ -27,7 +27,7 @@ import {
 import { join } from 'node:path'
 import { type Change, type NameChange, readUnsynced } from './journal.ts'
 
-export type PowerCut = {
+export type PowerLoss = {
   /** The absolute path that the shim was given, without symlinks. */
   readonly directory: string
   readonly journal: string
@@ -37,7 +37,7 @@ export type PowerCut = {
   readonly keep: { readonly chance: number; readonly random: () => number } | null
 }
 
-export type CutReport = {
+export type PowerLossReport = {
   readonly records: number
   readonly syncs: number
   readonly changesUndone: number
@@ -50,23 +50,23 @@ const SECTOR_BYTES = 512
 /** The environment variables that load the shim into a process. */
 export function shimEnvironment(
   shim: string,
-  cut: Pick<PowerCut, 'directory' | 'journal' | 'stash'>,
-  options: { readonly syncsNothing: boolean } = { syncsNothing: false },
+  powerLoss: Pick<PowerLoss, 'directory' | 'journal' | 'stash'>,
+  options: { readonly ignoresFsync: boolean } = { ignoresFsync: false },
 ): Readonly<Record<string, string>> {
   return {
     LD_PRELOAD: shim,
-    HOLDFAST_SHIM_DIRECTORY: cut.directory,
-    HOLDFAST_SHIM_JOURNAL: cut.journal,
-    ...(cut.stash === undefined ? {} : { HOLDFAST_SHIM_STASH: cut.stash }),
-    ...(options.syncsNothing ? { HOLDFAST_SHIM_NO_SYNC: '1' } : {}),
+    HOLDFAST_SHIM_DIRECTORY: powerLoss.directory,
+    HOLDFAST_SHIM_JOURNAL: powerLoss.journal,
+    ...(powerLoss.stash === undefined ? {} : { HOLDFAST_SHIM_STASH: powerLoss.stash }),
+    ...(options.ignoresFsync ? { HOLDFAST_SHIM_NO_SYNC: '1' } : {}),
   }
 }
 
-export function cutPower(cut: PowerCut): CutReport {
-  const { directory, journal, keep } = cut
+export function simulatePowerLoss(powerLoss: PowerLoss): PowerLossReport {
+  const { directory, journal, keep } = powerLoss
   const { changes, names, records, syncs } = readUnsynced(readFileSync(journal))
-  assert(records > 0, 'the shim wrote nothing down: it is not loaded, or not asked')
-  const stash = cut.stash ?? `${journal}.stash`
+  assert(records > 0, 'the shim wrote no journal: it is not loaded or not configured')
+  const stash = powerLoss.stash ?? `${journal}.stash`
   const bytesUndone = undoChanges(changes, findInodes([directory, stash]), keep)
   const lost = keep === null ? names : chooseLost(names, keep.random)
   for (const change of lost.toReversed()) undoName(change)
@@ -91,7 +91,7 @@ function findInodes(directories: readonly string[]): ReadonlyMap<bigint, string>
 function undoChanges(
   changes: readonly Change[],
   paths: ReadonlyMap<bigint, string>,
-  keep: PowerCut['keep'],
+  keep: PowerLoss['keep'],
 ): number {
   const byInode = Map.groupBy(changes, ({ inode }) => inode)
   let bytes = 0
@@ -106,7 +106,7 @@ function undoChanges(
   return bytes
 }
 
-function undoFile(descriptor: number, changes: readonly Change[], keep: PowerCut['keep']): number {
+function undoFile(descriptor: number, changes: readonly Change[], keep: PowerLoss['keep']): number {
   const sizeNow = fstatSync(descriptor).size
   const kept = new Map<number, boolean>()
   // A truncation survives or is lost as a whole, together with all later changes.

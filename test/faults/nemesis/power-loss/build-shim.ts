@@ -4,9 +4,9 @@ import { compileC, compilerMissing } from '../compile-c.ts'
 
 const SOURCE = fileURLToPath(new URL('shim.c', import.meta.url))
 
-/** Returns why power cuts cannot be simulated on this host, or null if they can. */
-export async function powerCutsMissing(): Promise<string | null> {
-  return process.platform === 'linux' ? compilerMissing() : 'power cuts need Linux'
+/** Returns why power loss cannot be simulated on this host, or null if they can. */
+export async function powerLossUnavailable(): Promise<string | null> {
+  return process.platform === 'linux' ? compilerMissing() : 'simulating power loss needs Linux'
 }
 
 export function buildShim(): Promise<string> {

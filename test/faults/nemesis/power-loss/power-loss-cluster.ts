@@ -5,30 +5,30 @@ import type { NodeProcess } from '../node-process.ts'
 import { pseudoRandom } from '../pseudo-random.ts'
 import { type RealCluster, startCluster } from '../real-cluster.ts'
 import { buildShim } from './build-shim.ts'
-import { type CutReport, cutPower, shimEnvironment } from './power-cut.ts'
+import { type PowerLossReport, shimEnvironment, simulatePowerLoss } from './power-loss.ts'
 
-export type CutClusterOptions = {
+export type PowerLossClusterOptions = {
   readonly nodes: number
   readonly seed: number
   /** Makes fsync and fdatasync no-ops on the nodes, which the test must then detect. */
-  readonly syncsNothing?: boolean
+  readonly ignoresFsync?: boolean
 }
 
-export type CutCluster = {
+export type PowerLossCluster = {
   readonly cluster: RealCluster
   /** Call it between the kill and the restart of the node. */
-  readonly cut: (node: NodeProcess) => Promise<void>
-  readonly reports: readonly CutReport[]
+  readonly losePower: (node: NodeProcess) => Promise<void>
+  readonly reports: readonly PowerLossReport[]
   destroy(): Promise<void>
 }
 
 /** Probabilities that an unsynced sector survives, used in rotation. */
 const CHANCES = [null, 0.5, 0.9] as const
 
-export async function startCutCluster(options: CutClusterOptions): Promise<CutCluster> {
+export async function startPowerLossCluster(options: PowerLossClusterOptions): Promise<PowerLossCluster> {
   const shim = await buildShim()
   const random = pseudoRandom(options.seed)
-  const reports: CutReport[] = []
+  const reports: PowerLossReport[] = []
   const journals: string[] = []
   const pathsOf = (directory: string): { directory: string; journal: string } => ({
     directory,
@@ -38,18 +38,18 @@ export async function startCutCluster(options: CutClusterOptions): Promise<CutCl
     nodes: options.nodes,
     environment: (_id, directory) => {
       journals.push(pathsOf(directory).journal)
-      return shimEnvironment(shim, pathsOf(directory), { syncsNothing: options.syncsNothing ?? false })
+      return shimEnvironment(shim, pathsOf(directory), { ignoresFsync: options.ignoresFsync ?? false })
     },
   })
   return {
     cluster,
     reports,
-    cut: async (node) => {
-      assert(!node.isRunning, 'the power of a running process can not be cut')
+    losePower: async (node) => {
+      assert(!node.isRunning, 'kill the node before simulating power loss')
       // With syncs disabled, discard everything; otherwise the test might find no data loss.
-      const chance = options.syncsNothing === true ? null : (CHANCES[reports.length % CHANCES.length] ?? null)
+      const chance = options.ignoresFsync === true ? null : (CHANCES[reports.length % CHANCES.length] ?? null)
       reports.push(
-        cutPower({ ...pathsOf(node.directory), keep: chance === null ? null : { chance, random } }),
+        simulatePowerLoss({ ...pathsOf(node.directory), keep: chance === null ? null : { chance, random } }),
       )
     },
     destroy: async () => {

@@ -53,7 +53,7 @@ export function readUnsynced(journal: Buffer): Unsynced {
   let syncs = 0
   for (let at = 0; at + HEADER_BYTES <= journal.length; ) {
     const type = journal.readUInt32LE(at + 4)
-    assert.equal(journal.readUInt32LE(at), MAGIC, `the journal is broken at ${at}`)
+    assert.equal(journal.readUInt32LE(at), MAGIC, `the journal is corrupt at offset ${at}`)
     const inode = journal.readBigUInt64LE(at + 8)
     const offset = Number(journal.readBigUInt64LE(at + 16))
     const length = Number(journal.readBigUInt64LE(at + 24))

@@ -10,11 +10,11 @@ import { sleep } from '../../src/env/clock.ts'
 import type { Address, Network } from '../../src/env/network.ts'
 import { ClusterClock } from '../../src/replica/transport/cluster-clock.ts'
 import { Transport } from '../../src/replica/transport/transport.ts'
-import { recordingLogger } from './replica-parts.ts'
+import { recordingLogger } from './replica-helpers.ts'
 
 export const PORT = 7400
 
-export type WireNode = {
+export type TestNetworkNode = {
   readonly host: string
   readonly id: ReplicaId
   readonly transport: Transport
@@ -26,19 +26,19 @@ export type WireNode = {
   readonly lines: string[]
 }
 
-export type Wire = {
+export type TestNetwork = {
   readonly scheduler: Scheduler
   readonly network: SimNetwork
   readonly clock: SimClock
   /** Adds a listening transport without peers. */
-  add(id: number, clusterId?: string, isMember?: boolean): Promise<WireNode>
+  add(id: number, clusterId?: string, isMember?: boolean): Promise<TestNetworkNode>
   /** Connects each node to all the others. */
-  connect(nodes: readonly WireNode[]): void
+  connect(nodes: readonly TestNetworkNode[]): void
   wait(ms: number): Promise<void>
   run<Result>(body: () => Promise<Result>): Promise<Result>
 }
 
-export function createWire(seed: number): Wire {
+export function createTestNetwork(seed: number): TestNetwork {
   const scheduler = createScheduler()
   const random = createSimRandom(seed)
   const network = createSimNetwork({ scheduler, random: random.fork('network') })

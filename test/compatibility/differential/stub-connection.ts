@@ -25,7 +25,7 @@ import { createRedisCounters, type ServerFacts } from '../../../src/redis/server
 import { Subscriptions } from '../../../src/redis/subscriptions.ts'
 import { TrackingTable } from '../../../src/redis/tracking/tracking-table.ts'
 
-export type LooseServer = ServerFacts & {
+export type StubServer = ServerFacts & {
   readonly open: Map<number, RedisSession>
   readonly closedIds: number[]
   nowMs: number
@@ -59,7 +59,7 @@ function localTracking(keysMax: () => number): TrackingTable {
   return new TrackingTable({ keysMax, maySee: mayReadKey, onActive: () => {} })
 }
 
-export function createLooseServer(table: CommandTable, password: ByteString = ''): LooseServer {
+export function createStubServer(table: CommandTable, password: ByteString = ''): StubServer {
   const open = new Map<number, RedisSession>()
   const closedIds: number[] = []
   const subscriptions = new Subscriptions('mymaster')
@@ -131,11 +131,14 @@ export function createLooseServer(table: CommandTable, password: ByteString = ''
 export type Executor = (command: ParsedCommand, respond: (reply: Reply) => void) => void
 export type TransactionExecutor = (transaction: ParsedTransaction, respond: (reply: Reply) => void) => void
 
-type LooseOptions = Pick<RedisConnectionOptions, 'maxPipelined' | 'maxOutputBytes' | 'immediateReads'> & {
+type StubConnectionOptions = Pick<
+  RedisConnectionOptions,
+  'maxPipelined' | 'maxOutputBytes' | 'immediateReads'
+> & {
   readonly transact?: TransactionExecutor
 }
 
-export type LooseConnection = {
+export type StubConnection = {
   readonly connection: RedisConnection
   /** Each call of `write`. */
   readonly writes: ByteString[]
@@ -153,11 +156,11 @@ export type LooseConnection = {
   take(): ByteString
 }
 
-export function connectLoosely(
-  server: LooseServer,
+export function connectStubbed(
+  server: StubServer,
   execute: Executor,
-  { transact, ...limits }: LooseOptions = {},
-): LooseConnection {
+  { transact, ...limits }: StubConnectionOptions = {},
+): StubConnection {
   const id = server.open.size + server.closedIds.length + 1
   const session = createRedisSession<TableEntry>({
     id,
@@ -168,7 +171,7 @@ export function connectLoosely(
   })
   server.open.set(id, session)
   let turnEnds: (() => void)[] = []
-  const loose: Omit<LooseConnection, 'connection'> = {
+  const loose: Omit<StubConnection, 'connection'> = {
     writes: [],
     events: [],
     bufferedBytes: 0,

@@ -10,11 +10,11 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import {
-  type DiskTrouble,
+  type DiskFaultSpec,
   type NodeDiskFaults,
   prepareNodeDisk,
 } from '../faults/nemesis/disk/node-disk-faults.ts'
-import { powerCutsMissing } from '../faults/nemesis/power-cut/build-shim.ts'
+import { powerLossUnavailable } from '../faults/nemesis/power-loss/build-shim.ts'
 import {
   connectResp,
   ReplyError,
@@ -31,9 +31,9 @@ import {
 } from './holdfast-process.ts'
 
 const skip =
-  (await powerCutsMissing()) ?? (process.getuid?.() === 0 ? false : 'needs root to mount a small disk')
+  (await powerLossUnavailable()) ?? (process.getuid?.() === 0 ? false : 'needs root to mount a small disk')
 /** The longest backoff between recovery attempts is five seconds. */
-const HEALS_MS = 8_000
+const RECOVERY_TIMEOUT_MS = 8_000
 const VALUE = 'v'.repeat(16_000)
 
 type Node = {
@@ -50,7 +50,7 @@ type Node = {
 async function startNode(t: TestContext, options: readonly string[] = []): Promise<Node> {
   const folder = mkdtempSync(join(realpathSync(tmpdir()), 'holdfast-heals-'))
   const place = join(folder, 'n1')
-  const disk = await prepareNodeDisk(place, { isSmall: true, syncsNothing: false })
+  const disk = await prepareNodeDisk(place, { isSmall: true, ignoresFsync: false })
   let process: HoldfastProcess | null = null
   // The order matters: a disk in use cannot be unmounted, and a mount point cannot be removed.
   t.after(async () => {
@@ -76,12 +76,12 @@ async function startNode(t: TestContext, options: readonly string[] = []): Promi
 }
 
 /** Fills the disk until `leftMib` remains: below the node's free space threshold, but enough to keep running. */
-async function leaveRoom({ place }: Node, leftMib: number): Promise<void> {
+async function fillDiskExcept({ place }: Node, leftMib: number): Promise<void> {
   const { bavail, bsize } = await statfs(place)
   const bytes = bavail * bsize - leftMib * 1_048_576
   const file = await open(join(place, 'ballast'), 'w')
-  const piece = Buffer.alloc(1_048_576)
-  for (let at = 0; at < bytes; at += piece.length) await file.write(piece)
+  const chunk = Buffer.alloc(1_048_576)
+  for (let at = 0; at < bytes; at += chunk.length) await file.write(chunk)
   await file.close()
 }
 
@@ -99,7 +99,7 @@ async function untilWritable({ client }: Node): Promise<number> {
   for (;;) {
     const answer = await ask(client, 'SET', 'probe', '1')
     if (answer === 'OK') return Date.now() - startMs
-    assert(Date.now() - startMs < HEALS_MS, `still refused: ${String(answer)}`)
+    assert(Date.now() - startMs < RECOVERY_TIMEOUT_MS, `still refused: ${String(answer)}`)
     await sleep(20)
   }
 }
@@ -115,7 +115,7 @@ test('on a full disk reads and deletes work, and writes are refused until space 
 }, async (t) => {
   const node = await startNode(t)
   for (let at = 0; at < 50; at++) assert.equal(await ask(node.client, 'SET', `d${at}`, VALUE), 'OK')
-  await leaveRoom(node, 30)
+  await fillDiskExcept(node, 30)
   // The node checks its free space once a second.
   let refusal: ReplyValue = 'OK'
   while (refusal === 'OK') {
@@ -130,9 +130,9 @@ test('on a full disk reads and deletes work, and writes are refused until space 
   const refused = await runHoldfast(t, words)
   assert.equal(refused.code, 1)
   assert.match(refused.err, /2002 diskFull/)
-  const examined = await runHoldfast(t, ['doctor', '--data-dir', node.disk.directory])
-  assert.equal(examined.code, 1)
-  assert.match(examined.out, /WARNING .*disk.*\n.*\w/)
+  const diagnosis = await runHoldfast(t, ['doctor', '--data-dir', node.disk.directory])
+  assert.equal(diagnosis.code, 1)
+  assert.match(diagnosis.out, /WARNING .*disk.*\n.*\w/)
   rmSync(join(node.place, 'ballast'))
   assert.equal((await runHoldfast(t, words)).code, 0)
   assert.equal(await ask(node.client, 'SET', 'after', '1'), 'OK')
@@ -147,10 +147,10 @@ test('a node recovers from a completely full disk without a reserve', { skip }, 
   node.disk.free()
   const healedMs = await untilWritable(node)
   await checkAll(node)
-  t.diagnostic(`writes again after ${healedMs} ms`)
+  t.diagnostic(`writes resumed after ${healedMs} ms`)
 })
 
-const TROUBLES: readonly (readonly [string, DiskTrouble])[] = [
+const FAULTS: readonly (readonly [string, DiskFaultSpec])[] = [
   ['writes fail: no space', { write: 'ENOSPC' }],
   ['writes fail: I/O error', { write: 'EIO' }],
   ['syncs fail', { sync: 'EIO' }],
@@ -158,12 +158,12 @@ const TROUBLES: readonly (readonly [string, DiskTrouble])[] = [
   ['the file system becomes read-only', { write: 'EROFS', name: 'EROFS' }],
 ]
 
-for (const [what, trouble] of TROUBLES) {
+for (const [what, fault] of FAULTS) {
   test(`${what}: no acknowledged write is lost, and the node recovers automatically`, { skip }, async (t) => {
     const node = await startNode(t)
     for (let at = 0; at < 3; at++) await ask(node.client, 'SET', 'a', VALUE)
-    node.disk.fail(trouble)
-    const refusal = await Promise.race([node.writeUntilRefused(), sleep(15_000, 'nothing was refused')])
+    node.disk.fail(fault)
+    const refusal = await Promise.race([node.writeUntilRefused(), sleep(15_000, 'no write was rejected')])
     assert.match(refusal, /^(MISCONF|CLUSTERDOWN|ERR|TRYAGAIN) \d{4} /)
     assert.equal(await ask(node.client, 'GET', 'a'), VALUE)
     assert.deepEqual(await ask(node.client, 'KEYS', 'a*'), ['a'])
@@ -172,7 +172,7 @@ for (const [what, trouble] of TROUBLES) {
     await checkAll(node)
     assert(isRunning(node.process.pid))
     t.diagnostic(
-      `${node.acknowledged()} acknowledged; "${refusal.slice(0, 60)}"; writes again after ${healedMs} ms`,
+      `${node.acknowledged()} acknowledged; "${refusal.slice(0, 60)}"; writes resumed after ${healedMs} ms`,
     )
   })
 }
@@ -191,7 +191,7 @@ test('during a five-second disk stall, reads continue and writes wait and then s
   node.disk.fail({})
   const readMs = Date.now()
   assert.equal(await ask(node.client, 'GET', 'a'), VALUE)
-  assert(Date.now() - readMs < 1_000, 'a read waits for nothing')
+  assert(Date.now() - readMs < 1_000, 'a read must not block')
   assert.equal(await write, 'OK')
   const tookMs = Date.now() - startMs
   assert(tookMs > 4_000, `it took ${tookMs} ms`)

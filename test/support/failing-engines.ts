@@ -11,7 +11,8 @@ export const SMALL = {
 }
 
 export const full = (): EngineFault => new EngineFault('io', 'group-0', 'no room', { errno: 'ENOSPC' })
-export const rotten = (): EngineFault => new EngineFault('corruption', 'group-0/7.sst', 'wrong checksum')
+export const corruptionFault = (): EngineFault =>
+  new EngineFault('corruption', 'group-0/7.sst', 'wrong checksum')
 
 export const isHealthy = (node: ClusterNode): boolean => groupOf(node)?.health.kind === 'healthy'
 

@@ -82,7 +82,7 @@ test('a node detects and repairs corrupt files while it serves', async (t) => {
     const answer = await ask(client, 'GET', 'k1')
     assert(answer === VALUE || /^(MISCONF|CLUSTERDOWN) /.test(answer), answer.slice(0, 80))
     if ((await ask(client, 'SCRUB')) === 'OK') break
-    assert(Date.now() < endMs, 'it has not healed')
+    assert(Date.now() < endMs, 'the node has not recovered')
     await sleep(50)
   }
   assert.equal(await ask(client, 'SET', 'after', '1'), 'OK')

@@ -42,7 +42,7 @@ export type Start = Partial<Omit<RaftState, 'hardState'>> & {
 export type Body<Kind extends Message['kind']> = Omit<Extract<Message, { kind: Kind }>, 'kind' | 'to'>
 
 /** Replica 1 of three by default. Its writes become durable when `work` is called. */
-export class Bench {
+export class RaftHarness {
   readonly raft: Raft
   /** All sent messages, including those that waited for durability. */
   readonly sent: Message[] = []
