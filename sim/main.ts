@@ -1,28 +1,39 @@
 /**
- * `npm run sim -- --seed N [--trace]` or `--seeds A..B [--minutes M] [--jobs J]`: runs seeds, one after
- * the other or J at a time, and tells the story of the first that fails. Exit code 1 when one failed.
+ * `npm run sim -- --seed N [--trace]` or `--seeds A..B [--minutes M] [--jobs J]` runs seeds, J at a time, and
+ * prints the timeline of the first that fails. The exit code is 1 if any seed failed.
  */
 import { parseArgs } from 'node:util'
 import { numberOption } from '../tools/number-option.ts'
-import { EXTRAS } from './judges.ts'
 import { runSeed, type SeedResult } from './seeds/run-seed.ts'
 import type { PlanLimits } from './seeds/seed-plan.ts'
 import { createRunners, failureOf, type SeedOutcome, type SeedRunner, twice } from './seeds/seed-runner.ts'
 import { shrink } from './seeds/shrink.ts'
+import { EXTRAS } from './simulations.ts'
 
 const USAGE = `npm run sim -- --seed N [--trace] [--strikes K] [--clients C] [--duration-ms D]
 npm run sim -- --seeds A..B [--minutes M] [--jobs J] [--keep-going] [--twice]
-Both: whatever the seed says, [--collections], with users of collections, [--upgrades], with programs that are too old
-for their cluster, [--leaps], with a clock that is wrong by days or years, [--losses], with more damage amid a repair,
-[--wipes], with wiped disks as the only fault, [--balancing], with automatic balancing where there are over three nodes,
-[--hosts], with new peer addresses and rolled-back disks, [--users], with changes of users and logins,
-[--tenants], with grants on collections that are renamed and dropped;
-[--documents], with atomic commits of keys, rows and jobs;
-[--archive], with the log archive and restores from it;
-[--shrink-seconds S], how long to look for the smallest run that fails; 0: not at all`
+
+Reduce a run:
+  --strikes K         inject at most K faults
+  --clients C         run at most C clients
+  --duration-ms D     run for at most D virtual milliseconds
+  --shrink-seconds S  time limit of the search for the smallest failing run; 0 disables it
+
+Force a feature in every seed:
+  --collections  collection clients
+  --upgrades     rolling upgrades, or releases that are too old for their cluster
+  --leaps        a clock that is wrong by days or years
+  --losses       further corruption during a repair
+  --wipes        disk wipes as the only fault
+  --balancing    automatic balancing, in clusters of more than three nodes
+  --hosts        new peer addresses and rolled-back disks
+  --users        user changes and logins
+  --tenants      grants on collections that are renamed and dropped
+  --documents    atomic commits of keys, rows and jobs
+  --archive      the log archive and restores from it`
 const SHRINK_SECONDS = '60'
 const REPORT_EVERY_MS = 10_000
-const STORY_LINES = 200
+const TIMELINE_LINES = 200
 
 async function main(): Promise<number> {
   const { values } = parseArgs({
@@ -62,24 +73,24 @@ async function main(): Promise<number> {
   }
   const shrinkMs = numberOption('--shrink-seconds', values['shrink-seconds']) * 1_000
   if (values.seed !== undefined) {
-    if (values.twice) return refuse(`--twice needs a range: --seeds ${values.seed}..${values.seed}`)
-    // Who asked for a smaller run has one.
+    if (values.twice) return usageError(`--twice needs a range: --seeds ${values.seed}..${values.seed}`)
+    // A run that the flags have already reduced is not shrunk.
     const isWhole = Object.keys(limits).length === Object.keys(whole).length
-    return one(numberOption('--seed', values.seed), limits, values.trace, isWhole ? shrinkMs : 0)
+    return runOne(numberOption('--seed', values.seed), limits, values.trace, isWhole ? shrinkMs : 0)
   }
   const range = /^(\d+)\.\.(\d+)$/.exec(values.seeds ?? '')
-  if (range === null) return refuse('which seeds?')
-  if (Number(range[1]) > Number(range[2])) return refuse(`--seeds ${values.seeds}: there is no such seed`)
+  if (range === null) return usageError('specify --seed or --seeds')
+  if (Number(range[1]) > Number(range[2])) return usageError(`--seeds ${values.seeds}: the range is empty`)
   const limitMs =
     values.minutes === undefined
       ? Number.POSITIVE_INFINITY
       : numberOption('--minutes', values.minutes) * 60_000
   const seeds = { from: Number(range[1]), to: Number(range[2]), limitMs, limits }
   const runners = createRunners(numberOption('--jobs', values.jobs))
-  return many(seeds, values.twice ? runners.map(twice) : runners, values['keep-going'], shrinkMs)
+  return runMany(seeds, values.twice ? runners.map(twice) : runners, values['keep-going'], shrinkMs)
 }
 
-function refuse(reason: string): number {
+function usageError(reason: string): number {
   console.error(`${reason}\n\n${USAGE}`)
   return 2
 }
@@ -88,7 +99,12 @@ function limit(name: keyof PlanLimits, value: string | undefined): PlanLimits {
   return value === undefined ? {} : { [name]: Number(value) }
 }
 
-async function one(seed: number, limits: PlanLimits, isTraced: boolean, shrinkMs: number): Promise<number> {
+async function runOne(
+  seed: number,
+  limits: PlanLimits,
+  isTraced: boolean,
+  shrinkMs: number,
+): Promise<number> {
   const startMs = performance.now()
   try {
     const result = await runSeed(seed, {
@@ -98,8 +114,8 @@ async function one(seed: number, limits: PlanLimits, isTraced: boolean, shrinkMs
     console.log(describe(result), `${((performance.now() - startMs) / 1000).toFixed(1)} s`)
     return 0
   } catch (error) {
-    tell(failureOf(error), Number.POSITIVE_INFINITY, limits)
-    await tellSmallest(seed, limits, Number.POSITIVE_INFINITY, shrinkMs)
+    printFailure(failureOf(error), Number.POSITIVE_INFINITY, limits)
+    await printSmallest(seed, limits, Number.POSITIVE_INFINITY, shrinkMs)
     return 1
   }
 }
@@ -112,8 +128,8 @@ type Range = {
 }
 type Failed = Extract<SeedOutcome, { kind: 'failed' }>
 
-/** Hands each seed to the first runner that is free. After a failure no new one is begun, unless told otherwise. */
-async function many(
+/** Hands each seed to the first runner that is free. A failure stops further seeds, unless `keepsGoing`. */
+async function runMany(
   range: Range,
   runners: readonly SeedRunner[],
   keepsGoing: boolean,
@@ -149,8 +165,8 @@ async function many(
   // Seeds that ran side by side may end in any order.
   failed.sort((left, right) => left.seed - right.seed)
   if (failed[0] !== undefined && !keepsGoing) {
-    tell(failed[0], STORY_LINES, range.limits)
-    await tellSmallest(failed[0].seed, range.limits, STORY_LINES, shrinkMs)
+    printFailure(failed[0], TIMELINE_LINES, range.limits)
+    await printSmallest(failed[0].seed, range.limits, TIMELINE_LINES, shrinkMs)
   }
   console.log(summary(results, failed.length, performance.now() - startMs, jobs))
   console.log(faultSummary(results))
@@ -158,15 +174,20 @@ async function many(
   return failed.length === 0 ? 0 : 1
 }
 
-async function tellSmallest(seed: number, whole: PlanLimits, lines: number, shrinkMs: number): Promise<void> {
+async function printSmallest(
+  seed: number,
+  whole: PlanLimits,
+  lines: number,
+  shrinkMs: number,
+): Promise<void> {
   const endMs = performance.now() + shrinkMs
   const smallest = await shrink(seed, () => performance.now() < endMs, whole)
   if (smallest === null) return
-  console.log(`\nthe smallest of ${smallest.runs} runs that fails like this:`)
-  tell(failureOf(smallest.failure), lines, smallest.limits)
+  console.log(`\nthe smallest of ${smallest.runs} runs that fails in the same way:`)
+  printFailure(failureOf(smallest.failure), lines, smallest.limits)
 }
 
-function tell({ seed, message, story, stack }: Failed, lines: number, limits: PlanLimits): void {
+function printFailure({ seed, message, timeline, stack }: Failed, lines: number, limits: PlanLimits): void {
   const { strikes, clients, durationMs } = limits
   const options = [
     ...EXTRAS.filter((extra) => limits[extra] === true).map((extra) => `--${extra}`),
@@ -174,8 +195,8 @@ function tell({ seed, message, story, stack }: Failed, lines: number, limits: Pl
     ...(clients === undefined ? [] : [`--clients ${clients}`]),
     ...(durationMs === undefined ? [] : [`--duration-ms ${durationMs}`]),
   ]
-  console.log(story.split('\n').slice(-lines).join('\n'))
-  console.log(`\n${message}\nagain: npm run sim -- ${[`--seed ${seed}`, ...options].join(' ')}`)
+  console.log(timeline.split('\n').slice(-lines).join('\n'))
+  console.log(`\n${message}\nreproduce: npm run sim -- ${[`--seed ${seed}`, ...options].join(' ')}`)
   if (stack !== '') console.log(stack)
 }
 
@@ -183,23 +204,23 @@ function describe(result: SeedResult): string {
   const faults = Object.entries(result.faults).map(([kind, count]) => `${kind} ${count}`)
   return [
     `seed ${result.seed}: ${(result.virtualMs / 1000).toFixed(1)} virtual s, ${result.events} events,`,
-    `${result.answered} answered, ${result.unknown} unknown, ${result.serials} serials, ${result.rows} about rows,`,
-    `${result.elections} elections, ${result.strikes} strikes:`,
+    `${result.answered} answered, ${result.unknown} unknown, ${result.serials} serials, ${result.rows} row operations,`,
+    `${result.elections} elections, ${result.strikes} faults:`,
     `${faults.join(', ')}; trace ${result.traceHash}`,
   ].join(' ')
 }
 
 function summary(results: readonly SeedResult[], failed: number, realMs: number, jobs: number): string {
   const sum = (of: (result: SeedResult) => number): number =>
-    results.reduce((total, one) => total + of(one), 0)
+    results.reduce((total, runOne) => total + of(runOne), 0)
   const virtualMs = sum((result) => result.virtualMs)
   return [
     `${results.length + failed} seeds, ${failed} failed;`,
     `${(virtualMs / 1000).toFixed(0)} virtual s in ${(realMs / 1000).toFixed(0)} s (${(virtualMs / realMs).toFixed(1)}×${jobs === 1 ? '' : `, ${jobs} at a time`});`,
     `${sum((result) => result.answered)} answered, ${sum((result) => result.unknown)} unknown,`,
-    `${sum((result) => result.serials)} serials, ${sum((result) => result.rows)} about rows,`,
+    `${sum((result) => result.serials)} serials, ${sum((result) => result.rows)} row operations,`,
     `${sum((result) => result.elections)} elections;`,
-    `a majority served alone in ${sum((result) => Number(result.wasMajorityTried))}`,
+    `majority-only availability checked in ${sum((result) => Number(result.wasMajorityChecked))}`,
   ].join(' ')
 }
 

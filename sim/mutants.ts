@@ -1,10 +1,11 @@
 /**
- * `npm run sim:mutants -- [--only NAME,…] [--jobs N] [--effort F] [--judges NAME,…] [--quick | --directed] [--write]`: puts each bug of the table into
- * a copy of the sources and lets the random simulations look for it. Exit code 1 when one survives,
- * when a judge merely broke, or when an edit does not fit the sources any more.
+ * `npm run sim:mutants -- [--only NAME,…] [--jobs N] [--effort F] [--judges NAME,…] [--quick | --directed] [--write]`
+ * applies each mutant to a copy of the sources and runs the random simulations against it. The exit code is 1 if a
+ * mutant survives, a simulation crashes without detecting it, or an edit no longer applies.
  *
- *   --effort  multiplies what each judge may run before a bug counts as alive
- *   --judges  only these: raft, log, rot, scrub, moves, snapshots, commits, cluster; with --quick, only the mutants that they last killed
+ *   --effort  multiplies each simulation's budget, after which a mutant counts as a survivor
+ *   --judges  runs only these simulations: raft, log, rot (WAL corruption), scrub, moves, snapshots, commits, cluster;
+ *             with --quick, only the mutants that they last killed
  *   --quick   tries the seed in sim/mutants/kills.json, then the mutant's directed test, then a short search
  *   --directed  runs only the directed tests (sim/mutants/directed-tests.ts)
  *   --write   saves each killing seed to sim/mutants/kills.json at once; other entries stay
@@ -13,7 +14,6 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { parseArgs } from 'node:util'
 import { numberOption } from '../tools/number-option.ts'
-import { JUDGE_NAMES, type JudgeName } from './judges.ts'
 import { DIRECTED_TESTS } from './mutants/directed-tests.ts'
 import type { Mutant } from './mutants/mutant.ts'
 import { MUTANTS } from './mutants/mutant-table.ts'
@@ -22,16 +22,17 @@ import {
   type Budget,
   type Controls,
   FIRST_SEED,
-  judgesOf,
   type Search,
+  simulationsOf,
   type Trial,
   tryMutant,
 } from './mutants/trial.ts'
 import { withWorkspace } from './mutants/workspace.ts'
+import { SIMULATION_NAMES, type SimulationName } from './simulations.ts'
 
 const KILLS_FILE = path.join(import.meta.dirname, 'mutants', 'kills.json')
-/** Finds have taken up to 1,251 seeds of `raft` and 347 of `cluster`: a slow machine has the time for them too. */
-const BUDGETS: Readonly<Record<JudgeName, Budget>> = {
+/** Kills have needed up to 1,251 seeds of `raft` and 347 of `cluster`. The budgets allow that on a slow host. */
+const BUDGETS: Readonly<Record<SimulationName, Budget>> = {
   raft: { seedsMax: 3_000, cpuSeconds: 180 },
   log: { seedsMax: 1_000, cpuSeconds: 30 },
   rot: { seedsMax: 1_000, cpuSeconds: 30 },
@@ -41,10 +42,10 @@ const BUDGETS: Readonly<Record<JudgeName, Budget>> = {
   commits: { seedsMax: 100, cpuSeconds: 90 },
   cluster: { seedsMax: 600, cpuSeconds: 1_200 },
 }
-/** Another seed tells another story after a change of what seeds draw: a few more are tried then. */
+/** The budget of the short search that follows if a change to the random draws makes a recorded seed stale. */
 const QUICK_CPU_SECONDS = 180
 
-export type Kill = { readonly judge: JudgeName; readonly seed: number; readonly reason: string }
+export type Kill = { readonly simulation: SimulationName; readonly seed: number; readonly reason: string }
 export type Kills = Readonly<Record<string, Kill>>
 
 async function main(): Promise<number> {
@@ -53,7 +54,7 @@ async function main(): Promise<number> {
       only: { type: 'string' },
       jobs: { type: 'string', default: '2' },
       effort: { type: 'string', default: '1' },
-      judges: { type: 'string', default: JUDGE_NAMES.join(',') },
+      judges: { type: 'string', default: SIMULATION_NAMES.join(',') },
       quick: { type: 'boolean', default: false },
       directed: { type: 'boolean', default: false },
       write: { type: 'boolean', default: false },
@@ -61,20 +62,20 @@ async function main(): Promise<number> {
   })
   const names = values.only?.split(',') ?? null
   const unknown = names?.filter((name) => !MUTANTS.some((mutant) => mutant.name === name)) ?? []
-  if (unknown.length > 0) throw new Error(`no mutant is called ${unknown.join(', ')}`)
+  if (unknown.length > 0) throw new Error(`unknown mutant: ${unknown.join(', ')}`)
   const kills = readKills()
-  const judges = values.judges.split(',')
+  const simulations = values.judges.split(',')
   const isChosen = (name: string): boolean => {
     if (values.directed) return name in DIRECTED_TESTS
     const kill = kills[name]
-    return !values.quick || kill === undefined || judges.includes(kill.judge)
+    return !values.quick || kill === undefined || simulations.includes(kill.simulation)
   }
   const chosen = MUTANTS.filter(({ name }) => names?.includes(name) ?? isChosen(name))
   const attempts = (mutant: Mutant): readonly Attempt[] => {
     if (values.directed) return directedAttempts(mutant)
     if (values.quick) return quickAttempts(mutant, kills[mutant.name])
-    return attemptsOf(mutant, numberOption('--effort', values.effort)).filter(({ judge }) =>
-      judges.includes(judge),
+    return attemptsOf(mutant, numberOption('--effort', values.effort)).filter(({ simulation }) =>
+      simulations.includes(simulation),
     )
   }
   const startMs = performance.now()
@@ -85,14 +86,14 @@ async function main(): Promise<number> {
       console.log(`${trial.mutant.name}: the recorded seed is stale; refresh it with --quick --write`)
   })
   printSummary(trials, performance.now() - startMs)
-  return trials.every(({ fate }) => fate === 'killed') ? 0 : 1
+  return trials.every(({ status }) => status === 'killed') ? 0 : 1
 }
 
 function printSummary(trials: readonly Trial[], elapsedMs: number): void {
-  for (const { mutant, fate, reason } of trials)
-    if (fate !== 'killed') console.log(`ALIVE ${mutant.name} (${fate}) ${reason}`)
-  const killed = trials.filter(({ fate }) => fate === 'killed')
-  const directed = killed.filter(({ judge }) => judge === 'directed').length
+  for (const { mutant, status, reason } of trials)
+    if (status !== 'killed') console.log(`ALIVE ${mutant.name} (${status}) ${reason}`)
+  const killed = trials.filter(({ status }) => status === 'killed')
+  const directed = killed.filter(({ simulation }) => simulation === 'directed').length
   const cpuMs = trials.reduce((sum, trial) => sum + trial.cpuMs, 0)
   console.log(
     `${killed.length} of ${trials.length} mutants killed`,
@@ -126,14 +127,14 @@ async function tryAll(
 
 function directedAttempts(mutant: Mutant): readonly Attempt[] {
   const test = DIRECTED_TESTS[mutant.name]
-  return test === undefined ? [] : [{ judge: 'directed', ...test }]
+  return test === undefined ? [] : [{ simulation: 'directed', ...test }]
 }
 
 function attemptsOf(mutant: Mutant, effort: number): readonly Search[] {
-  return judgesOf(mutant).map((judge) => {
-    const { seedsMax, cpuSeconds } = BUDGETS[judge]
+  return simulationsOf(mutant).map((simulation) => {
+    const { seedsMax, cpuSeconds } = BUDGETS[simulation]
     const budget = { seedsMax: Math.ceil(seedsMax * effort), cpuSeconds: cpuSeconds * effort }
-    return { judge, from: FIRST_SEED, budget }
+    return { simulation, from: FIRST_SEED, budget }
   })
 }
 
@@ -145,7 +146,7 @@ function quickAttempts(mutant: Mutant, kill: Kill | undefined): readonly Attempt
   // A directed test only replaces a stale seed: random simulation must find every mutant once.
   if (kill === undefined) return few
   return [
-    { judge: kill.judge, from: kill.seed, budget: { seedsMax: 1, cpuSeconds: QUICK_CPU_SECONDS } },
+    { simulation: kill.simulation, from: kill.seed, budget: { seedsMax: 1, cpuSeconds: QUICK_CPU_SECONDS } },
     ...directedAttempts(mutant),
     ...few,
   ]
@@ -153,9 +154,9 @@ function quickAttempts(mutant: Mutant, kill: Kill | undefined): readonly Attempt
 
 function hasMoved(trial: Trial, kill: Kill | undefined): boolean {
   return (
-    trial.fate === 'killed' &&
-    trial.judge !== 'directed' &&
-    (trial.judge !== kill?.judge || trial.seed !== kill.seed)
+    trial.status === 'killed' &&
+    trial.simulation !== 'directed' &&
+    (trial.simulation !== kill?.simulation || trial.seed !== kill.seed)
   )
 }
 
@@ -164,10 +165,10 @@ function readKills(): Kills {
 }
 
 /** Synchronous, so that two jobs cannot interleave their updates. */
-function saveKill({ mutant, fate, judge, seed, reason }: Trial): void {
-  if (fate !== 'killed' || judge === null || judge === 'directed') return
+function saveKill({ mutant, status, simulation, seed, reason }: Trial): void {
+  if (status !== 'killed' || simulation === null || simulation === 'directed') return
   const found = new Map(Object.entries(readKills()))
-  found.set(mutant.name, { judge, seed, reason: reason.slice(0, 160) })
+  found.set(mutant.name, { simulation, seed, reason: reason.slice(0, 160) })
   const known = MUTANTS.flatMap(({ name }) => {
     const kill = found.get(name)
     return kill === undefined ? [] : [[name, kill] as const]
@@ -175,10 +176,10 @@ function saveKill({ mutant, fate, judge, seed, reason }: Trial): void {
   writeFileSync(KILLS_FILE, `${JSON.stringify(Object.fromEntries(known), null, 2)}\n`)
 }
 
-/** Behind the judge: how many of its seeds the search needed, also where only the last was run again. */
-function describe({ mutant, fate, judge, seed, reason, cpuMs }: Trial): string {
-  const killer = judge === 'directed' ? judge : `${judge} ${seed - FIRST_SEED + 1}`
-  const what = fate === 'killed' ? killer : fate.toUpperCase()
+/** After the simulation's name, shows how many seeds the search needed, even if only the last was replayed. */
+function describe({ mutant, status, simulation, seed, reason, cpuMs }: Trial): string {
+  const killer = simulation === 'directed' ? simulation : `${simulation} ${seed - FIRST_SEED + 1}`
+  const what = status === 'killed' ? killer : status.toUpperCase()
   const seconds = `${(cpuMs / 1_000).toFixed(0)} s`
   return `${mutant.name.padEnd(46)} ${what.padEnd(12)} ${seconds.padStart(6)}  ${reason.slice(0, 150)}`
 }

@@ -10,7 +10,7 @@ import { createNodeRandom } from '../../src/env-node/node-random.ts'
 import { AccessService, type AccessSources } from '../../src/server/access/access-service.ts'
 import { createSimHasher } from './sim-hasher.ts'
 
-/** Time stands still, so the lease never expires and no timer keeps the process alive. */
+/** The clock is stopped, so the lease never expires and no timer keeps the process alive. */
 const STOPPED_CLOCK: Clock = {
   wallMs: () => 0,
   monotonicMs: () => 0,

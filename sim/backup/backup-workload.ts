@@ -24,8 +24,8 @@ import { readState } from '../../src/storage/objects/run-reader.ts'
 import { createSimDisk, type SimDisk } from '../disk/disk.ts'
 import { createSimObjectStore, type SimObjectStore } from '../object-store/object-store.ts'
 import { createSimRandom, type SimRandom } from '../world/random.ts'
-import { Mortality } from './mortal.ts'
-import { STILL_COMPRESSION } from './still-compression.ts'
+import { CrashInjector } from './crash-injector.ts'
+import { SYNC_COMPRESSION } from './sync-compression.ts'
 
 const PAGE_RECORDS = 7
 /** Small, so that a few dozen records fill several chunks. */
@@ -33,7 +33,7 @@ const PIECE_BYTES = 250
 const GROUPS = [0, 1] as const
 const HOUR_MS = 3_600_000
 
-const IMMORTAL = new Mortality(Number.POSITIVE_INFINITY, true)
+const NO_CRASH = new CrashInjector(Number.POSITIVE_INFINITY, true)
 
 export type State = ReadonlyMap<ByteString, ByteString>
 
@@ -49,7 +49,7 @@ export class BackupWorkload {
   readonly #states = new Map<string, readonly State[]>()
   readonly #current: Map<ByteString, ByteString>[] = GROUPS.map(() => new Map())
   nowMs = Date.UTC(2026, 0, 1)
-  #mortality = IMMORTAL
+  #crashInjector = NO_CRASH
 
   readonly #connect: () => ObjectStore
 
@@ -79,10 +79,10 @@ export class BackupWorkload {
   }
 
   world(): BackupWorld {
-    const codec = { compression: STILL_COMPRESSION, key: this.#key }
+    const codec = { compression: SYNC_COMPRESSION, key: this.#key }
     const random = this.random.fork(`job ${this.nowMs}`)
-    const store = this.#mortality.wrap(this.#connect())
-    const disk = this.#mortality.wrap(this.disk.disk())
+    const store = this.#crashInjector.wrap(this.#connect())
+    const disk = this.#crashInjector.wrap(this.disk.disk())
     return { store, disk, clock: this.#clock(), random, codec, pieceBytes: PIECE_BYTES }
   }
 
@@ -96,7 +96,7 @@ export class BackupWorkload {
     { at, takesEffect, losesPower }: Crash,
     request: Partial<BackupRequest> = {},
   ): Promise<boolean> {
-    this.#mortality = new Mortality(at, takesEffect)
+    this.#crashInjector = new CrashInjector(at, takesEffect)
     let isDone = false
     this.backup(request).then(
       () => {
@@ -108,16 +108,16 @@ export class BackupWorkload {
     await new Promise((resolve) => setImmediate(resolve))
     if (losesPower) this.disk.crash()
     else this.disk.kill()
-    this.#mortality = IMMORTAL
+    this.#crashInjector = NO_CRASH
     return isDone
   }
 
   /** The number of disk and store calls that a backup makes. */
   async countCalls(request: Partial<BackupRequest> = {}): Promise<number> {
-    const counting = new Mortality(Number.POSITIVE_INFINITY, true)
-    this.#mortality = counting
+    const counting = new CrashInjector(Number.POSITIVE_INFINITY, true)
+    this.#crashInjector = counting
     await this.backup(request)
-    this.#mortality = IMMORTAL
+    this.#crashInjector = NO_CRASH
     return counting.calls
   }
 
@@ -126,7 +126,7 @@ export class BackupWorkload {
   }
 
   /** Checks that every listed backup matches one of the saved states byte for byte, and returns their manifests. */
-  async assertAllWhole(): Promise<readonly Manifest[]> {
+  async assertAllIntact(): Promise<readonly Manifest[]> {
     const store = this.#connect()
     const manifests: Manifest[] = []
     for (const { name } of await listBackups(store)) {
@@ -140,7 +140,7 @@ export class BackupWorkload {
   async assertHolds(manifest: Manifest): Promise<void> {
     const source = { store: this.#connect(), codec: this.world().codec }
     const expected = this.#states.get(digestsOf(manifest.groups))
-    assert(expected !== undefined, `${manifest.name} holds what was never saved`)
+    assert(expected !== undefined, `${manifest.name} contains a state that was never backed up`)
     for (const [at, group] of manifest.groups.entries()) {
       const found = new Map<ByteString, ByteString>()
       for await (const batch of readState(source, group.runs)) {
@@ -193,7 +193,7 @@ export class BackupWorkload {
     return {
       wallMs: () => this.nowMs,
       monotonicMs: () => this.nowMs,
-      setTimer: () => assert.fail('nothing here waits for time'),
+      setTimer: () => assert.fail('this workload uses no timers'),
       endOfTurn: (run) => queueMicrotask(run),
     }
   }

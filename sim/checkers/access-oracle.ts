@@ -73,16 +73,13 @@ export class AccessOracle {
   acknowledge({ id }: UserChange, state: AccessState, atMs: number): void {
     this.observe(state)
     const revision = this.#journal.indexOf(id) + 1
-    assert(
-      revision > 0 && revision <= state.revision,
-      `the acknowledged change ${id} of the users is missing`,
-    )
+    assert(revision > 0 && revision <= state.revision, `the acknowledged user change ${id} is missing`)
     this.#acknowledged.push({ atMs, revision })
   }
 
   /** The error promised that nothing was applied. */
   refuse({ id }: UserChange): void {
-    assert(!this.#journal.includes(id), `change ${id} of the users was applied, yet reported as refused`)
+    assert(!this.#journal.includes(id), `user change ${id} was applied, but reported as refused`)
     this.#refused.add(id)
   }
 
@@ -101,21 +98,16 @@ export class AccessOracle {
     const ids = (findNamed(state.roles, JOURNAL_ROLE)?.grants ?? []).map(({ objectName }) =>
       Number(objectName),
     )
-    assert.equal(ids.length, state.revision, 'a change of the users was lost or applied in part')
+    assert.equal(ids.length, state.revision, 'a user change was lost or partly applied')
     for (const [at, id] of ids.entries()) {
-      if (at < this.#journal.length)
-        assert.equal(id, this.#journal[at], `revision ${at + 1} of the users forked`)
+      if (at < this.#journal.length) assert.equal(id, this.#journal[at], `user revision ${at + 1} diverged`)
       else this.#append(id)
     }
     const expected = [...this.#modelAt(state.revision)].map(([name, user]) =>
       [name, user.isEnabled, user.rules].join(),
     )
     const actual = state.users.map(({ name, isEnabled, redisRules }) => [name, isEnabled, redisRules].join())
-    assert.deepEqual(
-      actual,
-      expected.sort(),
-      `revision ${state.revision} of the users differs from the model`,
-    )
+    assert.deepEqual(actual, expected.sort(), `user revision ${state.revision} differs from the model`)
   }
 
   passwordAt(revision: number, user: string): string | null {
@@ -141,15 +133,15 @@ export class AccessOracle {
   }
 
   #append(id: number): void {
-    assert(!this.#journal.includes(id), `change ${id} of the users was applied twice`)
-    assert(!this.#refused.has(id), `change ${id} of the users was reported as refused, yet applied`)
-    const change = this.#changes[id] ?? assert.fail(`nobody made change ${id} of the users`)
+    assert(!this.#journal.includes(id), `user change ${id} was applied twice`)
+    assert(!this.#refused.has(id), `user change ${id} was reported as refused, but applied`)
+    const change = this.#changes[id] ?? assert.fail(`no client made user change ${id}`)
     const before = this.#modelAt(this.revision)
     this.#journal.push(id)
     this.#models.push(modelAfter(before, change, this.revision))
   }
 
   #modelAt(revision: number): Model {
-    return this.#models[revision] ?? assert.fail(`revision ${revision} of the users was never observed`)
+    return this.#models[revision] ?? assert.fail(`user revision ${revision} was never observed`)
   }
 }

@@ -17,7 +17,7 @@ const BOTH = [
 
 test('an acknowledged row must be present exactly once, under its key', () => {
   withTwoRows().read()(BOTH)
-  assert.throws(() => withTwoRows().read()([[11, 1]]), /row 2 was there and is gone/)
+  assert.throws(() => withTwoRows().read()([[11, 1]]), /row 2 was visible and is now missing/)
   assert.throws(() => withTwoRows().read()([...BOTH, [13, 1]]), /row 1 has two keys, 11 and 13/)
   assert.throws(() => withTwoRows().read()([...BOTH, [13, 3]]), /row 3 was never written/)
 })
@@ -34,9 +34,9 @@ test('an unanswered write appears atomically, at any time or never, and then sta
   const oracle = new AutoIdOracle()
   oracle.write([1, 2])
   oracle.read()([])
-  assert.throws(() => oracle.read()([[11, 1]]), /row 2 is not there, and 1 of the same write is/)
+  assert.throws(() => oracle.read()([[11, 1]]), /row 2 is missing, but row 1 of the same write is visible/)
   oracle.read()(BOTH)
-  assert.throws(() => oracle.read()([]), /row 1 was there and is gone/)
+  assert.throws(() => oracle.read()([]), /row 1 was visible and is now missing/)
 })
 
 test('a read may miss a write that is acknowledged while the read is in flight', () => {
@@ -45,7 +45,7 @@ test('a read may miss a write that is acknowledged while the read is in flight',
   const answered = oracle.read()
   oracle.written([1], [11])
   answered([])
-  assert.throws(() => oracle.read()([]), /row 1 was there and is gone/)
+  assert.throws(() => oracle.read()([]), /row 1 was visible and is now missing/)
 })
 
 test('a deleted row never returns, and a refused row never appears', () => {
@@ -53,7 +53,7 @@ test('a deleted row never returns, and a refused row never appears', () => {
   oracle.delete([11])
   oracle.read()(BOTH)
   oracle.read()([[12, 2]])
-  assert.throws(() => oracle.read()(BOTH), /row 1 was deleted and is there/)
+  assert.throws(() => oracle.read()(BOTH), /row 1 was deleted, but is visible/)
   oracle.deleted([11])
   oracle.write([3])
   oracle.refused([3])
@@ -63,6 +63,6 @@ test('a deleted row never returns, and a refused row never appears', () => {
         [12, 2],
         [13, 3],
       ]),
-    /row 3 was refused, and it is there/,
+    /row 3 was refused, but the row is visible/,
   )
 })

@@ -16,11 +16,11 @@ type KnownRow = {
   readonly together: readonly number[]
   key: number | null
   /** Every read that begins after this time must see the row. */
-  thereAt: number
+  visibleAt: number
   /** The row's deletion has been requested. */
-  isUnwanted: boolean
+  isDeleteRequested: boolean
   /** No read that begins after this time may see the row. */
-  goneAt: number
+  deletedAt: number
 }
 
 export type StoredRow = readonly [key: number, serial: number]
@@ -35,31 +35,31 @@ export class AutoIdOracle {
   reads = 0
 
   get keys(): readonly number[] {
-    return [...this.#serials].flatMap(([key, serial]) => (this.#rowOf(serial).isUnwanted ? [] : [key]))
+    return [...this.#serials].flatMap(([key, serial]) => (this.#rowOf(serial).isDeleteRequested ? [] : [key]))
   }
 
   /** Call when a write is sent. */
   write(serials: readonly number[]): void {
     for (const serial of serials) {
-      assert(!this.#rows.has(serial), `${serial} is written again`)
+      assert(!this.#rows.has(serial), `${serial} is written twice`)
       this.#rows.set(serial, {
         together: serials,
         key: null,
-        thereAt: NEVER,
-        isUnwanted: false,
-        goneAt: NEVER,
+        visibleAt: NEVER,
+        isDeleteRequested: false,
+        deletedAt: NEVER,
       })
     }
   }
 
   /** Call when a write is acknowledged. `keys` are in row order. */
   written(serials: readonly number[], keys: readonly number[]): void {
-    assert.equal(keys.length, serials.length, 'a key for each row')
+    assert.equal(keys.length, serials.length, 'the reply must have one key per row')
     const now = ++this.#time
     for (const [at, serial] of serials.entries()) {
       this.#name(keys[at] as number, serial)
       const row = this.#rowOf(serial)
-      row.thereAt = Math.min(row.thereAt, now)
+      row.visibleAt = Math.min(row.visibleAt, now)
     }
     this.acknowledged += serials.length
   }
@@ -68,43 +68,43 @@ export class AutoIdOracle {
   refused(serials: readonly number[]): void {
     for (const serial of serials) {
       const row = this.#rowOf(serial)
-      assert(row.key === null, `the write of row ${serial} was refused, and it was there`)
-      row.goneAt = 0
+      assert(row.key === null, `the write of row ${serial} was refused, but the row had been read`)
+      row.deletedAt = 0
     }
   }
 
   /** Call when a delete is sent. It may take effect at any time from now on. */
   delete(keys: readonly number[]): void {
-    for (const key of keys) this.#rowWithKey(key).isUnwanted = true
+    for (const key of keys) this.#rowWithKey(key).isDeleteRequested = true
   }
 
   deleted(keys: readonly number[]): void {
     const now = ++this.#time
     for (const key of keys) {
       const row = this.#rowWithKey(key)
-      row.goneAt = Math.min(row.goneAt, now)
+      row.deletedAt = Math.min(row.deletedAt, now)
     }
   }
 
-  /** Begins a read. Call the returned function with the rows found. Rows for which `isAsked` is false may be absent. */
-  read(): (found: readonly StoredRow[], isAsked?: (serial: number) => boolean) => void {
+  /** Begins a read. Call the returned function with the rows found. Rows for which `isRequested` is false may be absent. */
+  read(): (found: readonly StoredRow[], isRequested?: (serial: number) => boolean) => void {
     const began = ++this.#time
-    return (found, isAsked = () => true) => {
+    return (found, isRequested = () => true) => {
       const now = ++this.#time
       this.reads += 1
       const present = new Set<number>()
       for (const [key, serial] of found) {
         assert(this.#rows.has(serial), `row ${serial} was never written`)
         const row = this.#rowOf(serial)
-        assert(row.goneAt !== 0, `the write of row ${serial} was refused, and it is there`)
-        assert(row.goneAt >= began, `row ${serial} was deleted and is there`)
+        assert(row.deletedAt !== 0, `the write of row ${serial} was refused, but the row is visible`)
+        assert(row.deletedAt >= began, `row ${serial} was deleted, but is visible`)
         this.#name(key, serial)
-        assert(!present.has(serial), `row ${serial} is there twice`)
+        assert(!present.has(serial), `row ${serial} appears twice`)
         present.add(serial)
       }
       for (const [serial, row] of this.#rows) {
-        if (present.has(serial)) row.thereAt = Math.min(row.thereAt, now)
-        else if (isAsked(serial)) this.#missing(serial, row, { began, now, present })
+        if (present.has(serial)) row.visibleAt = Math.min(row.visibleAt, now)
+        else if (isRequested(serial)) this.#missing(serial, row, { began, now, present })
       }
     }
   }
@@ -114,15 +114,15 @@ export class AutoIdOracle {
     row: KnownRow,
     { began, now, present }: { readonly began: number; readonly now: number; readonly present: Set<number> },
   ): void {
-    const { isUnwanted, thereAt, together } = row
-    if (isUnwanted) {
+    const { isDeleteRequested, visibleAt, together } = row
+    if (isDeleteRequested) {
       // The row was present before, so it must have been deleted, and it may never return.
-      if (thereAt < began) row.goneAt = Math.min(row.goneAt, now)
+      if (visibleAt < began) row.deletedAt = Math.min(row.deletedAt, now)
       return
     }
-    assert(thereAt > began, `row ${serial} was there and is gone`)
+    assert(visibleAt > began, `row ${serial} was visible and is now missing`)
     const other = together.find((one) => present.has(one))
-    assert(other === undefined, `row ${serial} is not there, and ${other} of the same write is`)
+    assert(other === undefined, `row ${serial} is missing, but row ${other} of the same write is visible`)
   }
 
   #name(key: number, serial: number): void {
@@ -139,6 +139,6 @@ export class AutoIdOracle {
   }
 
   #rowWithKey(key: number): KnownRow {
-    return this.#rowOf(this.#serials.get(key) ?? assert.fail(`nobody has key ${key}`))
+    return this.#rowOf(this.#serials.get(key) ?? assert.fail(`no row has key ${key}`))
   }
 }

@@ -4,7 +4,7 @@
  */
 import type { LogFields, Logger } from '../../src/env/logger.ts'
 
-const BROKEN = /^(Assertion|Type|Range|Reference)Error/
+const ASSERTION_FAILURE = /^(Assertion|Type|Range|Reference)Error/
 const CAUSES_MAX = 10
 
 /** The error and its causes, outermost first. Only the last may be a non-error value. */
@@ -19,7 +19,7 @@ export function causesOf(error: unknown): readonly unknown[] {
 
 /** Whether the error or any of its causes is a bug. */
 export function isBug(error: unknown): boolean {
-  return causesOf(error).some((cause) => cause instanceof Error && BROKEN.test(cause.name))
+  return causesOf(error).some((cause) => cause instanceof Error && ASSERTION_FAILURE.test(cause.name))
 }
 
 /** Wraps `logger`, and calls `onError` for every error that is logged, at any level and in any field. */

@@ -38,7 +38,8 @@ export async function compareViews(nodes: readonly SimNode[]): Promise<ShardRows
       assert(reply.kind === 'rows')
       const rows = describeRows(reply.rows)
       const known = found.get(shard) ?? rows
-      if (known !== rows) return `${host} has ${rows} in memory of ${nameOf(shard)}, another node ${known}`
+      if (known !== rows)
+        return `${host} has ${rows} in memory for ${nameOf(shard)}, but another node has ${known}`
       found.set(shard, rows)
     }
   }
@@ -61,16 +62,17 @@ export function compareRecords(
     }
   }
   for (const [name, { records }] of groups) {
-    for (const [shard, pieces] of piecesOf(records)) {
+    for (const [shard, batches] of batchesOf(records)) {
       if (!existing.has(parseShardId(shard).collection))
         throw new Error(`${name} has rows of ${nameOf(shard)}, which does not exist`)
-      if (stored.has(shard)) throw new Error(`${name} has rows of ${nameOf(shard)}, and so has another group`)
-      stored.set(shard, foldPieces(shard, pieces))
+      if (stored.has(shard))
+        throw new Error(`${name} has rows of ${nameOf(shard)}, and so does another group`)
+      stored.set(shard, foldBatches(shard, batches))
     }
   }
   for (const [shard, rows] of views) {
     const known = stored.get(shard) ?? ''
-    if (known !== rows) throw new Error(`${nameOf(shard)} has ${rows} in memory, and ${known} on the disk`)
+    if (known !== rows) throw new Error(`${nameOf(shard)} has ${rows} in memory, but ${known} on disk`)
   }
 }
 
@@ -80,45 +82,45 @@ function existingCollections(groups: readonly Held[]): ReadonlySet<number> {
     .map(({ records }) => records.get(COLLECTIONS_KEY))
     .find((found) => found !== undefined)
   const { collections, dropped } = decodeCollections(record ?? null)
-  if (dropped.length > 0) throw new Error(`dropped, and still not removed: ${JSON.stringify(dropped)}`)
+  if (dropped.length > 0) throw new Error(`dropped collections were not removed: ${JSON.stringify(dropped)}`)
   return new Set(collections.map(({ id }) => id))
 }
 
-function piecesOf(records: ReadonlyMap<string, string>): ReadonlyMap<ByteString, readonly PlainPiece[]> {
+function batchesOf(records: ReadonlyMap<string, string>): ReadonlyMap<ByteString, readonly PlainPiece[]> {
   const shards = new Map<ByteString, Map<number, ByteString>>()
   for (const [key, value] of records) {
     const shard = key.slice(SHARD_HEAD_BYTES - SHARD_ID_BYTES, SHARD_HEAD_BYTES)
     if (shard.length < SHARD_ID_BYTES || !key.startsWith(shardPrefix(shard))) continue
     const sequence = sequenceOfPiece(key.slice(SHARD_HEAD_BYTES))
     if (sequence === null) continue
-    const pieces = shards.get(shard) ?? new Map<number, ByteString>()
-    pieces.set(sequence, value)
-    shards.set(shard, pieces)
+    const batches = shards.get(shard) ?? new Map<number, ByteString>()
+    batches.set(sequence, value)
+    shards.set(shard, batches)
   }
-  const inOrder = (pieces: ReadonlyMap<number, ByteString>): readonly PlainPiece[] =>
-    [...pieces]
+  const inOrder = (batches: ReadonlyMap<number, ByteString>): readonly PlainPiece[] =>
+    [...batches]
       .sort(([left], [right]) => left - right)
       .flatMap(([sequence, record]) => plainPieces(decodeStoredPiece(takeOutPiece(sequence, record)).piece))
-  return new Map([...shards].map(([shard, pieces]) => [shard, inOrder(pieces)]))
+  return new Map([...shards].map(([shard, batches]) => [shard, inOrder(batches)]))
 }
 
 /** Serial numbers are unique among all rows ever written, and a merge keeps each row at most once. */
-function foldPieces(shard: ByteString, pieces: readonly PlainPiece[]): string {
+function foldBatches(shard: ByteString, batches: readonly PlainPiece[]): string {
   const rows = new Map<bigint, { readonly serial: bigint; readonly partition: number }>()
   const written = new Set<bigint>()
-  for (const piece of pieces) {
-    assert(piece.kind !== 'expiry', 'rows of these collections live for ever')
-    if (piece.kind === 'droppedPartition') {
-      for (const [key, { partition }] of rows) if (partition === piece.partition) rows.delete(key)
+  for (const batch of batches) {
+    assert(batch.kind !== 'expiry', 'rows of these collections never expire')
+    if (batch.kind === 'droppedPartition') {
+      for (const [key, { partition }] of rows) if (partition === batch.partition) rows.delete(key)
       continue
     }
-    const serials = piece.kind === 'rows' ? longsOf(piece.rows, SERIAL_FIELD) : []
+    const serials = batch.kind === 'rows' ? longsOf(batch.rows, SERIAL_FIELD) : []
     for (const serial of serials) {
       if (written.has(serial)) throw new Error(`row ${serial} of ${nameOf(shard)} was written twice`)
       written.add(serial)
     }
-    for (const [at, key] of longsOf(piece.rows, KEY_FIELD).entries()) {
-      if (piece.kind === 'rows') rows.set(key, { serial: serials[at] as bigint, partition: piece.partition })
+    for (const [at, key] of longsOf(batch.rows, KEY_FIELD).entries()) {
+      if (batch.kind === 'rows') rows.set(key, { serial: serials[at] as bigint, partition: batch.partition })
       else rows.delete(key)
     }
   }

@@ -35,7 +35,7 @@ export function checkProcesses(cluster: SimCluster): void {
     if (timers > 0) throw new Error(`${node.host} has ${timers} timers after it stopped`)
     if (pending > 0) {
       throw new Error(
-        `${node.host} waits for ${pending} calls after it stopped; the last: ${latest.join(', ')}`,
+        `${node.host} has ${pending} pending calls after it stopped; the last: ${latest.join(', ')}`,
       )
     }
   }
@@ -58,9 +58,7 @@ async function checkEngines(node: SimNode): Promise<void> {
     const orphan = await firstOrphan(engine)
     await engine.close()
     if (orphan !== null) {
-      throw new Error(
-        `${name} of ${node.host} has records that belong to no state: ${JSON.stringify(orphan)}`,
-      )
+      throw new Error(`${name} of ${node.host} has orphaned records: ${JSON.stringify(orphan)}`)
     }
   }
 }

@@ -32,7 +32,7 @@ export type Model<State, Input, Output> = {
   /** A bit mask of the state that the operation touches. Operations with disjoint masks are independent. */
   readonly touches?: (input: Input) => number
   /** A bit mask of the state that contradicts the output; 0 if `step` accepts it. */
-  readonly wrongFor?: (state: State, input: Input, output: Output) => number
+  readonly mismatchMask?: (state: State, input: Input, output: Output) => number
   /**
    * A pruning test built for the calls being checked. It only removes orders, so a bug in it cannot make a
    * history pass.
@@ -51,17 +51,17 @@ export type Verdict = 'linearizable' | 'violated' | 'undecided'
 /** The limit on operations taken, including those undone by backtracking. */
 const STEPS_MAX = 200_000
 /** Which unanswered operations a search pass may take. The last pass is unrestricted. */
-type Freedom = {
+type SearchPass = {
   /** The maximum number of consecutive unanswered operations. */
   readonly runMax: number
   /** Take only operations that fix a mismatch between the state and the next response. */
-  readonly onlyMending: boolean
+  readonly onlyFixes: boolean
 }
-const FREEDOMS: readonly Freedom[] = [
-  { runMax: Number.POSITIVE_INFINITY, onlyMending: true },
-  { runMax: 1, onlyMending: false },
-  { runMax: 4, onlyMending: false },
-  { runMax: Number.POSITIVE_INFINITY, onlyMending: false },
+const SEARCH_PASSES: readonly SearchPass[] = [
+  { runMax: Number.POSITIVE_INFINITY, onlyFixes: true },
+  { runMax: 1, onlyFixes: false },
+  { runMax: 4, onlyFixes: false },
+  { runMax: Number.POSITIVE_INFINITY, onlyFixes: false },
 ]
 
 export function checkLinearizability<State, Input, Output>(
@@ -70,9 +70,9 @@ export function checkLinearizability<State, Input, Output>(
   stepsMax: number = STEPS_MAX,
 ): Verdict {
   let verdict: Verdict = 'undecided'
-  for (const freedom of FREEDOMS) {
-    if (freedom.onlyMending && model.wrongFor === undefined) continue
-    verdict = new Search(calls, model, stepsMax, freedom).run()
+  for (const pass of SEARCH_PASSES) {
+    if (pass.onlyFixes && model.mismatchMask === undefined) continue
+    verdict = new Search(calls, model, stepsMax, pass).run()
     if (verdict === 'linearizable') break
   }
   return verdict
@@ -104,7 +104,7 @@ class Search<State, Input, Output> {
   readonly #model: Model<State, Input, Output>
   readonly #stepsMax: number
   readonly #runMax: number
-  readonly #onlyMending: boolean
+  readonly #onlyFixes: boolean
   readonly #head: Event
   /** The unanswered calls, in order of invocation. */
   readonly #unanswered: readonly number[]
@@ -128,13 +128,13 @@ class Search<State, Input, Output> {
     calls: readonly Call<Input, Output>[],
     model: Model<State, Input, Output>,
     stepsMax: number,
-    { runMax, onlyMending }: Freedom,
+    { runMax, onlyFixes }: SearchPass,
   ) {
     this.#calls = calls
     this.#model = model
     this.#stepsMax = stepsMax
     this.#runMax = runMax
-    this.#onlyMending = onlyMending
+    this.#onlyFixes = onlyFixes
     this.#isTaken = new Uint8Array(calls.length)
     this.#head = makeEvents(calls)
     this.#unanswered = [...calls.keys()]
@@ -152,7 +152,7 @@ class Search<State, Input, Output> {
     let cursor = this.#first()
     for (let steps = 0; steps < this.#stepsMax; ) {
       if (this.#answersLeft === 0) return 'linearizable'
-      assert(cursor !== null, 'an answer is always behind its invocation')
+      assert(cursor !== null, 'a response always follows its invocation')
       const isAnswered = cursor.event.call >= 0
       const isDeadEnd = !isAnswered && !this.#mayTakeUnanswered(cursor, run.calls.length)
       if (isDeadEnd) {
@@ -234,7 +234,7 @@ class Search<State, Input, Output> {
     const call = this.#call(index)
     const next = this.#model.step(state, call.input, call.answer?.output)
     if (next === null) return null
-    if (event.call < 0 && this.#onlyMending && !this.#mends(state, next, event.owner)) return null
+    if (event.call < 0 && this.#onlyFixes && !this.#fixesMismatch(state, next, event.owner)) return null
     const key = this.#model.keyOf(next)
     // The call would change nothing now, and may be needed later.
     if (call.answer === null && key === this.#model.keyOf(state)) return null
@@ -256,11 +256,11 @@ class Search<State, Input, Output> {
   }
 
   /** Whether `next` fixes part of the mismatch between `state` and this call's response. */
-  #mends(state: State, next: State, call: number): boolean {
+  #fixesMismatch(state: State, next: State, call: number): boolean {
     const { input, answer } = this.#call(call)
-    assert(answer !== null && this.#model.wrongFor !== undefined)
-    const wrong = this.#model.wrongFor(state, input, answer.output)
-    return (wrong & ~this.#model.wrongFor(next, input, answer.output)) !== 0
+    assert(answer !== null && this.#model.mismatchMask !== undefined)
+    const wrong = this.#model.mismatchMask(state, input, answer.output)
+    return (wrong & ~this.#model.mismatchMask(next, input, answer.output)) !== 0
   }
 
   /** False if this state was already visited with the same unanswered calls left, or more. */
@@ -348,7 +348,7 @@ function makeEvents<Input, Output>(calls: readonly Call<Input, Output>[]): Event
   const timed: { readonly order: number; readonly event: Event }[] = []
   calls.forEach(({ answer, invokedAt }, index) => {
     if (answer === null) return
-    assert(answer.at >= invokedAt, 'an answer before its question')
+    assert(answer.at >= invokedAt, 'a response precedes its invocation')
     const end: Event = { at: answer.at, call: -1, owner: index, answer: null, previous: null, next: null }
     timed.push({ order: 1, event: end })
     timed.push({

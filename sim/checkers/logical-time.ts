@@ -13,6 +13,6 @@ export function checkLogicalTimes(held: ReadonlyMap<string, Held>, nowMs: number
   for (const [name, { applied }] of held) {
     const aheadMs = applied.timeMs - (WALL_START_MS + nowMs)
     if (aheadMs > AHEAD_MS_MAX)
-      throw new Error(`the time of ${name} is ${Math.round(aheadMs / 3_600_000)} hours ahead`)
+      throw new Error(`the logical time of ${name} is ${Math.round(aheadMs / 3_600_000)} hours ahead`)
   }
 }

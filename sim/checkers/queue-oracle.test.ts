@@ -5,7 +5,7 @@ import { QueueOracle } from './queue-oracle.ts'
 /** Job 0 was popped, 1 moved, 2 and 3 acknowledged, 4 refused and 5 unanswered. */
 function history() {
   const oracle = new QueueOracle()
-  for (const fate of [
+  for (const outcome of [
     'acknowledged',
     'acknowledged',
     'acknowledged',
@@ -13,7 +13,7 @@ function history() {
     'refused',
     'unknown',
   ] as const)
-    oracle.pushed(oracle.nextJob(), fate)
+    oracle.pushed(oracle.nextJob(), outcome)
   oracle.received(0, 'popped')
   oracle.received(1, 'moved')
   return oracle

@@ -4,10 +4,10 @@
  */
 import assert from 'node:assert/strict'
 
-export type PushFate = 'acknowledged' | 'unknown' | 'refused'
+export type PushOutcome = 'acknowledged' | 'unknown' | 'refused'
 
 export class QueueOracle {
-  readonly #pushes: PushFate[] = []
+  readonly #pushes: PushOutcome[] = []
   readonly #popped = new Set<number>()
   readonly #moved = new Set<number>()
   #unknownPops = 0
@@ -20,8 +20,8 @@ export class QueueOracle {
     return this.#pushes.push('unknown') - 1
   }
 
-  pushed(job: number, fate: PushFate): void {
-    this.#pushes[job] = fate
+  pushed(job: number, outcome: PushOutcome): void {
+    this.#pushes[job] = outcome
   }
 
   received(job: number, how: 'popped' | 'moved'): void {

@@ -13,18 +13,18 @@
  */
 import assert from 'node:assert/strict'
 
-export type Fate =
+export type AppendOutcome =
   | { readonly kind: 'acknowledged'; readonly length: number }
   | { readonly kind: 'refused' | 'unknown' }
 
 export class SerialOracle {
   readonly name: string
   readonly #keepsOrder: boolean
-  readonly #fates = new Map<number, Fate>()
+  readonly #outcomes = new Map<number, AppendOutcome>()
   /** For each serial, the last serial whose outcome was known when it was sent. */
-  readonly #toldBefore: number[] = [0]
+  readonly #completedBefore: number[] = [0]
   #lastSerial = 0
-  #lastTold = 0
+  #lastCompleted = 0
   /** The acknowledged serials, ascending. */
   readonly #acknowledged: number[] = []
   /** The longest value that was read. */
@@ -47,51 +47,51 @@ export class SerialOracle {
   /** Returns the next value to append. */
   next(): { readonly serial: number; readonly text: string } {
     this.#lastSerial += 1
-    this.#toldBefore.push(this.#lastTold)
+    this.#completedBefore.push(this.#lastCompleted)
     return { serial: this.#lastSerial, text: `${this.#lastSerial},` }
   }
 
-  told(serial: number, fate: Fate): void {
+  completed(serial: number, outcome: AppendOutcome): void {
     assert(
-      serial === this.#lastTold + 1 && serial <= this.#lastSerial,
-      `${serial} is not the next to be told`,
+      serial === this.#lastCompleted + 1 && serial <= this.#lastSerial,
+      `the outcome of ${serial} is reported out of order`,
     )
-    this.#lastTold = serial
-    this.#fates.set(serial, fate)
-    if (fate.kind !== 'acknowledged') return
+    this.#lastCompleted = serial
+    this.#outcomes.set(serial, outcome)
+    if (outcome.kind !== 'acknowledged') return
     this.#acknowledged.push(serial)
     this.#mustHold(
-      fate.length >= this.#seen.length + String(serial).length + 1,
-      `the value had ${this.#seen.length} bytes, and ${fate.length} after ${serial} was appended`,
+      outcome.length >= this.#seen.length + String(serial).length + 1,
+      `the value had ${this.#seen.length} bytes, and ${outcome.length} after ${serial} was appended`,
     )
   }
 
   /** Checks the result of a read that began after the outcome of every append was reported. */
   read(value: string): void {
-    assert(this.#lastTold === this.#lastSerial, `${this.#lastSerial} is on its way`)
+    assert(this.#lastCompleted === this.#lastSerial, `${this.#lastSerial} is still pending`)
     this.reads += 1
-    this.#mustHold(value.startsWith(this.#seen), `what was read before is gone: ${shorten(value)}`)
+    this.#mustHold(value.startsWith(this.#seen), `data from an earlier read is missing: ${shorten(value)}`)
     const found = new Set<number>()
     let next = 0
     let at = 0
     for (const text of value.split(',').slice(0, -1)) {
       const serial = Number(text)
       at += text.length + 1
-      const fate = this.#fates.get(serial)
-      this.#mustHold(fate !== undefined, `${text} was never asked for`)
+      const outcome = this.#outcomes.get(serial)
+      this.#mustHold(outcome !== undefined, `${text} was never sent`)
       this.#mustHold(!found.has(serial), `${serial} took effect twice`)
-      this.#mustHold(fate?.kind !== 'refused', `${serial} was refused and took effect`)
+      this.#mustHold(outcome?.kind !== 'refused', `${serial} was refused, but took effect`)
       found.add(serial)
       const missing = this.#acknowledged[next] ?? Number.POSITIVE_INFINITY
-      const last = this.#keepsOrder ? serial - 1 : (this.#toldBefore[serial] as number)
-      this.#mustHold(missing > last, `${serial} is there before ${missing}`)
-      if (fate?.kind !== 'acknowledged') continue
-      this.#mustHold(fate.length === at, `${serial} ends at ${at}, and its answer said ${fate.length}`)
+      const last = this.#keepsOrder ? serial - 1 : (this.#completedBefore[serial] as number)
+      this.#mustHold(missing > last, `${serial} appears before ${missing}`)
+      if (outcome?.kind !== 'acknowledged') continue
+      this.#mustHold(outcome.length === at, `${serial} ends at ${at}, but its reply said ${outcome.length}`)
       while (found.has(this.#acknowledged[next] ?? 0)) next += 1
     }
-    this.#mustHold(at === value.length, `the value ends in the middle: ${shorten(value)}`)
+    this.#mustHold(at === value.length, `the value ends with a partial append: ${shorten(value)}`)
     const lost = this.#acknowledged[next]
-    this.#mustHold(lost === undefined, `${lost} was acknowledged and is gone`)
+    this.#mustHold(lost === undefined, `${lost} was acknowledged, but is missing`)
     this.#seen = value
   }
 

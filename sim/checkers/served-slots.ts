@@ -9,16 +9,16 @@ import type { Held } from './engine-records.ts'
 import { checkNoStrayRecords } from './stray-records.ts'
 
 /**
- * `newest` holds each group's newest replica, by engine name. The first `founded` groups shared the slots at
+ * `newest` holds each group's newest replica, by engine name. The first `initial` groups shared the slots at
  * bootstrap.
  */
 export function checkServedSlots(
   newest: ReadonlyMap<string, Held>,
   groups: ReadonlySet<GroupId>,
-  founded: number,
+  initial: number,
 ): void {
   const shares = shareSlots(
-    Array.from({ length: founded }, (_, at) => makeGroupId(at + 1)),
+    Array.from({ length: initial }, (_, at) => makeGroupId(at + 1)),
     [],
   )
   const owners = new Map<number, number>()
@@ -43,5 +43,6 @@ export function checkServedSlots(
       owners.set(slot, group)
     }
   }
-  if (owners.size !== SLOT_COUNT) throw new Error(`${SLOT_COUNT - owners.size} slots are served by nobody`)
+  if (owners.size !== SLOT_COUNT)
+    throw new Error(`${SLOT_COUNT - owners.size} slots are not served by any group`)
 }

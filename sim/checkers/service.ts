@@ -10,12 +10,12 @@ import { createSimClock } from '../world/clock.ts'
 
 const RETRY_MS = 50
 /** The timeout for connecting to a partitioned host, or for a request that it never answers. */
-const PATIENCE_MS = 2_000
+const TIMEOUT_MS = 2_000
 
 export type ServedKeys = { readonly histories: readonly KeyHistory[]; readonly keyName: KeyName }
 
 /** Resolves once any of the nodes serves. While links are cut, some members of a majority may reach no leader. */
-export async function serveSomewhere(
+export async function expectAnyKeyServed(
   cluster: SimCluster,
   nodes: readonly SimNode[],
   keys: ServedKeys,
@@ -31,7 +31,7 @@ export async function serveSomewhere(
  * Resolves once each node has accepted a write and served a read of all keys. The reads are added to the
  * histories, and so provide the final check of acknowledged writes.
  */
-export async function serveEverything(
+export async function expectAllKeysServed(
   cluster: SimCluster,
   nodes: readonly SimNode[],
   keys: ServedKeys,
@@ -59,7 +59,7 @@ async function serveBy(
         await pause()
         continue
       }
-      const timer = clock.setTimer(PATIENCE_MS, () => client.close())
+      const timer = clock.setTimer(TIMEOUT_MS, () => client.close())
       const written = await client.call('SET', `${occasion}:${node.host}:${group}`, 'x')
       const invocation = history.invoke(name, { kind: 'get', keys: numbers })
       const reply = await client.call('MGET', ...names)

@@ -25,7 +25,7 @@ test('every kind of record is reported in a group that does not own its slot', (
   for (const kind of [/^d/, /^x/, /^\0s/, /^\0r/, /^\0t/])
     assert.throws(
       () => checkNoStrayRecords(1, scopeFoundedWith([]), recordsLike(kind)),
-      /does not have/,
+      /does not own/,
       String(kind),
     )
 })

@@ -27,7 +27,7 @@ export function checkNoStrayRecords(
   scope: Scope,
   records: ReadonlyMap<ByteString, ByteString>,
 ): void {
-  const complain = (what: string, key: ByteString): never => {
+  const report = (what: string, key: ByteString): never => {
     throw new Error(`group ${group} ${what}: ${JSON.stringify(key)}`)
   }
   const listed = new Set<ByteString>()
@@ -35,14 +35,14 @@ export function checkNoStrayRecords(
   for (const [key, value] of records) {
     const slot = slotOfRecord(key)
     const state = slot === null || slot === SLOT_COUNT ? 'serving' : rangeOfSlot(scope, slot)?.state
-    if (state === undefined) complain(`keeps a record of slot ${slot}, which it does not have`, key)
+    if (state === undefined) report(`keeps a record of slot ${slot}, which it does not own`, key)
     // The records of a moving slot are copied and deleted incrementally.
     if (state === 'leaving' || state === 'receiving') continue
     if (isSessionRecord(key)) for (const part of partsOfSession(key, value)) listed.add(part)
     else if (key.startsWith(REPLY_PREFIX) || key.startsWith(IDLE_PREFIX)) found.push(key)
   }
-  for (const key of found) if (!listed.delete(key)) complain('keeps a record that belongs to no session', key)
-  for (const key of listed) complain('lacks a record of a session', key)
+  for (const key of found) if (!listed.delete(key)) report('keeps a record that belongs to no session', key)
+  for (const key of listed) report('lacks a record of a session', key)
 }
 
 /** Null for a group-wide record, and `SLOT_COUNT` for a session of keyless commands. */

@@ -40,9 +40,9 @@ export function assertBestHits(
   limit: number,
 ): void {
   const best = [...expected.values()].toSorted((left, right) => right - left).slice(0, limit)
-  const story = `hits ${keys.join()} with scores ${Array.from(scores).join()}; expected scores ${best.join()}`
-  assert(keys.length === best.length && new Set(keys).size === keys.length, story)
+  const details = `hits ${keys.join()} with scores ${Array.from(scores).join()}; expected scores ${best.join()}`
+  assert(keys.length === best.length && new Set(keys).size === keys.length, details)
   for (const [rank, key] of keys.entries())
     for (const score of [best[rank], expected.get(key)])
-      assert(Math.abs((scores[rank] as number) - (score ?? Number.NaN)) <= TOLERANCE * (score ?? 0), story)
+      assert(Math.abs((scores[rank] as number) - (score ?? Number.NaN)) <= TOLERANCE * (score ?? 0), details)
 }

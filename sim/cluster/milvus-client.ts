@@ -88,11 +88,11 @@ export class MilvusClient {
     execute: (milvus: MilvusService) => Promise<MilvusAnswer<Reply>>,
   ): Promise<MilvusAnswer<Reply>> {
     if (running === null || process === null)
-      return Promise.resolve({ kind: 'refused', text: 'the node does not serve' })
+      return Promise.resolve({ kind: 'refused', text: 'the node is not serving' })
     return new Promise((resolve, reject) => {
       const late = Promise.withResolvers<MilvusAnswer<Reply>>()
       const timer = this.#clock.setTimer(this.#timeoutMs, () =>
-        resolve({ kind: 'unknown', text: 'no answer', late: late.promise }),
+        resolve({ kind: 'unknown', text: 'no reply', late: late.promise }),
       )
       const answer = (given: MilvusAnswer<Reply>): void => {
         // Discard replies that a process sends during the turn in which it was killed.
@@ -124,7 +124,7 @@ export class MilvusClient {
     const second = await send()
     if (first.kind !== 'done') return second.kind === 'done' || first.kind !== 'unknown' ? second : first
     if (second.kind === 'done')
-      assert.deepEqual(second.reply, first.reply, `a retried ${method} got another reply`)
+      assert.deepEqual(second.reply, first.reply, `a retried ${method} got a different reply`)
     return first
   }
 
@@ -143,14 +143,14 @@ function readReply<Reply>(
   if (LAGGING.has(code)) return { kind: 'notThere', text: reason }
   if (/requires? cluster version/.test(reason)) return { kind: 'refused', text: reason }
   if (code === INTERNAL) return { kind: 'unknown', text: reason }
-  return assert.fail(`${method} is answered with ${code}: ${reason}`)
+  return assert.fail(`${method} returned ${code}: ${reason}`)
 }
 
 /** Over gRPC, a temporary error fails the call as UNAVAILABLE. */
 function readError(method: string, error: unknown): MilvusAnswer<never> {
   if (error instanceof StorageError && error.type === 'temporary')
     return { kind: 'refused', text: error.message }
-  throw new Error(`${method} fails with something that no client knows what to do about`, { cause: error })
+  throw new Error(`${method} failed with an error that clients cannot handle`, { cause: error })
 }
 
 function readCommitError(error: unknown): MilvusAnswer<never> {

@@ -83,7 +83,7 @@ export function createSimCluster(options: SimClusterOptions): SimCluster {
   const runUntil = async (what: string, condition: () => boolean, limitMs: number): Promise<void> => {
     const end = await scheduler.run({ until: condition, untilMs: scheduler.nowMs + limitMs })
     if (end !== 'condition' && !condition())
-      throw new Error(`${what}: not within ${limitMs} virtual ms (${end})`)
+      throw new Error(`${what}: timed out after ${limitMs} virtual ms (${end})`)
   }
   return {
     scheduler,

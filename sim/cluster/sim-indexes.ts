@@ -18,9 +18,9 @@ import { ViewHost } from '../../src/server/vector/collections/view/view-host.ts'
 import { MemoryVectorFile } from '../../test/support/vector/memory-vector-file.ts'
 import type { SimRandom } from '../world/random.ts'
 
-const LOOK_MS = 250
+const POLL_INTERVAL_MS = 250
 const BATCH_MS_MAX = 500
-const PAYS = { restNumbersMin: 40, stepRows: 50, searchCostOf: () => 600 }
+const BUILD_THRESHOLDS = { restNumbersMin: 40, stepRows: 50, searchCostOf: () => 600 }
 
 const WRITE_FAILURE_SHARE = 0.2
 const READ_FAULT_SHARE = 0.05
@@ -38,11 +38,11 @@ export class SimIndexes {
 
   /** Creates the views of a new process. They are polled until its clock stops. */
   views(clock: Clock, random: SimRandom, logger: Logger): CollectionViews {
-    const indexes = new SegmentIndexes(this.#folder(clock, random), logger, PAYS)
+    const indexes = new SegmentIndexes(this.#folder(clock, random), logger, BUILD_THRESHOLDS)
     const files = new VectorFiles(faultyVectorFiles(random.fork('vector files')), logger)
     const host = new ViewHost(indexes, null, files)
     const look = (): void => {
-      clock.setTimer(LOOK_MS, () => {
+      clock.setTimer(POLL_INTERVAL_MS, () => {
         indexes.look()
         host.retryWrites()
         look()
@@ -56,7 +56,7 @@ export class SimIndexes {
     if (base === null) return []
     const stored = this.#files.get(base.path)
     // As in the product, a file can be removed while a build is reading it.
-    if (stored === undefined) throw new Error('the index to begin with is gone')
+    if (stored === undefined) throw new Error('the base index is missing')
     assert.deepEqual(stored.shape, base.shape)
     return stored.batches
   }
@@ -64,10 +64,10 @@ export class SimIndexes {
   #folder(clock: Clock, random: SimRandom): IndexFolder {
     return {
       nearest: {
-        build: () => assert.fail('the builder does that'),
+        build: () => assert.fail('only the builder creates indexes'),
         open: (path, shape) => {
           const stored = this.#files.get(path)
-          assert(stored !== undefined, 'an index that is there')
+          assert(stored !== undefined, 'the index must exist')
           assert.deepEqual(stored.shape, shape)
           return new ExactIndex(stored)
         },
@@ -116,7 +116,7 @@ class ExactIndex implements NearestIndex {
   constructor(stored: Stored) {
     assert.equal(stored.shape.metric, 'L2')
     this.#stored = stored
-    this.rowIds = stored.batches.at(-1)?.rowIds ?? assert.fail('the last batch has the row IDs')
+    this.rowIds = stored.batches.at(-1)?.rowIds ?? assert.fail('the last batch must have the row IDs')
   }
 
   search(query: Float32Array, limit: number): { readonly rows: Uint32Array; readonly scores: Float32Array } {

@@ -28,13 +28,13 @@ import {
   type MemoryEngineStore,
 } from '../../src/storage/memory-engine.ts'
 import { createSimHasher } from '../access/sim-hasher.ts'
-import { STILL_COMPRESSION } from '../backup/still-compression.ts'
+import { SYNC_COMPRESSION } from '../backup/sync-compression.ts'
 import { isBug, watchLogger } from '../checkers/broken-assertions.ts'
 import { digestingStore } from '../checkers/engine-digests.ts'
 import { createSimDisk, type SimDisk } from '../disk/disk.ts'
 import { SimEngineSpace } from '../disk/engine-space.ts'
 import type { DeathNotice, SimNetwork } from '../network/network.ts'
-import { FrameMeddler } from '../network/network-frames.ts'
+import { FrameFaultInjector } from '../network/network-frames.ts'
 import type { SimObjectStore } from '../object-store/object-store.ts'
 import type { RaftChecker } from '../raft/raft-checker.ts'
 import { createSimClock, type SimClock } from '../world/clock.ts'
@@ -56,7 +56,7 @@ import {
   watchStore,
 } from './watched-world.ts'
 
-const FINDING = eventTag('finding')
+const REPORT_FAILURE = eventTag('finding')
 export const REDIS_PORT = 6379
 export const PEER_PORT = 7400
 export const ARCHIVE_URL = 'sim://archive'
@@ -114,14 +114,14 @@ export class SimNode {
   #disks = 0
   #engineFault: EngineFault | null = null
   #failingCalls: ReadonlySet<EngineCall> = ENGINE_WRITES
-  /** The share of reads from `#rottenEngines` that hit corruption. It persists until the engines are replaced. */
-  #rotShare = 0
-  readonly #rottenEngines = new Set<string>()
+  /** The share of reads from `#corruptEngines` that hit corruption. It persists until the engines are replaced. */
+  #corruptionShare = 0
+  readonly #corruptEngines = new Set<string>()
   /** The index files on this host's disk. Null if all searches are exhaustive. */
   #indexes: SimIndexes | null
   #watch = new CallWatch()
   #onRestoredReplica: (() => void) | null = null
-  readonly frames: FrameMeddler
+  readonly frames: FrameFaultInjector
   /** The maximum extra latency of each engine call. */
   engineDelayMsMax = 0
   /** Option overrides for this host, read at the next start. */
@@ -141,7 +141,7 @@ export class SimNode {
     this.#join = join
     this.#random = world.random.fork(host)
     const frameRandom = this.#random.fork('frames')
-    this.frames = new FrameMeddler(world.scheduler, frameRandom, PEER_PORT, world.remembersFrames)
+    this.frames = new FrameFaultInjector(world.scheduler, frameRandom, PEER_PORT, world.remembersFrames)
     this.#disk = this.#makeDisk()
     this.#engines = this.#makeEngines()
     this.#indexes = world.hasIndexes ? new SimIndexes() : null
@@ -203,7 +203,7 @@ export class SimNode {
   }
 
   start(program: SimProgram = startNode): void {
-    assert(this.#clock === null, `${this.host} runs already`)
+    assert(this.#clock === null, `${this.host} is already running`)
     this.#incarnation += 1
     this.startedMs = this.#world.scheduler.nowMs
     const incarnation = this.#incarnation
@@ -223,10 +223,10 @@ export class SimNode {
     const watch = new CallWatch()
     this.#watch = watch
     // Ignore whatever a process does during the turn in which it was killed.
-    const judge = (cause: unknown): void => {
-      if (isPresent() && isBug(cause)) this.#report(new Error(`${this.host} has met a bug`, { cause }))
+    const checkError = (cause: unknown): void => {
+      if (isPresent() && isBug(cause)) this.#report(new Error(`${this.host} hit a bug`, { cause }))
     }
-    const logger = watchLogger(this.#world.log.logger(this.host), judge)
+    const logger = watchLogger(this.#world.log.logger(this.host), checkError)
     this.views = this.#indexes?.views(clock, random.fork('indexes'), logger) ?? createLocalViews()
     const engines = digestingStore(this.#engines, (name, index, digest) => this.#onState(name, index, digest))
     const engineSpace = this.#world.capacityBytes === null ? null : new SimEngineSpace(this.#disk)
@@ -256,12 +256,12 @@ export class SimNode {
         if (!isPresent()) return
         this.#running = node
         void node.failed.then((error) => {
-          judge(error)
+          checkError(error)
           if (isPresent()) this.failure = error
         })
       },
       (error: unknown) => {
-        judge(error)
+        checkError(error)
         if (isPresent()) this.startFailure = error instanceof Error ? error : new Error(String(error))
       },
     )
@@ -269,7 +269,7 @@ export class SimNode {
 
   /** Kills the process. With `losesPower`, unsynced writes are lost too. */
   crash(notice: DeathNotice, losesPower: boolean): void {
-    assert(this.#clock !== null, `${this.host} is down already`)
+    assert(this.#clock !== null, `${this.host} is already down`)
     this.#watch.died()
     this.#clock.kill()
     this.#clock = null
@@ -286,22 +286,22 @@ export class SimNode {
   failEngine(errno: string | null, calls: ReadonlySet<EngineCall> = ENGINE_WRITES): void {
     this.#failingCalls = calls
     this.#engineFault =
-      errno === null ? null : new EngineFault('io', 'engine', `the simulated disk says ${errno}`, { errno })
+      errno === null ? null : new EngineFault('io', 'engine', `simulated disk error ${errno}`, { errno })
   }
 
   /** Corrupts the tables of the existing engines. Reads detect the corruption, and never return it as data. */
-  rotEngines(share: number): void {
-    this.#rotShare = share
-    for (const { group } of this.#watched) this.#rottenEngines.add(`group-${group}`)
+  corruptEngines(share: number): void {
+    this.#corruptionShare = share
+    for (const { group } of this.#watched) this.#corruptEngines.add(`group-${group}`)
   }
 
-  get hasRottenEngines(): boolean {
-    return this.#rottenEngines.size > 0
+  get hasCorruptEngines(): boolean {
+    return this.#corruptEngines.size > 0
   }
 
   /** Replaces the host with an empty one of the same name, which joins the cluster as a new replica. */
   wipe(join: readonly Address[]): void {
-    assert(this.#clock === null, `${this.host} runs`)
+    assert(this.#clock === null, `${this.host} is still running`)
     this.#join = join
     this.#onRestoredReplica = null
     this.frames.forgetSent()
@@ -328,7 +328,7 @@ export class SimNode {
 
   /** Deletes the applied state, which the node can rebuild from its log or from a peer. */
   loseEngines(): void {
-    assert(this.#clock === null, `${this.host} runs`)
+    assert(this.#clock === null, `${this.host} is still running`)
     this.#engines = this.#makeEngines()
   }
 
@@ -336,7 +336,9 @@ export class SimNode {
     const { release } = this
     if (release === null) return {}
     const onUnknown = (version: number): void =>
-      this.#report(new Error(`${this.host} knows versions up to ${release}, and used a state of ${version}`))
+      this.#report(
+        new Error(`${this.host} supports versions up to ${release}, but used a state of version ${version}`),
+      )
     return { makeMachines: machinesOfRelease(release, onUnknown) }
   }
 
@@ -353,7 +355,7 @@ export class SimNode {
 
   /** Throws from a separate event. Thrown inline, a finding would be mistaken for a failure of the engine or replica. */
   #report(error: unknown): void {
-    this.#world.scheduler.after(0, FINDING, () => {
+    this.#world.scheduler.after(0, REPORT_FAILURE, () => {
       throw error
     })
   }
@@ -375,18 +377,18 @@ export class SimNode {
   }
 
   #makeEngines(): MemoryEngineStore {
-    this.#rottenEngines.clear()
-    const rot = this.#random.fork(`engine-rot-${this.#disks}`)
+    this.#corruptEngines.clear()
+    const corrupt = this.#random.fork(`engine-rot-${this.#disks}`)
     return createMemoryEngineStore({
       random: this.#random.fork(`engine-${this.#disks}`),
       faultFor: (call, name) => {
         if (this.#engineFault !== null && this.#failingCalls.has(call)) return this.#engineFault
-        if (call === 'quarantine') this.#rottenEngines.delete(name)
+        if (call === 'quarantine') this.#corruptEngines.delete(name)
         if (call === 'destroy') this.#onDestroyed(name)
         const isReading = call === 'getMany' || call === 'range' || call === 'verify'
-        const isMet = call === 'verify' || rot.chance(this.#rotShare)
-        if (!isReading || !this.#rottenEngines.has(name) || !isMet) return null
-        return new EngineFault('corruption', name, 'a simulated block has a wrong checksum')
+        const isMet = call === 'verify' || corrupt.chance(this.#corruptionShare)
+        if (!isReading || !this.#corruptEngines.has(name) || !isMet) return null
+        return new EngineFault('corruption', name, 'simulated block checksum mismatch')
       },
     })
   }
@@ -394,7 +396,7 @@ export class SimNode {
   /** The last step in cleaning up a removed group. */
   #onDestroyed(name: string): void {
     const group = groupOfDroppedEngine(name)
-    if (group !== null) this.#rottenEngines.delete(groupEngineName(group))
+    if (group !== null) this.#corruptEngines.delete(groupEngineName(group))
     const watched = this.#watched.find((one) => one.group === group)
     if (watched === undefined) return
     this.#world.checkerOf(watched.group).crashed(watched.id)
@@ -404,7 +406,7 @@ export class SimNode {
   /** The disk outlives processes, but a process's pending I/O ends with its clock. */
   #processClock(): Clock {
     const clock = (): SimClock => {
-      assert(this.#clock !== null, 'a dead process asked the disk for something')
+      assert(this.#clock !== null, 'a crashed process accessed the disk')
       return this.#clock
     }
     return {
@@ -471,5 +473,5 @@ function backupWorld({ bucket, archiveBucket }: SimNodeWorld, watch: CallWatch):
   if (bucket === null) return {}
   const open = async (url: string): Promise<ObjectStore> =>
     watchStore(((url === ARCHIVE_URL && archiveBucket) || bucket).connect(), watch)
-  return { backups: { stores: { open }, compression: STILL_COMPRESSION } }
+  return { backups: { stores: { open }, compression: SYNC_COMPRESSION } }
 }

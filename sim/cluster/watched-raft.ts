@@ -29,25 +29,25 @@ const CALLS_PER_FULL_CHECK = 256
 const IMMEDIATE_CONTEXT = -1
 
 /** The liveness of the process that hosts the replica. */
-type Life = { readonly isAlive: boolean }
+type Liveness = { readonly isAlive: boolean }
 
-export function watchRaft(raft: Raft, state: RaftState, checker: RaftChecker, life: Life): Raft {
-  return new WatchedRaft(raft, state, checker, life)
+export function watchRaft(raft: Raft, state: RaftState, checker: RaftChecker, liveness: Liveness): Raft {
+  return new WatchedRaft(raft, state, checker, liveness)
 }
 
 class WatchedRaft implements Raft {
   readonly id: ReplicaId
   readonly #raft: Raft
   readonly #groupChecker: RaftChecker
-  readonly #life: Life
+  readonly #liveness: Liveness
   readonly #afterPersist = new Map<number, readonly Message[]>()
   #calls = 0
 
-  constructor(raft: Raft, state: RaftState, checker: RaftChecker, life: Life) {
+  constructor(raft: Raft, state: RaftState, checker: RaftChecker, liveness: Liveness) {
     this.id = raft.id
     this.#raft = raft
     this.#groupChecker = checker
-    this.#life = life
+    this.#liveness = liveness
     checker.started(raft.id, state)
   }
 
@@ -234,7 +234,7 @@ class WatchedRaft implements Raft {
 
   /** Null once the process is killed: whatever it does in the rest of that turn is ignored. */
   #checker(): RaftChecker | null {
-    return this.#life.isAlive ? this.#groupChecker : null
+    return this.#liveness.isAlive ? this.#groupChecker : null
   }
 
   /** Runs the checks that follow a call, and returns the call's result. */

@@ -12,7 +12,7 @@ function settled(promise: Promise<unknown>): Promise<boolean> {
 }
 
 for (const when of ['before', 'after'] as const) {
-  const effect = when === 'after' ? 'it took place' : 'it never took place'
+  const effect = when === 'after' ? 'the call took effect' : 'the call never took effect'
   test(`a process that dies ${when} a call never gets its result, and ${effect}`, async () => {
     const sim = createSimDisk({ random: createSimRandom(1) })
     const watch = new CallWatch()
@@ -42,7 +42,7 @@ test('a crash point kills the process at the k-th call of its family', async () 
   assert.equal(await settled(first.write([Buffer.from('x')], 0)), false)
   assert.deepEqual(died, ['before write first'])
   assert.equal(sim.bytes('first').length, 0)
-  assert.equal(await settled(disk.open('first', 'read')), false, 'a dead process gets no answer')
+  assert.equal(await settled(disk.open('first', 'read')), false, 'a crashed process gets no reply')
 })
 
 test('pending calls and pending timers are counted', async () => {

@@ -6,8 +6,8 @@ import assert from 'node:assert/strict'
 import { slotOf } from '../../src/kv/slot.ts'
 import { PermissionDenied } from '../../src/milvus/status.ts'
 import type { RowRequest } from '../../src/server/vector/milvus/atomic-commit.ts'
-import { beginStory, type Story } from '../cluster/story.ts'
-import { order } from '../regressions/cluster/operator.ts'
+import { type Scenario, startScenario } from '../cluster/scenario.ts'
+import { sendPlacement } from '../regressions/cluster/operator.ts'
 import { DocumentClients } from '../workloads/document-clients.ts'
 import { commandsOnly } from '../workloads/document-messages.ts'
 import { createRequest, deleteWhereRequest, writeRequest } from '../workloads/row-messages.ts'
@@ -25,24 +25,24 @@ const GUARDED = 'guarded'
 /** Returns the number of acknowledged commits. */
 export async function runCommits(seed: number): Promise<number> {
   const random = createSimRandom(seed).fork('commits')
-  const story = await beginStory({
+  const scenario = await startScenario({
     seed,
     nodes: random.pick([1, 3]),
     node: { dataGroups: 2 },
     remembersFrames: false,
   })
-  return failOnUnhandledRejection(story.cluster.scheduler, async () => {
-    await checkGrants(story, random)
-    return replaceDocuments(story, random)
+  return failOnUnhandledRejection(scenario.cluster.scheduler, async () => {
+    await checkGrants(scenario, random)
+    return replaceDocuments(scenario, random)
   })
 }
 
-async function replaceDocuments({ cluster, settle }: Story, random: SimRandom): Promise<number> {
+async function replaceDocuments({ cluster, settle }: Scenario, random: SimRandom): Promise<number> {
   const keys: string[] = []
   const documents = new DocumentClients(cluster, (key) => keys.push(key), PACE)
   for (let round = 0; round < ROUNDS; round++) {
     const slot = String(slotOf(random.pick(keys)))
-    await order(cluster, ['MOVE', slot, slot, random.pick(['1', '2'])])
+    await sendPlacement(cluster, ['MOVE', slot, slot, random.pick(['1', '2'])])
     await cluster.run(random.next() * ROUND_MS_MAX)
     if (!random.chance(CRASH_SHARE)) continue
     const node = random.pick(cluster.nodes)
@@ -58,7 +58,7 @@ async function replaceDocuments({ cluster, settle }: Story, random: SimRandom): 
   return documents.oracle.committed
 }
 
-async function checkGrants({ cluster, settle }: Story, random: SimRandom): Promise<void> {
+async function checkGrants({ cluster, settle }: Scenario, random: SimRandom): Promise<void> {
   const { access, milvus } = random.pick(cluster.nodes).running ?? assert.fail('the node serves')
   const shape = { shardCount: 1, isKeyed: false, isAutoId: false }
   await settle('a collection is created', milvus.execute('CreateCollection', createRequest(GUARDED, shape)))

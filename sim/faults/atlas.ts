@@ -17,10 +17,10 @@ import type { SimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 
 /** With fewer voters, losing one loses the majority. */
-const VOTERS_FOR_DAMAGE = 3
+const VOTERS_FOR_DATA_LOSS = 3
 type VoterSets = readonly (readonly number[])[]
 type Voters = { readonly commit: number; readonly sets: VoterSets }
-type Told = { readonly memberships: readonly [Membership, Membership]; readonly sets: VoterSets }
+type CachedVoters = { readonly memberships: readonly [Membership, Membership]; readonly sets: VoterSets }
 
 /** The minimum time before a victim can count as recovered. It must have read its WAL first. */
 const RECOVERY_MS_MIN = 3_000
@@ -29,19 +29,19 @@ export class Atlas {
   readonly #cluster: SimCluster
   #victim: SimNode | null = null
   /** When the victim's last data loss happened, or will have ended. */
-  #hurtUntilMs = 0
+  #lossEndsAtMs = 0
   #isOpen = false
   #isUnrecoverable = false
   /** Hosts with corruption that survives a restart. If they refuse to start, only a wipe helps. */
-  readonly #damaged = new Set<SimNode>()
+  readonly #corrupt = new Set<SimNode>()
   /** Hosts that have ever lost durable data. */
-  readonly #hurt = new Set<SimNode>()
+  readonly #lostData = new Set<SimNode>()
   /** The host of every replica that has ever run. */
   readonly #hosts = new Map<number, string>()
   /** Per group, the voter sets that each need a majority, according to the most advanced replica. */
   readonly #newest = new Map<number, Voters>()
   /** Caches each replica's last voter sets, which rarely change. */
-  readonly #told = new WeakMap<Raft, Told>()
+  readonly #cachedVoters = new WeakMap<Raft, CachedVoters>()
   readonly #setsByName = new Map<string, VoterSets>()
 
   constructor(cluster: SimCluster) {
@@ -61,43 +61,43 @@ export class Atlas {
     this.#isUnrecoverable = true
   }
 
-  isDamaged(node: SimNode): boolean {
-    return this.#damaged.has(node)
+  isCorrupt(node: SimNode): boolean {
+    return this.#corrupt.has(node)
   }
 
-  wasEverHurt(node: SimNode): boolean {
-    return this.#hurt.has(node)
+  hasEverLostData(node: SimNode): boolean {
+    return this.#lostData.has(node)
   }
 
   /** Whether the host may lose durable data. It then counts as a bad copy until it is seen to have recovered. */
   permits(node: SimNode): boolean {
-    // Leave a ruined cluster alone, because replacing a disk could bootstrap another cluster.
+    // Leave an unrecoverable cluster alone, because replacing a disk could bootstrap another cluster.
     if (this.#isUnrecoverable) return false
-    if (!this.#isOpen || this.#cluster.nodes.length < VOTERS_FOR_DAMAGE) return false
+    if (!this.#isOpen || this.#cluster.nodes.length < VOTERS_FOR_DATA_LOSS) return false
     if (this.isNeeded(node)) return false
     const victim = this.#victim
     if (victim === null || victim === node) return true
-    if (!this.#isWholeAgain(victim)) return false
+    if (!this.#hasRecovered(victim)) return false
     // The previous victim has recovered, and is no longer excused for missing data.
-    this.#damaged.delete(victim)
+    this.#corrupt.delete(victim)
     this.#victim = null
     return true
   }
 
   /** Records that the host loses durable data within `forMs` from now. `isLasting`: a restart may find the corruption. */
-  hurt(node: SimNode, isLasting: boolean, forMs = 0): void {
+  recordLoss(node: SimNode, isLasting: boolean, forMs = 0): void {
     // A new fault must not shorten one that is still active.
-    const beforeMs = this.#victim === node ? this.#hurtUntilMs : 0
+    const beforeMs = this.#victim === node ? this.#lossEndsAtMs : 0
     this.#victim = node
-    this.#hurt.add(node)
-    this.#hurtUntilMs = Math.max(beforeMs, this.#cluster.scheduler.nowMs + forMs)
-    if (isLasting) this.#damaged.add(node)
+    this.#lostData.add(node)
+    this.#lossEndsAtMs = Math.max(beforeMs, this.#cluster.scheduler.nowMs + forMs)
+    if (isLasting) this.#corrupt.add(node)
   }
 
   /** Records that the host's disk was replaced, which is a loss that the node knows about. */
   replaced(node: SimNode): void {
-    this.#damaged.delete(node)
-    if (!this.#isUnrecoverable) this.hurt(node, false)
+    this.#corrupt.delete(node)
+    if (!this.#isUnrecoverable) this.recordLoss(node, false)
   }
 
   /**
@@ -105,7 +105,7 @@ export class Atlas {
    * now lose data.
    */
   rebuilt(node: SimNode): void {
-    if (this.#victim === node && !this.#damaged.has(node) && this.#hurtUntilMs <= node.startedMs)
+    if (this.#victim === node && !this.#corrupt.has(node) && this.#lossEndsAtMs <= node.startedMs)
       this.#victim = null
   }
 
@@ -114,7 +114,7 @@ export class Atlas {
    * be a voter.
    */
   removed(node: SimNode): void {
-    this.#damaged.delete(node)
+    this.#corrupt.delete(node)
     this.observe()
     const voters = [...this.#newest.values()].flatMap(({ sets }) => sets.flat())
     if (this.#victim === node && voters.every((id) => this.#hosts.get(id) !== node.host)) this.#victim = null
@@ -141,17 +141,17 @@ export class Atlas {
   }
 
   #isSuspect(node: SimNode): boolean {
-    return this.#victim === node && !this.#isWholeAgain(node)
+    return this.#victim === node && !this.#hasRecovered(node)
   }
 
   /**
    * The node is up, needs no repair, and has every committed entry of the groups that rely on it. It must
    * have restarted since the fault, because only a start reads the whole WAL and so detects corruption.
    */
-  #isWholeAgain(node: SimNode): boolean {
+  #hasRecovered(node: SimNode): boolean {
     const { checkers, scheduler } = this.#cluster
-    if (node.startedMs < this.#hurtUntilMs || node.running === null || node.hasRottenEngines) return false
-    if (scheduler.nowMs - this.#hurtUntilMs < RECOVERY_MS_MIN) return false
+    if (node.startedMs < this.#lossEndsAtMs || node.running === null || node.hasCorruptEngines) return false
+    if (scheduler.nowMs - this.#lossEndsAtMs < RECOVERY_MS_MIN) return false
     if (node.failure !== null || node.startFailure !== null) return false
     this.observe()
     for (const [group, checker] of checkers) {
@@ -160,10 +160,10 @@ export class Atlas {
       const replica = node.replicas.find((one) => one.group === group)
       const ids = voterSets[0] as readonly number[]
       // A voter from before the host's disk was replaced, which the node no longer knows about.
-      const hasGhost = ids.some(
+      const hasStaleVoter = ids.some(
         (id) => id !== replica?.id && (this.#hosts.get(id) ?? node.host) === node.host,
       )
-      if (hasGhost || replica?.raft.isRepairing === true) return false
+      if (hasStaleVoter || replica?.raft.isRepairing === true) return false
       if (replica !== undefined && replica.raft.status().persistedIndex < checker.commit) return false
     }
     return true
@@ -179,7 +179,7 @@ export class Atlas {
         if (newest !== undefined && commit < newest.commit) continue
         const sets = this.#voterSetsOf(raft)
         const known = newest?.commit === commit ? newest.sets : sets
-        this.#newest.set(group, { commit, sets: known === sets ? sets : eachOnce([...known, ...sets]) })
+        this.#newest.set(group, { commit, sets: known === sets ? sets : unique([...known, ...sets]) })
       }
     }
   }
@@ -187,20 +187,20 @@ export class Atlas {
   /** An uncommitted membership change may or may not take effect, so both the old and the new voters count. */
   #voterSetsOf(raft: Raft): VoterSets {
     const memberships = [raft.membershipAt(raft.commit), raft.membershipAt(raft.lastIndex)] as const
-    const told = this.#told.get(raft)
-    if (told !== undefined && memberships.every((membership, at) => membership === told.memberships[at]))
-      return told.sets
-    const sets = eachOnce(memberships.flatMap(({ voters, votersOutgoing }) => [voters, votersOutgoing]))
+    const cached = this.#cachedVoters.get(raft)
+    if (cached !== undefined && memberships.every((membership, at) => membership === cached.memberships[at]))
+      return cached.sets
+    const sets = unique(memberships.flatMap(({ voters, votersOutgoing }) => [voters, votersOutgoing]))
     const name = JSON.stringify(sets)
     // Intern the sets, so that replicas that agree, as they nearly always do, compare by identity.
     const same = this.#setsByName.get(name) ?? sets
     this.#setsByName.set(name, same)
-    this.#told.set(raft, { memberships, sets: same })
+    this.#cachedVoters.set(raft, { memberships, sets: same })
     return same
   }
 }
 
-function eachOnce(sets: VoterSets): VoterSets {
+function unique(sets: VoterSets): VoterSets {
   const named = new Map(sets.filter((ids) => ids.length > 0).map((ids) => [ids.join(), ids]))
   return [...named.values()]
 }

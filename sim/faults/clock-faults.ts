@@ -2,52 +2,52 @@
 
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { SimClock } from '../world/clock.ts'
-import type { Harm, Performers } from './harm.ts'
+import type { FaultContext, Injectors } from './fault-context.ts'
 
 const STROBE_MS = 40
-const STAND_STILL_MS = 10
+const STALL_MS = 10
 /** Leaps go forward, the direction in which logical time could not recover. */
 const LEAP_DAYS = [2, 400, 10_000]
 const DAY_MS = 86_400_000
 
-export const CLOCK_FAULTS: Performers = {
-  clockJump: (harm) => {
-    const node = harm.random.pick(harm.cluster.nodes)
+export const CLOCK_FAULTS: Injectors = {
+  clockJump: (context) => {
+    const node = context.random.pick(context.cluster.nodes)
     if (node.clock === null) return false
-    const byMs = drawJumpMs(harm)
-    harm.note(node, 'clock jumps', { byMs })
+    const byMs = drawJumpMs(context)
+    context.note(node, 'clock jumps', { byMs })
     node.clock.jump(byMs)
     return true
   },
-  clockStrobe: (harm) => {
-    const node = harm.random.pick(harm.cluster.nodes)
+  clockStrobe: (context) => {
+    const node = context.random.pick(context.cluster.nodes)
     if (node.clock === null) return false
-    const byMs = drawJumpMs(harm)
-    harm.note(node, 'clock flickers', { byMs })
+    const byMs = drawJumpMs(context)
+    context.note(node, 'clock oscillates', { byMs })
     let isAway = false
-    repeat(harm, node, node.clock, STROBE_MS, (clock) => {
+    repeat(context, node, node.clock, STROBE_MS, (clock) => {
       clock.jump(isAway ? -byMs : byMs)
       isAway = !isAway
     })
     return true
   },
-  clockStandsStill: (harm) => {
-    const node = harm.random.pick(harm.cluster.nodes)
+  clockStall: (context) => {
+    const node = context.random.pick(context.cluster.nodes)
     if (node.clock === null) return false
-    harm.note(node, 'clock stands still')
-    repeat(harm, node, node.clock, STAND_STILL_MS, (clock) => clock.jump(-STAND_STILL_MS))
+    context.note(node, 'clock stalls')
+    repeat(context, node, node.clock, STALL_MS, (clock) => clock.jump(-STALL_MS))
     return true
   },
   // The store tolerates one wrong clock, so it is always the first node's: an isolated peer remembers a leap
   // long after it has ended.
-  clockLeap: (harm) => {
-    const [node] = harm.cluster.nodes
+  clockLeap: (context) => {
+    const [node] = context.cluster.nodes
     if (node === undefined || node.clock === null || !isOutvoted(node)) return false
     const { clock } = node
-    const byMs = harm.random.pick(LEAP_DAYS) * DAY_MS
-    harm.note(node, 'clock leaps', { byMs })
+    const byMs = context.random.pick(LEAP_DAYS) * DAY_MS
+    context.note(node, 'clock leaps', { byMs })
     clock.jump(byMs)
-    harm.whileItLasts(harm.durationMs(), () => clock.jump(-byMs))
+    context.undoAfter(context.durationMs(), () => clock.jump(-byMs))
     return true
   },
 }
@@ -63,23 +63,23 @@ function isOutvoted({ host, running, replicas }: SimNode): boolean {
   )
 }
 
-function drawJumpMs(harm: Harm): number {
-  return harm.random.between(-harm.plan.clockJumpMsMax, harm.plan.clockJumpMsMax)
+function drawJumpMs(context: FaultContext): number {
+  return context.random.between(-context.plan.clockJumpMsMax, context.plan.clockJumpMsMax)
 }
 
 /** Repeats a clock fault for a while, or until the process dies. */
 function repeat(
-  harm: Harm,
+  context: FaultContext,
   node: SimNode,
   clock: SimClock,
   everyMs: number,
   run: (clock: SimClock) => void,
 ): void {
-  const endMs = harm.cluster.scheduler.nowMs + harm.durationMs()
+  const endMs = context.cluster.scheduler.nowMs + context.durationMs()
   const again = (): void => {
-    if (node.clock !== clock || harm.isHealing || harm.cluster.scheduler.nowMs > endMs) return
+    if (node.clock !== clock || context.isHealing || context.cluster.scheduler.nowMs > endMs) return
     run(clock)
-    harm.after(everyMs, again)
+    context.after(everyMs, again)
   }
   again()
 }

@@ -1,30 +1,30 @@
 /** Disks and engines that are slow, stall, fill up or report errors. No synced data is lost. */
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { SimDiskCall, SimDiskFault } from '../disk/disk.ts'
+import type { FaultContext, Injector, Injectors } from './fault-context.ts'
 import type { FaultKind } from './fault-plan.ts'
-import type { Harm, Performer, Performers } from './harm.ts'
 
 /** The most free space that a full disk has left. */
-const ROOM_BYTES_MAX = 64 * 1024
+const FREE_BYTES_MAX = 64 * 1024
 const ERRNOS = ['EIO', 'ENOSPC', 'EDQUOT'] as const
 
 type FaultOf = (call: SimDiskCall) => SimDiskFault | null
 
-export const DISK_FAULTS: Performers = {
-  slowDisk: onDisk('slowDisk', (harm) => {
-    const random = harm.random.fork(`slow-${harm.cluster.scheduler.nowMs}`)
+export const DISK_FAULTS: Injectors = {
+  slowDisk: onDisk('slowDisk', (context) => {
+    const random = context.random.fork(`slow-${context.cluster.scheduler.nowMs}`)
     const slownessMs = random.pick([5, 50, 400])
     return () => ({ kind: 'delay', delayMs: random.next() * slownessMs })
   }),
   stalledDisk: onDisk('stalledDisk', () => (call) => (isWriting(call) ? { kind: 'stall' } : null)),
   /** As during compactions: the WAL keeps up, and the applied index falls behind. */
-  slowEngine: (harm) => {
-    const node = harm.random.pick(harm.cluster.nodes)
-    slowEngine(harm, node, harm.random.pick([5, 50, 400]), harm.durationMs())
+  slowEngine: (context) => {
+    const node = context.random.pick(context.cluster.nodes)
+    slowEngine(context, node, context.random.pick([5, 50, 400]), context.durationMs())
     return true
   },
-  diskError: onDisk('diskError', (harm) => {
-    const random = harm.random.fork(`errors-${harm.cluster.scheduler.nowMs}`)
+  diskError: onDisk('diskError', (context) => {
+    const random = context.random.fork(`errors-${context.cluster.scheduler.nowMs}`)
     let errorsLeft = random.pick([1, 1, 3, 1_000])
     return (call) => {
       if (!isWriting(call) || errorsLeft === 0 || !random.chance(0.5)) return null
@@ -32,53 +32,53 @@ export const DISK_FAULTS: Performers = {
       return { kind: 'error', errno: random.pick(ERRNOS) }
     }
   }),
-  diskFull: (harm) => {
-    const node = harm.random.pick(harm.cluster.nodes)
-    harm.factsOf(node).isExcused = true
-    harm.note(node, 'diskFull')
-    node.disk.setCapacity(storedBytes(node) + harm.random.below(ROOM_BYTES_MAX))
-    getWell(harm, node)
+  diskFull: (context) => {
+    const node = context.random.pick(context.cluster.nodes)
+    context.stateOf(node).mayFail = true
+    context.note(node, 'diskFull')
+    node.disk.setCapacity(storedBytes(node) + context.random.below(FREE_BYTES_MAX))
+    healDisk(context, node)
     return true
   },
-  engineError: (harm) => {
-    const node = harm.random.pick(harm.cluster.nodes)
+  engineError: (context) => {
+    const node = context.random.pick(context.cluster.nodes)
     if (node.running === null) return false
-    failEngine(harm, node, harm.random.pick(ERRNOS))
-    harm.whileItLasts(harm.durationMs(), () => node.failEngine(null))
+    failEngine(context, node, context.random.pick(ERRNOS))
+    context.undoAfter(context.durationMs(), () => node.failEngine(null))
     return true
   },
 }
 
-export function slowEngine(harm: Harm, node: SimNode, delayMsMax: number, forMs: number): void {
-  harm.note(node, 'slowEngine')
+export function slowEngine(context: FaultContext, node: SimNode, delayMsMax: number, forMs: number): void {
+  context.note(node, 'slowEngine')
   node.engineDelayMsMax = delayMsMax
-  harm.whileItLasts(forMs, () => {
+  context.undoAfter(forMs, () => {
     node.engineDelayMsMax = 0
   })
 }
 
 /** Until `node.failEngine(null)`. */
-export function failEngine(harm: Harm, node: SimNode, errno: (typeof ERRNOS)[number]): void {
-  harm.factsOf(node).isExcused = true
-  harm.note(node, 'engine fails')
+export function failEngine(context: FaultContext, node: SimNode, errno: (typeof ERRNOS)[number]): void {
+  context.stateOf(node).mayFail = true
+  context.note(node, 'engine fails')
   node.failEngine(errno)
 }
 
-function onDisk(kind: FaultKind, make: (harm: Harm) => FaultOf): Performer {
-  return (harm) => {
-    const node = harm.random.pick(harm.cluster.nodes)
-    harm.factsOf(node).isExcused ||= kind !== 'slowDisk'
-    harm.note(node, kind)
-    node.disk.setFaults(make(harm))
-    getWell(harm, node)
+function onDisk(kind: FaultKind, make: (context: FaultContext) => FaultOf): Injector {
+  return (context) => {
+    const node = context.random.pick(context.cluster.nodes)
+    context.stateOf(node).mayFail ||= kind !== 'slowDisk'
+    context.note(node, kind)
+    node.disk.setFaults(make(context))
+    healDisk(context, node)
     return true
   }
 }
 
-function getWell(harm: Harm, node: SimNode): void {
+function healDisk(context: FaultContext, node: SimNode): void {
   const { disk } = node
-  harm.whileItLasts(harm.durationMs(), () => {
-    harm.note(node, 'disk is well again')
+  context.undoAfter(context.durationMs(), () => {
+    context.note(node, 'disk is healthy again')
     disk.setFaults(null)
     disk.setCapacity(Number.POSITIVE_INFINITY)
     disk.releaseStalls()

@@ -28,9 +28,9 @@ const FAULT_KINDS = [
   'halfOpen',
   'refuseConnections',
   'slowLink',
-  'thinLink',
+  'throttledLink',
   'corruptLink',
-  'looseFrames',
+  'frameFaults',
   'replayConnection',
   'foreignPeer',
   'slowDisk',
@@ -41,10 +41,10 @@ const FAULT_KINDS = [
   'engineError',
   'clockJump',
   'clockStrobe',
-  'clockStandsStill',
-  'damageLog',
-  'damageIdentity',
-  'rotEngine',
+  'clockStall',
+  'corruptLog',
+  'corruptIdentity',
+  'corruptEngine',
   'lostWrite',
   'misread',
   'loseEngine',
@@ -55,7 +55,7 @@ export type FaultKind =
   | (typeof FAULT_KINDS)[number]
   | 'addressChange'
   | 'rollback'
-  | 'oldProgram'
+  | 'oldRelease'
   | 'rollingUpgrade'
   | 'rollingRestart'
   | 'clockLeap'
@@ -74,15 +74,15 @@ export type FaultPlan = {
   /** Faults begin at once, not only after the cluster has formed. */
   readonly disturbsFormation: boolean
   /** Late in the run a majority loses its data. The cluster then need not serve, but must give no wrong answer. */
-  readonly ruins: boolean
+  readonly losesMajority: boolean
   /** The nemesis stops after this many faults. Used to shrink a failing run. */
-  readonly strikesMax: number
+  readonly faultsMax: number
   /** The release from which a rolling upgrade starts, as its newest cluster version. */
   readonly previousRelease: number
 }
 
-const CLOCK_KINDS: readonly FaultKind[] = ['clockJump', 'clockStrobe', 'clockStandsStill']
-const RUIN_SHARE = 0.05
+const CLOCK_KINDS: readonly FaultKind[] = ['clockJump', 'clockStrobe', 'clockStall']
+const MAJORITY_LOSS_SHARE = 0.05
 const FAULTLESS_SHARE = 0.03
 
 export function drawFaultPlan(random: SimRandom): FaultPlan {
@@ -102,9 +102,9 @@ export function drawFaultPlan(random: SimRandom): FaultPlan {
     downMsMax: random.pick([50, 1_000, 4_000]),
     clockJumpMsMax: hasClockFaults ? random.pick([50, 600, 5_000]) : 0,
     disturbsFormation: random.chance(0.2),
-    ruins: random.chance(RUIN_SHARE),
+    losesMajority: random.chance(MAJORITY_LOSS_SHARE),
     previousRelease: random.fork('previous release').pick([1, 3]),
-    strikesMax: Number.POSITIVE_INFINITY,
+    faultsMax: Number.POSITIVE_INFINITY,
   }
 }
 

@@ -9,26 +9,26 @@ import { PROTOCOL_VERSION } from '../../src/replica/transport/peer-connection.ts
 import { PEER_PORT } from '../cluster/sim-node.ts'
 import { createSimClock } from '../world/clock.ts'
 import { eventTag } from '../world/scheduler.ts'
-import type { Harm } from './harm.ts'
+import type { FaultContext } from './fault-context.ts'
 
 const FOREIGN_CLUSTER = 'f'.repeat(32)
-const FINDING = eventTag('foreign-peer')
+const REPORT_FAILURE = eventTag('foreign-peer')
 
-export function sendForeigner(harm: Harm): boolean {
-  const { cluster, random } = harm
+export function connectForeignPeer(context: FaultContext): boolean {
+  const { cluster, random } = context
   const { network, scheduler } = cluster
   const member = random.pick(cluster.nodes)
   const target = random.pick(cluster.nodes)
   // A node cannot recognise a foreign peer before it has joined a cluster.
   if (target.running === null) return false
-  harm.note(target, 'a node of another cluster connects')
+  context.note(target, 'a node of another cluster connects')
   const name = `foreign-${scheduler.eventCount}`
   const place = network.attach(name, createSimClock(scheduler))
   const connection = place.connect(target.peerAddress, { timeoutMs: 1_000 })
   const splitter = new FrameSplitter()
   connection.handle({
     onOpen: () => {
-      connection.write(foreignHello(name, harm))
+      connection.write(foreignHello(name, context))
       for (const { frames } of member.frames.recordings) {
         for (const frame of frames.slice(1)) connection.write(frame)
       }
@@ -36,17 +36,17 @@ export function sendForeigner(harm: Harm): boolean {
     onData: (chunk) =>
       splitter.feed(chunk, ({ type }) => {
         if (type === FrameType.hello) return
-        scheduler.after(0, FINDING, () => {
+        scheduler.after(0, REPORT_FAILURE, () => {
           throw new Error(`${target.host} answered a node of another cluster with a frame of type ${type}`)
         })
       }),
     onClose: () => undefined,
   })
-  harm.after(harm.durationMs(), () => connection.destroy())
+  context.after(context.durationMs(), () => connection.destroy())
   return true
 }
 
-function foreignHello(name: string, { random, cluster }: Harm): Uint8Array {
+function foreignHello(name: string, { random, cluster }: FaultContext): Uint8Array {
   const isOtherVersion = random.chance(0.3)
   const clusterId = cluster.nodes.find((node) => node.running !== null)?.running?.status().clusterId ?? ''
   return makeFrame(FrameType.hello, (writer) => {

@@ -1,9 +1,9 @@
 /**
  * Injects faults into a simulated cluster according to a plan, and undoes them all at the end.
  *
- * Each fault is implemented by its family (`PERFORMERS`). This module has the shared parts: scheduling
+ * Each fault is implemented by its family (`INJECTORS`). This module has the shared parts: scheduling
  * faults, restarting dead processes, and deciding which process failures are bugs. A process may exit only
- * because of an injected fault (`isExcused`, corruption), and never because an invariant failed.
+ * because of an injected fault (`mayFail`, corruption), and never because an invariant failed.
  */
 import assert from 'node:assert/strict'
 import { toStorageError } from '../../src/base/errors/errors.ts'
@@ -16,10 +16,10 @@ import type { SimRandom } from '../world/random.ts'
 import { eventTag } from '../world/scheduler.ts'
 import { Atlas } from './atlas.ts'
 import { CLOCK_FAULTS } from './clock-faults.ts'
-import { DAMAGE_FAULTS, ruinMachine } from './damage-faults.ts'
+import { CORRUPTION_FAULTS, destroyHost } from './corruption-faults.ts'
 import { DISK_FAULTS } from './disk-faults.ts'
+import { type FaultContext, type HostState, type Injectors, initialHostState } from './fault-context.ts'
 import { drawKind, type FaultKind, type FaultPlan } from './fault-plan.ts'
-import { freshFacts, type Harm, type MachineFacts, type Performers } from './harm.ts'
 import { HOST_FAULTS } from './host-faults.ts'
 import { NETWORK_FAULTS } from './network-faults.ts'
 import { PROCESS_FAULTS } from './process-faults.ts'
@@ -34,7 +34,7 @@ const WATCH_MS = 20
 /** A stop may wait for peers, but one that takes this long on a healthy disk is a bug. */
 const STOP_MS_MAX = 30_000
 /** The chance, at each step, of not shrinking the core any further. */
-const CORE_ENOUGH_SHARE = 0.25
+const CORE_STOP_SHARE = 0.25
 /** The pause before restarting a node that refused to start, as a service manager would. */
 const REFUSED_PAUSE_MS = 1_000
 /** The longest time that a join request can stay in flight. */
@@ -42,7 +42,7 @@ const LATE_JOIN_MS = 20_000
 /** Outlasts every partition: without a member list, a wiped node is protected only if a peer reaches it in time. */
 const FORMER_PEER_WAIT_MS = 3_600_000
 
-const PERFORMERS: Performers = {
+const INJECTORS: Injectors = {
   ...PROCESS_FAULTS,
   ...RELEASE_FAULTS,
   ...ROLLING_UPGRADE,
@@ -51,7 +51,7 @@ const PERFORMERS: Performers = {
   ...NETWORK_FAULTS,
   ...REPLICATION_FAULTS,
   ...CLOCK_FAULTS,
-  ...DAMAGE_FAULTS,
+  ...CORRUPTION_FAULTS,
   ...HOST_FAULTS,
   ...SECOND_LOSS,
 }
@@ -61,14 +61,14 @@ export type NemesisCounts = Partial<Record<FaultKind | 'restart' | 'rejoin', num
 /** The errors of a node that was displaced by another data directory with its name, before or after it joined. */
 const DISPLACED = /does not belong|was replaced by another one/
 
-export class Nemesis implements Harm {
+export class Nemesis implements FaultContext {
   readonly cluster: SimCluster
   readonly plan: FaultPlan
   readonly random: SimRandom
   readonly atlas: Atlas
   readonly counts: NemesisCounts = {}
-  readonly #facts = new Map<SimNode, MachineFacts>()
-  #strikes = 0
+  readonly #states = new Map<SimNode, HostState>()
+  #faultCounts = 0
   #isActive = false
   #wasFirstWiped = false
   /** The hosts that stay faulty while only a majority is healed. */
@@ -80,15 +80,15 @@ export class Nemesis implements Harm {
     this.plan = plan
     this.random = random
     this.atlas = new Atlas(cluster)
-    for (const node of cluster.nodes) this.#facts.set(node, freshFacts())
-    if (plan.weights.has('oldProgram')) for (const node of cluster.nodes) node.release = NEWEST_RELEASE
+    for (const node of cluster.nodes) this.#states.set(node, initialHostState())
+    if (plan.weights.has('oldRelease')) for (const node of cluster.nodes) node.release = NEWEST_RELEASE
     if (plan.weights.has('rollingUpgrade')) startOnPreviousRelease(this)
     this.#watch()
   }
 
   /** The number of faults injected. */
   get strikes(): number {
-    return this.#strikes
+    return this.#faultCounts
   }
 
   get isHealing(): boolean {
@@ -97,8 +97,8 @@ export class Nemesis implements Harm {
 
   /** The cluster is healed, and no stop or restart is still pending. */
   get isOver(): boolean {
-    const facts = [...this.#facts.values()]
-    const isQuiet = facts.every((one) => one.stoppingSinceMs === null && one.restartAtMs === null)
+    const state = [...this.#states.values()]
+    const isQuiet = state.every((one) => one.stoppingSinceMs === null && one.restartAtMs === null)
     return this.#phase === 'healed' && isQuiet
   }
 
@@ -107,7 +107,7 @@ export class Nemesis implements Harm {
     this.#storm(this.#nowMs + this.random.next() * this.plan.stormMsMax)
   }
 
-  allowDamage(): void {
+  allowDataLoss(): void {
     this.atlas.open()
   }
 
@@ -119,17 +119,17 @@ export class Nemesis implements Harm {
     for (const node of this.random.shuffle([...nodes])) {
       core.delete(node)
       if (!this.atlas.isEnough(core)) core.add(node)
-      else if (this.random.chance(CORE_ENOUGH_SHARE)) break
+      else if (this.random.chance(CORE_STOP_SHARE)) break
     }
     return core.size === nodes.length ? null : nodes.filter((node) => core.has(node))
   }
 
   /** Makes a majority of the hosts lose their data, each in a random way. */
-  ruin(): void {
+  destroyMajority(): void {
     const { nodes } = this.cluster
     this.atlas.declareUnrecoverable()
     const count = this.random.between(Math.floor(nodes.length / 2) + 1, nodes.length)
-    for (const node of this.random.shuffle([...nodes]).slice(0, count)) ruinMachine(this, node)
+    for (const node of this.random.shuffle([...nodes]).slice(0, count)) destroyHost(this, node)
   }
 
   /** Heals only `core`, a majority that has all the data. The other hosts stay faulty. */
@@ -140,7 +140,7 @@ export class Nemesis implements Harm {
     this.#abandoned = new Set(nodes.filter((node) => !core.includes(node)))
     const hosts = new Set(core.map((node) => node.host))
     network.healBetween((from, to) => isOf(hosts, nodes, from) && isOf(hosts, nodes, to))
-    for (const node of core) this.#healMachine(node)
+    for (const node of core) this.#healHost(node)
   }
 
   /** Ends all faults and starts every node that is down. */
@@ -149,41 +149,41 @@ export class Nemesis implements Harm {
     this.#phase = 'healed'
     this.#abandoned = new Set()
     this.cluster.network.heal()
-    for (const node of this.cluster.nodes) this.#healMachine(node)
+    for (const node of this.cluster.nodes) this.#healHost(node)
   }
 
   // ---- Operations for the fault families
 
-  factsOf(node: SimNode): MachineFacts {
-    const facts = this.#facts.get(node)
-    assert(facts !== undefined)
-    return facts
+  stateOf(node: SimNode): HostState {
+    const state = this.#states.get(node)
+    assert(state !== undefined)
+    return state
   }
 
   after(delayMs: number, run: () => void): void {
     this.cluster.scheduler.after(delayMs, NEMESIS, run)
   }
 
-  whileItLasts(forMs: number, undo: () => void): void {
+  undoAfter(forMs: number, undo: () => void): void {
     this.after(forMs, () => {
       if (!this.isHealing) undo()
     })
   }
 
   crash(node: SimNode, losesPower: boolean, downMs: number): void {
-    const facts = this.factsOf(node)
+    const state = this.stateOf(node)
     const notice = losesPower ? 'nothing' : this.random.pick(['close', 'reset'] as const)
     this.note(node, losesPower ? 'loses power' : 'dies', { downMs, notice })
     node.crash(notice, losesPower)
-    const isDiskIll = facts.isExcused && !this.isHealing
-    const { mayBeDisplacedUntilMs, mayBeRemoved } = facts
-    Object.assign(facts, freshFacts(), { mayBeDisplacedUntilMs, mayBeRemoved, isExcused: isDiskIll })
-    facts.restartAtMs = this.#nowMs + downMs
+    const isDiskFaulty = state.mayFail && !this.isHealing
+    const { mayBeDisplacedUntilMs, mayBeRemoved } = state
+    Object.assign(state, initialHostState(), { mayBeDisplacedUntilMs, mayBeRemoved, mayFail: isDiskFaulty })
+    state.restartAtMs = this.#nowMs + downMs
   }
 
   /** Call before requesting the host's removal from the cluster. */
   expectRemoval(node: SimNode): void {
-    this.factsOf(node).mayBeRemoved = true
+    this.stateOf(node).mayBeRemoved = true
     if (node.changes.formerPeerWaitMs !== FORMER_PEER_WAIT_MS) return
     // No peer dials a removed node.
     this.#giveMemberList(node)
@@ -192,19 +192,19 @@ export class Nemesis implements Harm {
 
   freeze(node: SimNode, forMs: number): void {
     const { clock } = node
-    this.factsOf(node).isFrozen = true
+    this.stateOf(node).isFrozen = true
     this.note(node, 'freezes')
     clock?.freeze()
-    this.whileItLasts(forMs, () => {
-      if (node.clock === clock && this.factsOf(node).isFrozen) this.#thaw(node)
+    this.undoAfter(forMs, () => {
+      if (node.clock === clock && this.stateOf(node).isFrozen) this.#thaw(node)
     })
   }
 
   stop(node: SimNode): void {
-    const facts = this.factsOf(node)
+    const state = this.stateOf(node)
     const { running } = node
     assert(running !== null)
-    facts.stoppingSinceMs = this.#nowMs
+    state.stoppingSinceMs = this.#nowMs
     this.note(node, 'is asked to stop')
     const isSame = (): boolean => node.running === running
     running.stop().then(
@@ -213,11 +213,11 @@ export class Nemesis implements Harm {
       },
       (error: unknown) => {
         if (!isSame()) return
-        const isExcusable = facts.isExcused || this.atlas.isDamaged(node)
-        if (isExcusable && !isBug(error)) this.crash(node, false, this.downMs())
+        const isExpected = state.mayFail || this.atlas.isCorrupt(node)
+        if (isExpected && !isBug(error)) this.crash(node, false, this.downMs())
         else {
           this.after(0, () => {
-            throw new Error(`${node.host} did not stop well`, { cause: error })
+            throw new Error(`${node.host} did not stop cleanly`, { cause: error })
           })
         }
       },
@@ -226,10 +226,10 @@ export class Nemesis implements Harm {
 
   rejoin(node: SimNode): void {
     this.#count('rejoin')
-    this.note(node, 'loses its disk and joins again')
-    const facts = this.factsOf(node)
+    this.note(node, 'loses its disk and rejoins')
+    const state = this.stateOf(node)
     const isFirst = node === this.cluster.nodes[0]
-    if (isFirst && !this.#wasFirstWiped && !facts.mayBeRemoved && node.changes.members === undefined) {
+    if (isFirst && !this.#wasFirstWiped && !state.mayBeRemoved && node.changes.members === undefined) {
       // Its unchanged config names no peer.
       node.wipe([])
       node.changes = { ...node.changes, formerPeerWaitMs: FORMER_PEER_WAIT_MS }
@@ -239,7 +239,7 @@ export class Nemesis implements Harm {
     } else node.wipe(this.#addresses.filter(({ host }) => host !== node.host))
     this.#wasFirstWiped ||= isFirst
     this.atlas.replaced(node)
-    facts.mayBeDisplacedUntilMs = this.#nowMs + LATE_JOIN_MS
+    state.mayBeDisplacedUntilMs = this.#nowMs + LATE_JOIN_MS
   }
 
   get #addresses(): readonly Address[] {
@@ -273,7 +273,7 @@ export class Nemesis implements Harm {
     this.after(this.random.next() * this.plan.pauseMsMax, () => {
       if (!this.#isActive) return
       const kind = drawKind(this.plan, this.random)
-      if (kind !== null) this.#strike(kind)
+      if (kind !== null) this.#injectFault(kind)
       if (this.#nowMs < untilMs) this.#storm(untilMs)
       else {
         this.after(this.random.next() * this.plan.quietMsMax, () => {
@@ -284,16 +284,16 @@ export class Nemesis implements Harm {
   }
 
   /** Injects a fault at a moment that the caller chooses, unless the run has no faults. */
-  strikeNow(kind: FaultKind): void {
-    if (this.#isActive && this.plan.weights.size > 0) this.#strike(kind)
+  injectNow(kind: FaultKind): void {
+    if (this.#isActive && this.plan.weights.size > 0) this.#injectFault(kind)
   }
 
-  #strike(kind: FaultKind): void {
-    if (this.#strikes >= this.plan.strikesMax) return
-    const perform = PERFORMERS[kind]
-    assert(perform !== undefined, `nobody performs ${kind}`)
-    if (!perform(this)) return
-    this.#strikes += 1
+  #injectFault(kind: FaultKind): void {
+    if (this.#faultCounts >= this.plan.faultsMax) return
+    const inject = INJECTORS[kind]
+    assert(inject !== undefined, `no injector for ${kind}`)
+    if (!inject(this)) return
+    this.#faultCounts += 1
     this.#count(kind)
   }
 
@@ -307,46 +307,46 @@ export class Nemesis implements Harm {
   #watch(): void {
     this.atlas.observe()
     for (const node of this.cluster.nodes) {
-      if (!this.#abandoned.has(node)) this.#lookAfter(node, this.factsOf(node))
+      if (!this.#abandoned.has(node)) this.#supervise(node, this.stateOf(node))
     }
     this.after(WATCH_MS, () => this.#watch())
   }
 
-  #lookAfter(node: SimNode, facts: MachineFacts): void {
+  #supervise(node: SimNode, state: HostState): void {
     if (!node.isUp) {
-      if (facts.restartAtMs !== null && facts.restartAtMs <= this.#nowMs) this.#restart(node, facts)
+      if (state.restartAtMs !== null && state.restartAtMs <= this.#nowMs) this.#restart(node, state)
       return
     }
     this.#checkNothingLost(node)
-    const { stoppingSinceMs } = facts
+    const { stoppingSinceMs } = state
     const isStopDue = stoppingSinceMs !== null && this.#nowMs - stoppingSinceMs > STOP_MS_MAX
-    if (isStopDue && !facts.isFrozen && !facts.isExcused) throw new Error(`${node.host} does not stop`)
+    if (isStopDue && !state.isFrozen && !state.mayFail) throw new Error(`${node.host} does not stop`)
     const failure = node.startFailure ?? node.failure
-    if (failure === null) this.#endLateJoins(node, facts)
+    if (failure === null) this.#endLateJoins(node, state)
     // No other fault excuses this verdict, because the node would quarantine all its data.
     else if (toStorageError(failure).name === 'staleDataDirectory' && !node.isRolledBack)
       throw new Error(`${node.host} mistook its data directory for an old copy`, { cause: failure })
     if (failure === null || stoppingSinceMs !== null) return
-    if (facts.mayBeRemoved && DISPLACED.test(String(failure))) {
-      this.#endRemoved(node, facts)
+    if (state.mayBeRemoved && DISPLACED.test(String(failure))) {
+      this.#endRemoved(node, state)
       return
     }
     if (isTooOld(this, node, failure)) {
-      this.note(node, 'has a program that is too old', { error: String(failure) })
+      this.note(node, 'runs a release that is too old', { error: String(failure) })
       this.crash(node, false, this.downMs())
       return
     }
-    const isDisplaced = facts.mayBeDisplacedUntilMs > 0 && DISPLACED.test(String(failure))
-    const isDamaged = this.atlas.isDamaged(node) || isDisplaced
-    const isExcusable = facts.isExcused || isDamaged || isTransient(failure)
-    if (!isExcusable) throw new Error(`${node.host} gave up without a reason`, { cause: failure })
+    const isDisplaced = state.mayBeDisplacedUntilMs > 0 && DISPLACED.test(String(failure))
+    const isCorrupt = this.atlas.isCorrupt(node) || isDisplaced
+    const isExpected = state.mayFail || isCorrupt || isTransient(failure)
+    if (!isExpected) throw new Error(`${node.host} exited without a cause`, { cause: failure })
     const { hint } = toStorageError(failure)
-    assert(hint.length > 0, `${node.host} gives up and does not say what to do: ${String(failure)}`)
+    assert(hint.length > 0, `${node.host} exited without telling the operator what to do: ${String(failure)}`)
     this.cluster.log.logger(node.host).warning('nemesis: the process ended', { error: String(failure) })
-    const mustRejoin = isDamaged && (node.startFailure !== null || isDisplaced) && !isTransient(failure)
-    const isHopeless = this.atlas.isUnrecoverable && !isTransient(failure)
-    this.crash(node, false, isHopeless ? REFUSED_PAUSE_MS : this.isHealing ? 0 : this.downMs())
-    if (node.hasRottenEngines) this.#moveEnginesAway(node)
+    const mustRejoin = isCorrupt && (node.startFailure !== null || isDisplaced) && !isTransient(failure)
+    const isUnrecoverable = this.atlas.isUnrecoverable && !isTransient(failure)
+    this.crash(node, false, isUnrecoverable ? REFUSED_PAUSE_MS : this.isHealing ? 0 : this.downMs())
+    if (node.hasCorruptEngines) this.#moveEnginesAway(node)
     else if (mustRejoin && !this.atlas.isUnrecoverable) this.rejoin(node)
   }
 
@@ -354,38 +354,38 @@ export class Nemesis implements Harm {
    * A known leader proves that the host was not displaced. A displaced host may find out much later, for
    * example after a disk stall.
    */
-  #endLateJoins({ replicas }: SimNode, facts: MachineFacts): void {
-    if (facts.mayBeDisplacedUntilMs === 0 || this.#nowMs < facts.mayBeDisplacedUntilMs) return
-    if (replicas.some(({ raft }) => raft.leader !== null)) facts.mayBeDisplacedUntilMs = 0
+  #endLateJoins({ replicas }: SimNode, state: HostState): void {
+    if (state.mayBeDisplacedUntilMs === 0 || this.#nowMs < state.mayBeDisplacedUntilMs) return
+    if (replicas.some(({ raft }) => raft.leader !== null)) state.mayBeDisplacedUntilMs = 0
   }
 
   /** Crashes, power losses and reported disk errors must never lose durable data. */
   #checkNothingLost(node: SimNode): void {
-    if (this.atlas.wasEverHurt(node)) return
+    if (this.atlas.hasEverLostData(node)) return
     // A replica that moved away and back catches up as one under repair.
     const repairing = node.replicas.find(
       ({ group, raft }) => raft.isRepairing && !node.disk.paths().includes(`replica-${group}.tombstone`),
     )
     if (repairing === undefined) return
-    throw new Error(`${node.host} misses entries of group ${repairing.group}, and was never damaged`)
+    throw new Error(`${node.host} lacks entries of group ${repairing.group}, but never lost data`)
   }
 
   /** The host was removed from the cluster, which no longer relies on its data. */
-  #endRemoved(node: SimNode, facts: MachineFacts): void {
-    this.note(node, 'was taken out of the cluster')
+  #endRemoved(node: SimNode, state: HostState): void {
+    this.note(node, 'was removed from the cluster')
     this.crash(node, false, this.isHealing ? 0 : this.downMs())
     this.atlas.removed(node)
-    facts.isRemoved = true
+    state.isRemoved = true
   }
 
-  #restart(node: SimNode, facts: MachineFacts): void {
-    if (facts.isRemoved) {
+  #restart(node: SimNode, state: HostState): void {
+    if (state.isRemoved) {
       // The host returns empty, as after a disk loss, so it must wait while another host has lost data.
       if (!this.isHealing && !this.atlas.permits(node)) return
-      facts.isRemoved = false
+      state.isRemoved = false
       this.rejoin(node)
     }
-    facts.restartAtMs = null
+    state.restartAtMs = null
     this.#count('restart')
     this.note(node, 'starts')
     node.start()
@@ -398,14 +398,14 @@ export class Nemesis implements Harm {
   }
 
   #thaw(node: SimNode): void {
-    this.factsOf(node).isFrozen = false
+    this.stateOf(node).isFrozen = false
     this.note(node, 'thaws')
     node.clock?.thaw()
   }
 
-  #healMachine(node: SimNode): void {
-    const facts = this.factsOf(node)
-    if (facts.isFrozen) this.#thaw(node)
+  #healHost(node: SimNode): void {
+    const state = this.stateOf(node)
+    if (state.isFrozen) this.#thaw(node)
     node.frames.setFaults(null)
     node.disk.setFaults(null)
     node.disk.setCapacity(Number.POSITIVE_INFINITY)
@@ -415,13 +415,13 @@ export class Nemesis implements Harm {
     if (node.release !== null) node.release = NEWEST_RELEASE
     const isHeld = node.changes.holdClusterVersion === this.plan.previousRelease
     node.changes = { ...node.changes, holdClusterVersion: null }
-    if (node.isUp && (node.isOutdated || isHeld || hasGivenUp(node))) this.crash(node, false, 0)
-    if (!node.isUp) facts.restartAtMs = this.#nowMs
+    if (node.isUp && (node.isOutdated || isHeld || hasExited(node))) this.crash(node, false, 0)
+    if (!node.isUp) state.restartAtMs = this.#nowMs
   }
 }
 
 /** Whether the node reports that it needs a restart. Every other failure must heal by itself. */
-function hasGivenUp(node: SimNode): boolean {
+function hasExited(node: SimNode): boolean {
   if (node.startFailure !== null || node.failure !== null) return true
   return node.running?.status().storage.state === 'needs-operator'
 }

@@ -4,17 +4,17 @@ import type { SimNode } from '../cluster/sim-node.ts'
 import type { Recording } from '../network/network-frames.ts'
 import type { LinkConditions } from '../network/network-link.ts'
 import { createSimClock } from '../world/clock.ts'
-import { sendForeigner } from './foreign-peer.ts'
-import type { Harm, Performer, Performers } from './harm.ts'
+import type { FaultContext, Injector, Injectors } from './fault-context.ts'
+import { connectForeignPeer } from './foreign-peer.ts'
 
 type Pair = readonly [from: string, to: string]
 
 const FLAPS_PER_SECOND = [2, 10, 50] as const
 
-export const NETWORK_FAULTS: Performers = {
+export const NETWORK_FAULTS: Injectors = {
   /** Two sides, of any size. */
-  partition: cut((hosts, harm) => {
-    const size = harm.random.between(1, hosts.length - 1)
+  partition: cut((hosts, context) => {
+    const size = context.random.between(1, hosts.length - 1)
     return cross(hosts.slice(0, size), hosts.slice(size))
   }),
   oneWayPartition: cut(([one, other]) => [[one as string, other as string]]),
@@ -22,15 +22,15 @@ export const NETWORK_FAULTS: Performers = {
   partialPartition: cut(([one, other]) => cross([one as string], [other as string])),
   /** Each host reaches only its two neighbours. */
   ringPartition: cut((hosts) =>
-    hosts.length < 4 ? [] : hosts.flatMap((host, at) => strangersOf(hosts, host, at)),
+    hosts.length < 4 ? [] : hosts.flatMap((host, at) => nonNeighbourPairs(hosts, host, at)),
   ),
   /** Two sides, and one host that reaches both. */
   bridgePartition: cut((hosts) => {
     const half = Math.ceil((hosts.length - 1) / 2)
     return hosts.length < 3 ? [] : cross(hosts.slice(1, 1 + half), hosts.slice(1 + half))
   }),
-  isolateLeader: cut((hosts, harm) => {
-    const leader = leaderOf(harm)
+  isolateLeader: cut((hosts, context) => {
+    const leader = leaderOf(context)
     return leader === undefined
       ? []
       : cross(
@@ -39,86 +39,92 @@ export const NETWORK_FAULTS: Performers = {
         )
   }),
   /** A one-way partition: the leader can send but not receive, or the reverse. */
-  halfDeafLeader: cut((hosts, harm) => {
-    const leader = leaderOf(harm)
+  halfDeafLeader: cut((hosts, context) => {
+    const leader = leaderOf(context)
     if (leader === undefined) return []
     const others = hosts.filter((host) => host !== leader.host)
-    const isDeaf = harm.random.chance(0.5)
+    const isDeaf = context.random.chance(0.5)
     return others.map((other): Pair => (isDeaf ? [other, leader.host] : [leader.host, other]))
   }),
-  flapping: (harm) => {
-    const [one, other] = twoHosts(harm)
+  flapping: (context) => {
+    const [one, other] = twoHosts(context)
     if (one === undefined || other === undefined) return false
-    note(harm, 'flapping', [one, other])
-    const everyMs = 1_000 / harm.random.pick(FLAPS_PER_SECOND)
-    flap(harm, cross([one], [other]), everyMs, harm.cluster.scheduler.nowMs + harm.durationMs(), true)
+    note(context, 'flapping', [one, other])
+    const everyMs = 1_000 / context.random.pick(FLAPS_PER_SECOND)
+    flap(
+      context,
+      cross([one], [other]),
+      everyMs,
+      context.cluster.scheduler.nowMs + context.durationMs(),
+      true,
+    )
     return true
   },
   /** Blocks the traffic from several hosts one after another, and unblocks them in a different order. */
-  clog: (harm) => {
-    const { nodes, network } = harm.cluster
+  clog: (context) => {
+    const { nodes, network } = context.cluster
     if (nodes.length < 2) return false
     const hosts = nodes.map((node) => node.host)
-    const clogged = harm.random.shuffle([...hosts]).slice(0, harm.random.between(1, hosts.length))
-    note(harm, 'clog', clogged)
+    const clogged = context.random.shuffle([...hosts]).slice(0, context.random.between(1, hosts.length))
+    note(context, 'clog', clogged)
     for (const host of clogged) {
       const pairs = hosts.filter((other) => other !== host).map((other): Pair => [host, other])
-      harm.whileItLasts(harm.durationMs() / 2, () => {
+      context.undoAfter(context.durationMs() / 2, () => {
         for (const [from, to] of pairs) network.block(from, to)
-        unblockLater(harm, pairs)
+        unblockLater(context, pairs)
       })
     }
     return true
   },
   /** The frames of one node or of all are lost, duplicated, reordered or replayed. */
-  looseFrames: (harm) => {
-    const { random } = harm
-    const { nodes } = harm.cluster
+  frameFaults: (context) => {
+    const { random } = context
+    const { nodes } = context.cluster
     const hit = random.chance(0.5) ? nodes : [random.pick(nodes)]
     const share = (): number => (random.chance(0.5) ? random.pick([0.02, 0.2]) : 0)
     const faults = { drop: share(), duplicate: share(), overtake: share(), replay: share() }
     note(
-      harm,
-      `looseFrames ${JSON.stringify(faults)}`,
+      context,
+      `frameFaults ${JSON.stringify(faults)}`,
       hit.map((node) => node.host),
     )
     for (const node of hit) node.frames.setFaults(faults)
-    harm.whileItLasts(harm.durationMs(), () => {
+    context.undoAfter(context.durationMs(), () => {
       for (const node of hit) node.frames.setFaults(null)
     })
     return true
   },
   /** Replays everything that a node once sent to a peer, over a new connection. */
-  replayConnection: (harm) => {
-    const { random, cluster } = harm
+  replayConnection: (context) => {
+    const { random, cluster } = context
     const node = random.pick(cluster.nodes)
     const { recordings } = node.frames
     if (recordings.length === 0) return false
     const recording = random.pick(recordings)
-    note(harm, `replayConnection of ${recording.frames.length} frames`, [node.host, recording.host])
-    repeatConnection(harm, recording)
+    note(context, `replayConnection of ${recording.frames.length} frames`, [node.host, recording.host])
+    repeatConnection(context, recording)
     return true
   },
-  foreignPeer: sendForeigner,
-  reset: onPair('reset', (harm, one, other) => harm.cluster.network.reset(one, other)),
-  halfOpen: onPair('halfOpen', (harm, one, other) => harm.cluster.network.halfOpen(one, other)),
-  refuseConnections: onPair('refuseConnections', (harm, one, other) => {
-    harm.cluster.network.reset(one, other)
-    condition(harm, one, other, { refusesConnections: true })
+  foreignPeer: connectForeignPeer,
+  reset: onPair('reset', (context, one, other) => context.cluster.network.reset(one, other)),
+  halfOpen: onPair('halfOpen', (context, one, other) => context.cluster.network.halfOpen(one, other)),
+  refuseConnections: onPair('refuseConnections', (context, one, other) => {
+    context.cluster.network.reset(one, other)
+    condition(context, one, other, { refusesConnections: true })
   }),
-  slowLink: onPair('slowLink', (harm, one, other) =>
-    condition(harm, one, other, { maxLatencyMs: harm.random.pick([10, 60, 300]) }),
+  slowLink: onPair('slowLink', (context, one, other) =>
+    condition(context, one, other, { maxLatencyMs: context.random.pick([10, 60, 300]) }),
   ),
-  thinLink: onPair('thinLink', (harm, one, other) =>
-    condition(harm, one, other, { bytesPerMs: harm.random.pick([1, 10, 100]) }),
+  throttledLink: onPair('throttledLink', (context, one, other) =>
+    condition(context, one, other, { bytesPerMs: context.random.pick([1, 10, 100]) }),
   ),
-  corruptLink: onPair('corruptLink', (harm, one, other) =>
-    condition(harm, one, other, { corruptProbability: harm.random.pick([0.001, 0.05]) }),
+  corruptLink: onPair('corruptLink', (context, one, other) =>
+    condition(context, one, other, { corruptProbability: context.random.pick([0.001, 0.05]) }),
   ),
 }
 
-function repeatConnection(harm: Harm, { host, port, frames }: Recording): void {
-  const { network, scheduler } = harm.cluster
+function repeatConnection(context: FaultContext, { host, port, frames }: Recording): void {
+  const { network, scheduler } = context.cluster
   const clock = createSimClock(scheduler)
   const echo = network.attach(`echo-${scheduler.eventCount}`, clock)
   const connection = echo.connect({ host, port }, { timeoutMs: 1_000 })
@@ -129,66 +135,82 @@ function repeatConnection(harm: Harm, { host, port, frames }: Recording): void {
     onData: () => undefined,
     onClose: () => undefined,
   })
-  harm.after(harm.durationMs(), () => connection.destroy())
+  context.after(context.durationMs(), () => connection.destroy())
 }
 
-function cut(choose: (shuffled: readonly string[], harm: Harm) => readonly Pair[]): Performer {
-  return (harm) => {
-    const { network, nodes } = harm.cluster
+function cut(choose: (shuffled: readonly string[], context: FaultContext) => readonly Pair[]): Injector {
+  return (context) => {
+    const { network, nodes } = context.cluster
     if (nodes.length < 2) return false
-    const pairs = choose(harm.random.shuffle(nodes.map((node) => node.host)), harm)
+    const pairs = choose(context.random.shuffle(nodes.map((node) => node.host)), context)
     if (pairs.length === 0) return false
     note(
-      harm,
+      context,
       'cut',
       pairs.map(([from, to]) => `${from}>${to}`),
     )
     for (const [from, to] of pairs) network.block(from, to)
-    unblockLater(harm, pairs)
+    unblockLater(context, pairs)
     return true
   }
 }
 
-function onPair(kind: string, hurt: (harm: Harm, one: string, other: string) => void): Performer {
-  return (harm) => {
-    const [one, other] = twoHosts(harm)
+function onPair(
+  kind: string,
+  recordLoss: (context: FaultContext, one: string, other: string) => void,
+): Injector {
+  return (context) => {
+    const [one, other] = twoHosts(context)
     if (one === undefined || other === undefined) return false
-    note(harm, kind, [one, other])
-    hurt(harm, one, other)
+    note(context, kind, [one, other])
+    recordLoss(context, one, other)
     return true
   }
 }
 
-function unblockLater(harm: Harm, pairs: readonly Pair[]): void {
-  harm.whileItLasts(harm.durationMs(), () => {
-    for (const [from, to] of pairs) harm.cluster.network.unblock(from, to)
+function unblockLater(context: FaultContext, pairs: readonly Pair[]): void {
+  context.undoAfter(context.durationMs(), () => {
+    for (const [from, to] of pairs) context.cluster.network.unblock(from, to)
   })
 }
 
-function flap(harm: Harm, pairs: readonly Pair[], everyMs: number, endMs: number, isCut: boolean): void {
-  const { network, scheduler } = harm.cluster
+function flap(
+  context: FaultContext,
+  pairs: readonly Pair[],
+  everyMs: number,
+  endMs: number,
+  isCut: boolean,
+): void {
+  const { network, scheduler } = context.cluster
   for (const [from, to] of pairs) {
     if (isCut) network.block(from, to)
     else network.unblock(from, to)
   }
   if (scheduler.nowMs > endMs && !isCut) return
-  harm.whileItLasts(everyMs * (0.5 + harm.random.next()), () => flap(harm, pairs, everyMs, endMs, !isCut))
+  context.undoAfter(everyMs * (0.5 + context.random.next()), () =>
+    flap(context, pairs, everyMs, endMs, !isCut),
+  )
 }
 
-function condition(harm: Harm, one: string, other: string, conditions: Partial<LinkConditions>): void {
-  harm.cluster.network.setLink(one, other, conditions)
-  harm.whileItLasts(harm.durationMs(), () => harm.cluster.network.restoreLink(one, other))
+function condition(
+  context: FaultContext,
+  one: string,
+  other: string,
+  conditions: Partial<LinkConditions>,
+): void {
+  context.cluster.network.setLink(one, other, conditions)
+  context.undoAfter(context.durationMs(), () => context.cluster.network.restoreLink(one, other))
 }
 
-function twoHosts(harm: Harm): readonly (string | undefined)[] {
-  return harm.random.shuffle(harm.cluster.nodes.map((node) => node.host)).slice(0, 2)
+function twoHosts(context: FaultContext): readonly (string | undefined)[] {
+  return context.random.shuffle(context.cluster.nodes.map((node) => node.host)).slice(0, 2)
 }
 
-function leaderOf(harm: Harm): SimNode | undefined {
-  return harm.cluster.nodes.find((node) => node.replicas.some(({ raft }) => raft.role === 'leader'))
+function leaderOf(context: FaultContext): SimNode | undefined {
+  return context.cluster.nodes.find((node) => node.replicas.some(({ raft }) => raft.role === 'leader'))
 }
 
-function strangersOf(hosts: readonly string[], host: string, at: number): readonly Pair[] {
+function nonNeighbourPairs(hosts: readonly string[], host: string, at: number): readonly Pair[] {
   const neighbours = [hosts[(at + 1) % hosts.length], hosts[(at + hosts.length - 1) % hosts.length], host]
   return hosts.filter((other) => !neighbours.includes(other)).map((other): Pair => [host, other])
 }
@@ -202,6 +224,6 @@ function cross(left: readonly string[], right: readonly string[]): readonly Pair
   )
 }
 
-function note(harm: Harm, what: string, hosts: readonly string[]): void {
-  harm.cluster.log.logger('net').warning(`nemesis: ${what}`, { hosts })
+function note(context: FaultContext, what: string, hosts: readonly string[]): void {
+  context.cluster.log.logger('net').warning(`nemesis: ${what}`, { hosts })
 }

@@ -5,23 +5,25 @@
  */
 import { encodePayload } from '../../src/replica/entry-payload.ts'
 import { NEWEST_RELEASE } from '../cluster/releases.ts'
-import type { Harm, Performers } from './harm.ts'
+import type { FaultContext, Injectors } from './fault-context.ts'
 
 /** The share of these faults that downgrade the binary, which may then not know the version in its own engines. */
 const SET_BACK_SHARE = 0.3
 const RAISED_SHARE = 0.6
 
-export const RELEASE_FAULTS: Performers = {
-  oldProgram: (harm) => {
-    const { random } = harm
-    const node = random.pick(harm.cluster.nodes)
+export const RELEASE_FAULTS: Injectors = {
+  oldRelease: (context) => {
+    const { random } = context
+    const node = random.pick(context.cluster.nodes)
     if (!node.isUp || node.release !== NEWEST_RELEASE) return false
-    node.release = random.chance(SET_BACK_SHARE) ? random.between(1, versionOfNow(harm)) : versionOfNow(harm)
-    harm.note(node, 'gets an old program', { release: node.release })
-    const downMs = harm.downMs()
-    harm.crash(node, false, downMs)
-    harm.whileItLasts(2 * random.next() * downMs, () => raiseVersions(harm))
-    harm.whileItLasts(downMs + harm.durationMs(), () => {
+    node.release = random.chance(SET_BACK_SHARE)
+      ? random.between(1, currentVersion(context))
+      : currentVersion(context)
+    context.note(node, 'is downgraded to an old release', { release: node.release })
+    const downMs = context.downMs()
+    context.crash(node, false, downMs)
+    context.undoAfter(2 * random.next() * downMs, () => raiseVersions(context))
+    context.undoAfter(downMs + context.durationMs(), () => {
       node.release = NEWEST_RELEASE
     })
     return true
@@ -33,18 +35,18 @@ export function versionEntry(machineVersion: number): Uint8Array {
   return encodePayload({ encode: () => {} }, { kind: 'version', timeMs: 0, machineVersion })
 }
 
-function versionOfNow(harm: Harm): number {
-  return Math.floor(harm.cluster.scheduler.nowMs) + 1
+function currentVersion(context: FaultContext): number {
+  return Math.floor(context.cluster.scheduler.nowMs) + 1
 }
 
 /** Raises the versions without checking that every replica supports them, which is the mistake under test. */
-function raiseVersions(harm: Harm): void {
-  const machineVersion = versionOfNow(harm)
-  for (const node of harm.cluster.nodes) {
-    if (node.clock === null || node.isOutdated || harm.factsOf(node).isFrozen) continue
+function raiseVersions(context: FaultContext): void {
+  const machineVersion = currentVersion(context)
+  for (const node of context.cluster.nodes) {
+    if (node.clock === null || node.isOutdated || context.stateOf(node).isFrozen) continue
     for (const { group, raft } of node.replicas) {
-      if (raft.role !== 'leader' || !harm.random.chance(RAISED_SHARE)) continue
-      harm.note(node, 'raises the version of a group', { group, machineVersion })
+      if (raft.role !== 'leader' || !context.random.chance(RAISED_SHARE)) continue
+      context.note(node, 'raises the version of a group', { group, machineVersion })
       raft.propose(versionEntry(machineVersion))
     }
   }

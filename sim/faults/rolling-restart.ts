@@ -7,60 +7,69 @@ import { CONTROL_GROUP, type GroupId } from '../../src/base/ids.ts'
 import { findNotReady } from '../../src/server/http/http-routes.ts'
 import type { NodeStatus } from '../../src/server/monitoring/node-status.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
-import type { Harm, Performers } from './harm.ts'
+import type { FaultContext, Injectors } from './fault-context.ts'
 
 const POLL_MS = 20
 /** A cluster of up to this many nodes assigns every group to every node. */
 const REPLICAS = 3
 
 /** The groups in which a node voted when it stopped, and their commit indexes at that time. */
-type Duties = ReadonlyMap<GroupId, number>
+type VoterCommits = ReadonlyMap<GroupId, number>
 
-const restarting = new WeakSet<Harm>()
+const restarting = new WeakSet<FaultContext>()
 
-export const ROLLING_RESTART: Performers = {
-  rollingRestart: (harm) => {
-    if (restarting.has(harm)) return false
-    restarting.add(harm)
-    restartInTurn(harm, harm.random.shuffle([...harm.cluster.nodes]), harm.random.pick([0, 0.5, 1]))
+export const ROLLING_RESTART: Injectors = {
+  rollingRestart: (context) => {
+    if (restarting.has(context)) return false
+    restarting.add(context)
+    restartInTurn(
+      context,
+      context.random.shuffle([...context.cluster.nodes]),
+      context.random.pick([0, 0.5, 1]),
+    )
     return true
   },
 }
 
-function restartInTurn(harm: Harm, [node, ...rest]: readonly SimNode[], wipeShare: number): void {
-  if (node === undefined) return void restarting.delete(harm)
+function restartInTurn(context: FaultContext, [node, ...rest]: readonly SimNode[], wipeShare: number): void {
+  if (node === undefined) return void restarting.delete(context)
   const { running } = node
-  const { isFrozen, stoppingSinceMs, mayBeDisplacedUntilMs } = harm.factsOf(node)
-  if (running === null || isFrozen || stoppingSinceMs !== null) return restartInTurn(harm, rest, wipeShare)
-  const duties = dutiesOf(harm, node)
-  const wipes = harm.random.chance(wipeShare) && mayBeDisplacedUntilMs === 0 && harm.atlas.permits(node)
-  harm.note(node, 'is next in a rolling restart', { wipes })
-  if (wipes || harm.random.chance(0.3)) harm.crash(node, false, harm.downMs())
-  else harm.stop(node)
-  if (wipes) harm.rejoin(node)
+  const { isFrozen, stoppingSinceMs, mayBeDisplacedUntilMs } = context.stateOf(node)
+  if (running === null || isFrozen || stoppingSinceMs !== null) return restartInTurn(context, rest, wipeShare)
+  const commits = voterCommitsOf(context, node)
+  const wipes = context.random.chance(wipeShare) && mayBeDisplacedUntilMs === 0 && context.atlas.permits(node)
+  context.note(node, 'is next in a rolling restart', { wipes })
+  if (wipes || context.random.chance(0.3)) context.crash(node, false, context.downMs())
+  else context.stop(node)
+  if (wipes) context.rejoin(node)
   const diskAtStart = node.disk
   const poll = (): void => {
-    if (harm.isHealing) return
+    if (context.isHealing) return
     const status = node.running === running ? undefined : node.running?.status()
-    if (status === undefined || findNotReady(status).length > 0) return harm.after(POLL_MS, poll)
-    if (!harm.factsOf(node).mayBeRemoved && node.failure === null) {
-      checkReady(harm, node, status, duties)
-      const holdsAll = harm.cluster.nodes.length === REPLICAS && status.changes.length === 0
-      if (wipes && holdsAll && node.disk === diskAtStart) harm.atlas.rebuilt(node)
+    if (status === undefined || findNotReady(status).length > 0) return context.after(POLL_MS, poll)
+    if (!context.stateOf(node).mayBeRemoved && node.failure === null) {
+      checkReady(context, node, status, commits)
+      const holdsAll = context.cluster.nodes.length === REPLICAS && status.changes.length === 0
+      if (wipes && holdsAll && node.disk === diskAtStart) context.atlas.rebuilt(node)
     }
-    restartInTurn(harm, rest, wipeShare)
+    restartInTurn(context, rest, wipeShare)
   }
-  harm.after(POLL_MS, poll)
+  context.after(POLL_MS, poll)
 }
 
-function dutiesOf({ cluster }: Harm, node: SimNode): Duties {
+function voterCommitsOf({ cluster }: FaultContext, node: SimNode): VoterCommits {
   const voting = node.replicas.filter(({ id, raft }) => raft.membershipAt(raft.commit).voters.includes(id))
   return new Map(voting.map(({ group }) => [group, cluster.checkers.get(group)?.commit ?? 0]))
 }
 
-function checkReady({ cluster }: Harm, node: SimNode, status: NodeStatus, duties: Duties): void {
+function checkReady(
+  { cluster }: FaultContext,
+  node: SimNode,
+  status: NodeStatus,
+  commits: VoterCommits,
+): void {
   const groups = [...status.groups.map(({ gid }) => gid), ...status.groupsElsewhere]
-  for (const [group, commit] of duties) {
+  for (const [group, commit] of commits) {
     const replica = node.replicas.find((one) => one.group === group)
     const { voters = [], votersOutgoing = [] } = replica?.raft.membershipAt(replica.raft.lastIndex) ?? {}
     const votes = replica !== undefined && voters.includes(replica.id)

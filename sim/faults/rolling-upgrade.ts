@@ -1,5 +1,5 @@
 /**
- * A correct operator's rolling upgrade, amid the other faults: all nodes start on an earlier release, and are upgraded, held,
+ * A correct operator's rolling upgrade, alongside the other faults: all nodes start on an earlier release, and are upgraded, held,
  * released and rolled back one at a time. Every restart also draws another `max-value-size`.
  *
  * Unlike in release-faults.ts, the product decides when the version rises, so no member may ever meet a version it lacks.
@@ -10,7 +10,7 @@ import { NEWEST_RELEASE } from '../cluster/releases.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import { VALUE_LIMITS } from '../workloads/value-limit-client.ts'
-import type { Harm, Performers } from './harm.ts'
+import type { FaultContext, Injectors } from './fault-context.ts'
 
 const HOLD_SHARE = 0.2
 const ROLLBACK_SHARE = 0.2
@@ -18,17 +18,17 @@ const ROLLBACK_SHARE = 0.2
 const OUTAGE_SHARE = 0.6
 const OUTAGE_MS = 2_000
 
-export function startOnPreviousRelease({ cluster, random, plan }: Harm): void {
+export function startOnPreviousRelease({ cluster, random, plan }: FaultContext): void {
   for (const node of cluster.nodes) {
     node.release = plan.previousRelease
     node.changes = { ...node.changes, maxValueBytes: random.pick(VALUE_LIMITS) }
   }
 }
 
-export const ROLLING_UPGRADE: Performers = {
-  rollingUpgrade: (harm) => {
-    const { random, cluster } = harm
-    const { previousRelease } = harm.plan
+export const ROLLING_UPGRADE: Injectors = {
+  rollingUpgrade: (context) => {
+    const { random, cluster } = context
+    const { previousRelease } = context.plan
     const pending = cluster.nodes.filter(
       ({ release, changes }) => release === previousRelease || changes.holdClusterVersion === previousRelease,
     )
@@ -36,31 +36,31 @@ export const ROLLING_UPGRADE: Performers = {
     const node = random.pick(wantsRollback || pending.length === 0 ? cluster.nodes : pending)
     if (!node.isUp) return false
     if (pending.length === 1 && pending[0] === node && random.chance(OUTAGE_SHARE)) {
-      harm.crash(node, false, OUTAGE_MS)
+      context.crash(node, false, OUTAGE_MS)
       return true
     }
     const isHeld = node.release === previousRelease && random.chance(HOLD_SHARE)
-    const canRollBack = pending.some((other) => other !== node && isFirmMember(harm, other))
+    const canRollBack = pending.some((other) => other !== node && isConfirmedMember(context, other))
     node.release = wantsRollback && canRollBack ? previousRelease : NEWEST_RELEASE
     const changes = {
       maxValueBytes: random.pick(VALUE_LIMITS),
       holdClusterVersion: isHeld ? previousRelease : null,
     }
     node.changes = { ...node.changes, ...changes }
-    harm.note(node, 'restarts for a rolling upgrade', { release: node.release, ...changes })
-    harm.crash(node, false, harm.downMs())
+    context.note(node, 'restarts for a rolling upgrade', { release: node.release, ...changes })
+    context.crash(node, false, context.downMs())
     return true
   },
 }
 
 /** Whether an older release explains the failure. In a rolling upgrade, only a node outside the cluster can be too old. */
-export function isTooOld(harm: Harm, node: SimNode, failure: Error): boolean {
+export function isTooOld(context: FaultContext, node: SimNode, failure: Error): boolean {
   if (!node.isOutdated) return false
   const { name, message } = toStorageError(failure)
   if (name === 'joinRefused') return message.includes('supports only cluster versions')
-  const { mayBeRemoved, mayBeDisplacedUntilMs } = harm.factsOf(node)
+  const { mayBeRemoved, mayBeDisplacedUntilMs } = context.stateOf(node)
   const mayBeOutside = mayBeRemoved || mayBeDisplacedUntilMs > 0
-  return name === 'newerFormat' && (mayBeOutside || !harm.plan.weights.has('rollingUpgrade'))
+  return name === 'newerFormat' && (mayBeOutside || !context.plan.weights.has('rollingUpgrade'))
 }
 
 export function isUpgraded({ nodes }: SimCluster): boolean {
@@ -68,10 +68,10 @@ export function isUpgraded({ nodes }: SimCluster): boolean {
 }
 
 /** The node serves at the previous version and is certainly a member, so the cluster is at that version too. */
-function isFirmMember(harm: Harm, node: SimNode): boolean {
-  const { mayBeRemoved, mayBeDisplacedUntilMs } = harm.factsOf(node)
+function isConfirmedMember(context: FaultContext, node: SimNode): boolean {
+  const { mayBeRemoved, mayBeDisplacedUntilMs } = context.stateOf(node)
   return (
-    node.running?.status().upgrade?.clusterVersion === harm.plan.previousRelease &&
+    node.running?.status().upgrade?.clusterVersion === context.plan.previousRelease &&
     !mayBeRemoved &&
     mayBeDisplacedUntilMs === 0
   )

@@ -7,80 +7,80 @@
  * order.
  */
 import type { SimNode } from '../cluster/sim-node.ts'
-import { rotNewest } from './damage-log.ts'
+import { corruptTail } from './corrupt-log.ts'
 import { failEngine, slowEngine } from './disk-faults.ts'
-import type { Harm, Performers } from './harm.ts'
+import type { FaultContext, Injectors } from './fault-context.ts'
 
-const UNHEARD_MS_MAX = 1_000
-const LOOK_MS = 2
-const LOOKS = 1_000
-const BLOWS_MAX = 12
+const BLOCKED_MS_MAX = 1_000
+const POLL_INTERVAL_MS = 2
+const POLLS_MAX = 1_000
+const FAULTS_MAX = 12
 
-type Blow = (harm: Harm, node: SimNode, forMs: number) => void
+type FollowUpFault = (context: FaultContext, node: SimNode, forMs: number) => void
 
-export const SECOND_LOSS: Performers = {
-  secondLoss: (harm) => {
-    const { random, cluster, atlas } = harm
+export const SECOND_LOSS: Injectors = {
+  secondLoss: (context) => {
+    const { random, cluster, atlas } = context
     const permitted = cluster.nodes.filter((node) => node.isUp && atlas.permits(node))
     if (permitted.length === 0) return false
     const node = random.pick(permitted)
     // Entries that a leader appends while it cannot send will be overwritten.
-    const forMs = random.next() * UNHEARD_MS_MAX
-    harm.note(node, 'is not heard before a loss')
-    for (const { host } of cluster.nodes) if (host !== node.host) block(harm, node.host, host, forMs)
-    harm.whileItLasts(forMs * random.next(), () => lose(harm, node))
+    const forMs = random.next() * BLOCKED_MS_MAX
+    context.note(node, 'has its outgoing messages blocked before a data loss')
+    for (const { host } of cluster.nodes) if (host !== node.host) block(context, node.host, host, forMs)
+    context.undoAfter(forMs * random.next(), () => lose(context, node))
     return true
   },
 }
 
-function lose(harm: Harm, node: SimNode): void {
-  const { random, atlas } = harm
+function lose(context: FaultContext, node: SimNode): void {
+  const { random, atlas } = context
   if (!node.isUp || !atlas.permits(node)) return
-  const downMs = harm.downMs()
-  harm.crash(node, random.chance(0.5), downMs)
-  atlas.hurt(node, true)
+  const downMs = context.downMs()
+  context.crash(node, random.chance(0.5), downMs)
+  atlas.recordLoss(node, true)
   if (random.chance(0.3)) {
-    harm.note(node, 'loses its engines')
+    context.note(node, 'loses its engines')
     node.loseEngines()
-  } else harm.note(node, 'has damage in its log', { damage: rotNewest(node.disk, random) })
+  } else context.note(node, 'has a corrupt WAL', { damage: corruptTail(node.disk, random) })
   const isRepairing = (): boolean => node.isUp && node.replicas.some(({ raft }) => raft.isRepairing)
-  harm.whileItLasts(downMs, () => asSoonAs(harm, isRepairing, () => trouble(harm, node)))
+  context.undoAfter(downMs, () => asSoonAs(context, isRepairing, () => injectFollowUps(context, node)))
 }
 
 /** Runs `run` once the condition holds, or never if it does not hold soon. */
-function asSoonAs(harm: Harm, condition: () => boolean, run: () => void, looks = LOOKS): void {
+function asSoonAs(context: FaultContext, condition: () => boolean, run: () => void, polls = POLLS_MAX): void {
   if (condition()) run()
-  else if (looks > 0) harm.whileItLasts(LOOK_MS, () => asSoonAs(harm, condition, run, looks - 1))
+  else if (polls > 0) context.undoAfter(POLL_INTERVAL_MS, () => asSoonAs(context, condition, run, polls - 1))
 }
 
-function block(harm: Harm, from: string, to: string, forMs: number): void {
-  harm.cluster.network.block(from, to)
-  harm.whileItLasts(forMs, () => harm.cluster.network.unblock(from, to))
+function block(context: FaultContext, from: string, to: string, forMs: number): void {
+  context.cluster.network.block(from, to)
+  context.undoAfter(forMs, () => context.cluster.network.unblock(from, to))
 }
 
-function trouble(harm: Harm, node: SimNode): void {
-  const { random, cluster } = harm
+function injectFollowUps(context: FaultContext, node: SimNode): void {
+  const { random, cluster } = context
   const spanMs = random.pick([20, 200, 1_000])
   // A replica that may have forgotten a vote must hear from every other voter, so blocking one prolongs the repair.
   const peer = random.pick(cluster.nodes.filter((other) => other !== node))
-  harm.note(node, 'does not hear a peer amid its repair', { peer: peer.host })
-  block(harm, peer.host, node.host, 2 * spanMs)
-  if (random.chance(0.5)) fillEngine(harm, node, spanMs)
-  for (let blows = random.between(2, BLOWS_MAX); blows > 0; blows--) {
-    const blow = random.pick([rot, rot, failWrite, fillEngine, delayEngine])
-    harm.whileItLasts(random.next() * spanMs, () => blow(harm, node, random.next() * spanMs))
+  context.note(node, 'receives nothing from a peer during its repair', { peer: peer.host })
+  block(context, peer.host, node.host, 2 * spanMs)
+  if (random.chance(0.5)) fillEngine(context, node, spanMs)
+  for (let faults = random.between(2, FAULTS_MAX); faults > 0; faults--) {
+    const fault = random.pick([corruptWal, corruptWal, failWrite, fillEngine, delayEngine])
+    context.undoAfter(random.next() * spanMs, () => fault(context, node, random.next() * spanMs))
   }
 }
 
-const rot: Blow = (harm, node) => {
-  if (!harm.atlas.permits(node)) return
-  harm.atlas.hurt(node, true)
-  harm.note(node, 'has more damage in its log', { damage: rotNewest(node.disk, harm.random) })
+const corruptWal: FollowUpFault = (context, node) => {
+  if (!context.atlas.permits(node)) return
+  context.atlas.recordLoss(node, true)
+  context.note(node, 'has further WAL corruption', { damage: corruptTail(node.disk, context.random) })
 }
 
-const failWrite: Blow = (harm, node) => {
-  harm.factsOf(node).isExcused = true
-  harm.note(node, 'has a write that fails')
+const failWrite: FollowUpFault = (context, node) => {
+  context.stateOf(node).mayFail = true
+  context.note(node, 'has a failing write')
   const { disk } = node
   disk.setFaults(({ operation }) => {
     if (operation !== 'write') return null
@@ -89,16 +89,17 @@ const failWrite: Blow = (harm, node) => {
   })
 }
 
-const fillEngine: Blow = (harm, node, forMs) => {
-  failEngine(harm, node, 'ENOSPC')
-  harm.whileItLasts(forMs, () => {
+const fillEngine: FollowUpFault = (context, node, forMs) => {
+  failEngine(context, node, 'ENOSPC')
+  context.undoAfter(forMs, () => {
     node.failEngine(null)
     // A restarting replica rereads the WAL, and then opens its engine.
     const isOpening = (): boolean => node.calls.latest.some((call) => call.startsWith('open group-'))
-    asSoonAs(harm, isOpening, () => {
-      for (const blow of [rot, failWrite, delayEngine]) if (harm.random.chance(0.7)) blow(harm, node, 1_000)
+    asSoonAs(context, isOpening, () => {
+      for (const fault of [corruptWal, failWrite, delayEngine])
+        if (context.random.chance(0.7)) fault(context, node, 1_000)
     })
   })
 }
 
-const delayEngine: Blow = (harm, node, forMs) => slowEngine(harm, node, forMs / 4, forMs)
+const delayEngine: FollowUpFault = (context, node, forMs) => slowEngine(context, node, forMs / 4, forMs)

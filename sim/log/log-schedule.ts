@@ -13,7 +13,7 @@ const OPENING_ATTEMPTS_MAX = 50
 
 export type LogSchedule = {
   readonly segmentBytes: number
-  readonly lives: number
+  readonly incarnations: number
   readonly stepsMax: number
   readonly callsMax: number
   /** The probability that each disk call fails while faults are enabled. */
@@ -39,7 +39,7 @@ export async function runLogSchedule(seed: number, schedule: LogSchedule): Promi
     largestPayload: 3 * schedule.segmentBytes,
   })
   try {
-    for (let life = 0; life < schedule.lives; life++) {
+    for (let life = 0; life < schedule.incarnations; life++) {
       isFaulty = schedule.faultChance > 0 && random.chance(0.7)
       run.crashAfterCalls(1 + random.below(schedule.callsMax))
       await openUntilItWorks(run, random, () => (isFaulty = false))
@@ -74,7 +74,7 @@ async function openUntilItWorks(run: LogRun, random: SimRandom, heal: () => void
     run.armed()
     if (random.chance(0.5)) run.crashAfterCalls(1 + random.below(60))
   }
-  assert.fail('the log does not open')
+  assert.fail('the WAL does not open')
 }
 
 async function reopen(run: LogRun, heal: () => void): Promise<'running' | 'failed' | 'crashed'> {
@@ -121,12 +121,12 @@ function fault(random: SimRandom, call: SimDiskCall): SimDiskFault | null {
   }
 }
 
-/** The judge picks one of these by seed, and the tests run each separately. */
+/** The `log` simulation picks one of these by seed, and the tests run each separately. */
 export const LOG_SCHEDULES = {
-  appending: { segmentBytes: 64 * 1024, lives: 4, stepsMax: 25, callsMax: 120, faultChance: 0 },
-  rotating: { segmentBytes: 4096, lives: 5, stepsMax: 40, callsMax: 400, faultChance: 0 },
-  failing: { segmentBytes: 8192, lives: 5, stepsMax: 30, callsMax: 400, faultChance: 0.03 },
-  failingOften: { segmentBytes: 4096, lives: 5, stepsMax: 30, callsMax: 300, faultChance: 0.2 },
+  appending: { segmentBytes: 64 * 1024, incarnations: 4, stepsMax: 25, callsMax: 120, faultChance: 0 },
+  rotating: { segmentBytes: 4096, incarnations: 5, stepsMax: 40, callsMax: 400, faultChance: 0 },
+  failing: { segmentBytes: 8192, incarnations: 5, stepsMax: 30, callsMax: 400, faultChance: 0.03 },
+  failingOften: { segmentBytes: 4096, incarnations: 5, stepsMax: 30, callsMax: 300, faultChance: 0.2 },
 } as const satisfies Readonly<Record<string, LogSchedule>>
 
 export async function runLogSeed(seed: number): Promise<void> {

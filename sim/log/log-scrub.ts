@@ -12,7 +12,7 @@ import type { LogRecord } from '../../src/storage/log/shared-log.ts'
 import { createSimDisk } from '../disk/disk.ts'
 import type { SimRandom } from '../world/random.ts'
 import { createSimRandom } from '../world/random.ts'
-import { assertSame } from './log-damage.ts'
+import { assertSame } from './log-corruption.ts'
 import { raceCrash } from './log-schedule.ts'
 import { LogRun } from './log-workload.ts'
 
@@ -21,13 +21,13 @@ const STEPS_MAX = 12
 /** A process that crashes during a repair does so within this many disk calls. */
 const CRASH_CALLS_MAX = 60
 
-export type ScrubCounts = { found: number; harmless: number; crashedAmid: number }
+export type ScrubCounts = { found: number; harmless: number; crashedDuringRepair: number }
 
 /**
- * Injects `damages` corruptions in turn, stopping early after a crash during a repair. Throws if one is
+ * Injects `corruptions` corruptions in turn, stopping early after a crash during a repair. Throws if one is
  * neither detected nor harmless, or reappears.
  */
-export async function runLogScrub(seed: number, damages: number): Promise<ScrubCounts> {
+export async function runLogScrub(seed: number, corruptions: number): Promise<ScrubCounts> {
   const random = createSimRandom(`scrub ${seed}`)
   const sim = createSimDisk({
     random: random.fork('disk'),
@@ -43,16 +43,16 @@ export async function runLogScrub(seed: number, damages: number): Promise<ScrubC
     largestPayload: SEGMENT_BYTES,
     dropsNothing: true,
   })
-  const counts: ScrubCounts = { found: 0, harmless: 0, crashedAmid: 0 }
+  const counts: ScrubCounts = { found: 0, harmless: 0, crashedDuringRepair: 0 }
   await run.open()
-  for (let at = 0; at < damages; at++) {
+  for (let at = 0; at < corruptions; at++) {
     assert.equal(await run.work(random.between(1, STEPS_MAX)), 'running')
     const dies = random.chance(0.05)
     const what = corruptRandomly(run, random, dies)
     try {
       if (dies) {
         await crashDuringRepair(run, random)
-        counts.crashedAmid++
+        counts.crashedDuringRepair++
         return counts
       }
       if (await scrub(run)) counts.found++
@@ -91,7 +91,7 @@ async function scrub(run: LogRun): Promise<boolean> {
   assert(log !== null)
   const { corrupt, groups } = await log.verify(() => undefined)
   if (corrupt.length === 0) return false
-  for (const group of groups) assert(await run.append([wholeOf(run, group)]))
+  for (const group of groups) assert(await run.append([fullRecordOf(run, group)]))
   await log.collectGarbage()
   assert.deepEqual(
     (await log.verify(() => undefined)).corrupt,
@@ -129,11 +129,11 @@ async function crashDuringRepair(run: LogRun, random: SimRandom): Promise<void> 
       `group ${group} is missing and no loss was reported`,
     )
     if (recovered?.damage === null) assertSame(recovered, group, expected)
-    else assert(!isRepaired, `group ${group} is damaged after its repair`)
+    else assert(!isRepaired, `group ${group} is corrupt after its repair`)
   }
 }
 
-function wholeOf({ model }: LogRun, group: GroupId): LogRecord {
+function fullRecordOf({ model }: LogRun, group: GroupId): LogRecord {
   const { hardState, base, membership, entries } = model.get(group) ?? assert.fail(`no group ${group}`)
   return { kind: 'whole', group, hardState, base, membership: Buffer.from(membership), entries }
 }

@@ -17,7 +17,7 @@ import type { LogRecord, RecoveredGroup, SharedLog } from '../../src/storage/log
 import type { SimDisk } from '../disk/disk.ts'
 import type { SimRandom } from '../world/random.ts'
 
-export const STILL_CLOCK: Clock = {
+export const STOPPED_CLOCK: Clock = {
   wallMs: () => 0,
   monotonicMs: () => 0,
   setTimer: () => ({ cancel: () => undefined }),
@@ -237,7 +237,7 @@ export class LogRun {
   openOptions(): Parameters<typeof openSharedLog>[0] {
     return {
       disk: this.sim.disk(),
-      clock: STILL_CLOCK,
+      clock: STOPPED_CLOCK,
       logger: SILENT_LOGGER,
       random: this.#random.fork(`log ${++this.#openings}`),
       segmentBytes: this.#options.segmentBytes,
@@ -268,7 +268,7 @@ export class LogRun {
     return new Promise((resolve) => {
       log.append(records, (error) => {
         if (error !== undefined) return resolve(false)
-        assert.equal(this.#states[1], state, 'acknowledged in order')
+        assert.equal(this.#states[1], state, 'appends must be acknowledged in order')
         this.#states.shift()
         resolve(true)
       })
@@ -344,7 +344,7 @@ export class LogRun {
 
   #adopt(groups: readonly RecoveredGroup[], candidates: readonly LogModel[]): void {
     for (const group of groups)
-      assert.equal(group.damage, null, `group ${group.group} is damaged: ${group.damage?.detail}`)
+      assert.equal(group.damage, null, `group ${group.group} is corrupt: ${group.damage?.detail}`)
     const found = modelText(recoveredModel(groups))
     const match = candidates.findLast((state) => modelText(state) === found)
     if (match === undefined) {

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { slotOf } from '../../src/kv/slot.ts'
+import { type Scenario, startScenario } from '../cluster/scenario.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
-import { beginStory, type Story } from '../cluster/story.ts'
 
 const TAG = 'bar'
 const SLOT = String(slotOf(TAG))
@@ -12,13 +12,13 @@ const KEYS = Array.from({ length: 5 }, (_, at) => `{${TAG}}${at}`)
 const STEPS_MIN = 8
 
 const groupsOf = (node: SimNode) => node.running?.status().groups ?? []
-const leaderOf = ({ cluster }: Story, gid: number): SimNode[] =>
+const leaderOf = ({ cluster }: Scenario, gid: number): SimNode[] =>
   cluster.nodes.filter((node) =>
     groupsOf(node).some((group) => group.gid === gid && group.local?.role === 'leader'),
   )
 
 /** The total over all three groups. */
-function committedEntries({ cluster }: Story): number {
+function committedEntries({ cluster }: Scenario): number {
   const groups = cluster.nodes.flatMap(groupsOf)
   return [0, 1, 2].reduce(
     (sum, gid) => sum + Math.max(...groups.map((group) => (group.gid === gid ? group.commit : 0))),
@@ -26,32 +26,34 @@ function committedEntries({ cluster }: Story): number {
   )
 }
 
-const VICTIMS: Readonly<Record<string, (story: Story, from: number, to: number) => readonly SimNode[]>> = {
-  'the source leader': (story, from) => leaderOf(story, from),
-  'the target leader': (story, _from, to) => leaderOf(story, to),
+const VICTIMS: Readonly<
+  Record<string, (scenario: Scenario, from: number, to: number) => readonly SimNode[]>
+> = {
+  'the source leader': (scenario, from) => leaderOf(scenario, from),
+  'the target leader': (scenario, _from, to) => leaderOf(scenario, to),
   'every node': ({ cluster }) => cluster.nodes,
 }
 
 for (const [name, choose] of Object.entries(VICTIMS)) {
   test(`a power cut of ${name} after each step of a move loses and repeats nothing`, async () => {
-    const story = await beginStory({
+    const scenario = await startScenario({
       seed: 5,
       nodes: 3,
       node: { dataGroups: 2, heartbeatMs: 100, electionTimeoutMs: 300 },
     })
-    const { cluster, settle } = story
+    const { cluster, settle } = scenario
     const hasEnded = (): boolean => cluster.nodes.every((node) => node.running?.status().moves === 0)
     for (let step = 0, isPastEnd = false; !isPastEnd; step++) {
       const [from, to] = step % 2 === 0 ? [1, 2] : [2, 1]
-      const client = await story.client(cluster.nodes[0] as SimNode)
+      const client = await scenario.client(cluster.nodes[0] as SimNode)
       for (const key of KEYS)
         assert.deepEqual(await settle('INCR', client.call('INCR', key)), { kind: 'integer', value: step + 1 })
       assert.deepEqual(await settle('DBSIZE', client.call('DBSIZE')), { kind: 'integer', value: KEYS.length })
-      const before = committedEntries(story)
+      const before = committedEntries(scenario)
       void client.call('HOLDFAST.PLACEMENT', 'MOVE', SLOT, SLOT, String(to))
-      await cluster.runUntil(`step ${step}`, () => committedEntries(story) > before + step, 10_000)
+      await cluster.runUntil(`step ${step}`, () => committedEntries(scenario) > before + step, 10_000)
       isPastEnd = step >= STEPS_MIN && hasEnded()
-      const victims = choose(story, from, to)
+      const victims = choose(scenario, from, to)
       assert.ok(victims.length > 0)
       for (const victim of victims) victim.crash('nothing', true)
       await cluster.run(1_000)

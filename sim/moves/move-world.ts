@@ -28,7 +28,7 @@ export type MoveFaults = {
   readonly loss: number
   readonly repeat: number
   readonly delay: number
-  /** `election` and `freeze` are drawn for each node every `NEWS_MS`. */
+  /** `election` and `freeze` are drawn for each node every `NODE_TICK_MS`. */
   readonly election: number
   readonly freeze: number
 }
@@ -39,7 +39,7 @@ const NODES = 3
 const LATENCY_MS_MAX = 5
 export const DELAY_MS_MAX = 2_000
 const TIMEOUT_MS = 150
-const NEWS_MS = 50
+const NODE_TICK_MS = 50
 
 /** `newest` belongs to no node and never lags. It serves the clients and the checks. */
 type KeyGroup = { readonly log: IdealGroup; readonly newest: IdealReplica; readonly founded: Scope }
@@ -93,7 +93,7 @@ export class MoveWorld {
         if (this.#random.below(number) === 0) log.elect(replica)
       }
       this.#serve(`n${number}`, node)
-      this.#live(node)
+      this.#tickNode(node)
     }
   }
 
@@ -147,13 +147,13 @@ export class MoveWorld {
   }
 
   /** Delivers one update to the node at a time, and may elect it or stall it. */
-  #live(node: Node): void {
+  #tickNode(node: Node): void {
     const random = this.#random
     const [group, replica] = random.pick([...node.replicas])
     if (random.chance(this.faults.election)) this.#groupOf(group).log.elect(replica)
     else if (random.chance(0.5)) replica.catchUp()
     else node.catalog = this.catalog
-    node.clock.setTimer(NEWS_MS + this.#latencyMs(), () => this.#live(node))
+    node.clock.setTimer(NODE_TICK_MS + this.#latencyMs(), () => this.#tickNode(node))
     if (!random.chance(this.faults.freeze)) return
     node.clock.freeze()
     this.clock.setTimer(random.next() * DELAY_MS_MAX, () => node.clock.thaw())
@@ -164,15 +164,15 @@ export class MoveWorld {
     this.#groupOf(group).newest.catchUp()
   }
 
-  /** `carryOut` runs any number of times. The responder gets the first reply that arrives in time, or a failure. */
+  /** `execute` runs any number of times. The responder gets the first reply that arrives in time, or a failure. */
   #call<Answer>(
     clock: SimClock,
     responder: OperationResponder<Answer>,
-    carryOut: (answer: (reply: Answer) => void) => void,
+    execute: (answer: (reply: Answer) => void) => void,
   ): void {
     let isOpen = true
-    const once = (tell: () => void) => (): void => {
-      if (isOpen) tell()
+    const once = (respond: () => void) => (): void => {
+      if (isOpen) respond()
       isOpen = false
     }
     clock.setTimer(
@@ -180,7 +180,7 @@ export class MoveWorld {
       once(() => responder.fail({ kind: 'unknown' })),
     )
     const arrive = (): void =>
-      carryOut((reply) =>
+      execute((reply) =>
         this.#send(
           clock,
           once(() => responder.reply(reply)),

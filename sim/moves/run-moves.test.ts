@@ -14,7 +14,7 @@ test('lost, repeated and late move steps leave each slot one owner and apply eac
   }
   assert(
     total.done > 50 && total.givenUp > 20 && total.acknowledged > 500,
-    `too little happens: ${JSON.stringify(total)}`,
+    `too little activity: ${JSON.stringify(total)}`,
   )
 })
 

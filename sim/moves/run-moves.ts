@@ -42,7 +42,7 @@ const CLIENT_PAUSE_MS_MAX = 200
 const OPERATOR_PAUSE_MS_MAX = 200
 const CLEARING_PAUSE_MS_MAX = 40
 const READ_SHARE = 0.2
-const REASONS_TO_BEGIN_AGAIN = /does not answer|another node leads|it was cancelled|rejected move/
+const RETRYABLE_REASONS = /does not answer|another node leads|it was cancelled|rejected move/
 
 /** Throws if an invariant is violated. */
 export function runMoves(seed: number): Promise<MovesResult> {
@@ -129,26 +129,26 @@ class MovesRun {
       const oracle = this.#oracles.get(key) ?? new SerialOracle(key, true)
       this.#oracles.set(key, oracle)
       const { serial, text } = oracle.next()
-      const length = await this.#insist(['append', key, text], {
+      const length = await this.#retryUntilDone(['append', key, text], {
         ...opened,
         sequence,
         lowestUnacknowledged: sequence,
       })
-      assert(typeof length === 'number', `${key}: an append was answered with ${JSON.stringify(length)}`)
-      oracle.told(serial, { kind: 'acknowledged', length })
+      assert(typeof length === 'number', `${key}: an append returned ${JSON.stringify(length)}`)
+      oracle.completed(serial, { kind: 'acknowledged', length })
       if (this.#random.chance(READ_SHARE)) await this.#read(oracle)
       await this.#pause(CLIENT_PAUSE_MS_MAX)
     }
   }
 
   async #read(oracle: SerialOracle): Promise<void> {
-    const value = (await this.#insist(['get', oracle.name], null)) ?? ''
-    assert(typeof value === 'string', `${oracle.name}: a read was answered with ${JSON.stringify(value)}`)
+    const value = (await this.#retryUntilDone(['get', oracle.name], null)) ?? ''
+    assert(typeof value === 'string', `${oracle.name}: a read returned ${JSON.stringify(value)}`)
     oracle.read(value)
   }
 
   /** Tries random groups until one accepts the command, which exposes any group that wrongly serves the slot. */
-  async #insist(args: ClientCommand['args'], session: ClientCommand['session']): Promise<Reply> {
+  async #retryUntilDone(args: ClientCommand['args'], session: ClientCommand['session']): Promise<Reply> {
     for (;;) {
       if (this.#scheduler.nowMs > RUN_MS_MAX) assert.fail(`no group answers ${args.join(' ')}`)
       const reply = await this.#world.ask(this.#random.pick(this.#world.groups), {
@@ -184,13 +184,16 @@ class MovesRun {
   #checkAttempts(): void {
     for (const { fields } of this.#world.log.lines) {
       const { error } = fields
-      if (error instanceof Error && !REASONS_TO_BEGIN_AGAIN.test(error.message)) throw error
+      if (error instanceof Error && !RETRYABLE_REASONS.test(error.message)) throw error
     }
   }
 
   #checkSlots(): void {
     const { catalog, log } = this.#world
-    assert(catalog.moves.length === 0, `move ${catalog.moves[0]?.number} does not end\n${log.story(20)}`)
+    assert(
+      catalog.moves.length === 0,
+      `move ${catalog.moves[0]?.number} does not finish\n${log.timeline(20)}`,
+    )
     let served = 0
     for (const { group, slots } of catalog.groups) {
       const scope = this.#world.scopeOf(group)
@@ -201,7 +204,7 @@ class MovesRun {
       assert.equal(
         servedSlots(scope),
         formatSlots(slots),
-        `group ${group} serves other slots than the catalog says`,
+        `the slots that group ${group} serves differ from the catalog`,
       )
     }
     assert.equal(served, SLOT_COUNT, `${served} slots are served`)
@@ -213,7 +216,7 @@ class MovesRun {
       const scope = this.#world.scopeOf(group)
       checkNoStrayRecords(group, scope, await this.#world.recordsOf(group))
       const keys = [...this.#oracles.keys()].filter((key) => scope.serves[slotOf(key)] === 1)
-      const counted = await this.#insist([OF_SLOTS, servedSlots(scope), 'dbsize'], null)
+      const counted = await this.#retryUntilDone([OF_SLOTS, servedSlots(scope), 'dbsize'], null)
       assert.equal(
         counted,
         keys.length,

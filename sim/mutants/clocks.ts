@@ -6,13 +6,13 @@ const CLOCK = 'src/replica/transport/cluster-clock.ts'
 const BUGS: readonly Mutant[] = [
   {
     name: 'own-clock-believed',
-    source: 'ours: a leader stamps next year, and everything with a time to live is gone',
+    source: "Holdfast: a leader stamps entries with next year's time, and every key with a TTL expires",
     edits: [edit(CLOCK, 'return this.#corrected(this.#own.wallMs())', 'return this.#own.wallMs()')],
   },
   {
     name: 'fastest-clock-believed',
     source:
-      'Lamport clocks and hybrid logical clocks without a largest offset: all follow the one that is ahead',
+      'Lamport and hybrid logical clocks without a maximum offset: every node follows the fastest clock',
     edits: [
       edit(CLOCK, 'lows[middle - 1] ??', 'lows.at(-1) ??'),
       edit(CLOCK, 'highs[middle] as', 'highs.at(-1) as'),

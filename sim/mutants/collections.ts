@@ -5,7 +5,7 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'strong-read-does-not-wait-for-the-rows',
     source:
-      'docs/internals/formats/collections.md: a read with strong consistency sees what was acknowledged before it',
+      'docs/internals/formats/collections.md: a strongly consistent read sees every write acknowledged before it',
     edits: [
       edit(
         'src/server/vector/collections/shard-reader.ts',
@@ -16,7 +16,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'deletion-reaches-later-rows',
-    source: 'docs/internals/formats/collections.md: deleted keys remove the rows that came before',
+    source: 'docs/internals/formats/collections.md: a tombstone removes the earlier rows with its key',
     edits: [
       edit(
         'src/vector/view/shard-view.ts',
@@ -37,12 +37,12 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'deletion-overlooks-new-rows',
-    source: 'a deletion by an expression finds its rows with a read that may be stale',
+    source: 'a delete by filter finds its rows with a read that may be stale',
     edits: [edit('src/server/vector/milvus/read-rows.ts', 'await reader.nextSequence(shard)', '1')],
   },
   {
     name: 'restart-forgets-a-piece',
-    source: 'pages of a state that is read in parts: the first record of the next one is left out',
+    source: 'a paged read of the state skips the first record of the next page',
     edits: [
       edit(
         'src/server/vector/collections/shard-feed.ts',
@@ -54,7 +54,7 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'rows-of-an-earlier-state-stay',
     source:
-      'a snapshot takes the place of the state, and what was derived from that is kept: pieces are applied twice',
+      'a snapshot replaces the state, but the derived view is kept, so record batches are applied twice',
     edits: [
       edit(
         'src/server/vector/collections/shard-feed.ts',
@@ -65,7 +65,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'rows-follow-the-group-that-had-the-slot',
-    source: 'a shard moves, and whoever has it in memory goes on listening to its old group',
+    source: 'a shard moves, but its in-memory view keeps following the old group',
     edits: [
       edit(
         'src/server/vector/collections/shard-feeds.ts',
@@ -76,7 +76,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'moved-shard-leaves-its-pieces',
-    source: 'slot migration: who gives slots away removes them last, and does remove them',
+    source: 'slot migration: the source must delete the moved slots, as its last step',
     edits: [
       edit(
         'src/kv/slots/import-records.ts',
@@ -88,7 +88,7 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'insert-is-several-entries',
     source:
-      'docs/internals/formats/collections.md: one write is one entry of the log, all its pieces or none',
+      'docs/internals/formats/collections.md: a write is one log entry, with all its record batches or none',
     edits: [
       edit(
         'src/server/vector/collections/shard-writer.ts',
@@ -99,7 +99,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'dropped-collection-leaves-pieces',
-    source: 'removal in steps that ends after the first one',
+    source: 'an incremental removal stops after its first step',
     edits: [
       edit(
         'src/server/vector/collections/dropped-collections.ts',
@@ -110,7 +110,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'index-outlives-its-segment',
-    source: 'segments are copied without their dead rows, and an index goes on naming the old ones',
+    source: 'compaction drops deleted rows from segments, but an index keeps the old row positions',
     edits: [
       edit(
         'src/server/vector/collections/view/segment-indexes.ts',
@@ -121,7 +121,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'rows-after-the-index-are-overlooked',
-    source: 'an index covers the first rows of a segment; those that came later must be compared',
+    source: 'an index covers the first rows of a segment; later rows must be scanned',
     edits: [
       edit(
         'src/vector/view/search-segment.ts',
@@ -132,7 +132,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'two-nodes-take-the-same-ids',
-    source: 'a counter that is read and then written: whoever reads in between gets the same numbers',
+    source: 'a non-atomic counter update gives a concurrent reader the same IDs',
     edits: [
       edit(
         'src/server/vector/collections/collection-catalog.ts',
@@ -143,7 +143,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'write-goes-by-an-old-catalog',
-    source: 'a review of Holdfast: the name belongs to another collection, and this node has not heard of it',
+    source: 'Holdfast: a node resolves a name with a stale catalog after another collection has taken it',
     edits: [
       edit(
         'src/server/vector/milvus/write-methods.ts',
@@ -154,7 +154,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'strong-read-goes-by-an-old-catalog',
-    source: 'a review of Holdfast: the newest rows, of the collection that had the name before',
+    source: 'Holdfast: a read returns the newest rows of the collection that previously had the name',
     edits: [
       edit(
         'src/server/vector/milvus/read-rows.ts',
@@ -198,7 +198,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'retried-write-is-applied-again',
-    source: 'a shard recognises a retry and still appends its pieces',
+    source: 'a shard recognises a retry and still appends its record batches',
     edits: [
       edit('src/vector/shard/guarded-write.ts', 'earlier === null && pieces.length > 0', 'pieces.length > 0'),
     ],

@@ -1,9 +1,9 @@
 /**
- * A `node:test` reporter that prints a directed test's outcome in the format of sim/judge-main.ts. If no test
+ * A `node:test` reporter that prints a directed test's outcome in the format of sim/simulation-main.ts. If no test
  * ran, or one was cancelled or timed out, it prints a message instead, which the trial does not count as a kill.
  */
 import type { TestEvent } from 'node:test/reporters'
-import type { JudgeOutcome } from '../judge-main.ts'
+import type { SimulationOutcome } from '../simulation-main.ts'
 import { chainOf } from './verdict.ts'
 
 // oxlint-disable-next-line import/no-default-export -- node:test loads a reporter's default export
@@ -20,7 +20,7 @@ export default async function* report(events: AsyncIterable<TestEvent>): AsyncGe
   else {
     const { user, system } = process.cpuUsage()
     const failed = error === null ? null : { seed: 0, chain: chainOf(error.cause) }
-    const outcome: JudgeOutcome = { seeds: 0, failed, cpuMs: Math.round((user + system) / 1_000) }
+    const outcome: SimulationOutcome = { seeds: 0, failed, cpuMs: Math.round((user + system) / 1_000) }
     yield `${JSON.stringify(outcome)}\n`
   }
 }

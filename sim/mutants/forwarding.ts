@@ -13,7 +13,7 @@ export const FORWARDING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'refusal-taken-for-proof',
-    source: 'a leader that forgot what it took, and says that it takes nothing',
+    source: 'a leader forgets the commands that it accepted, and reports them as refused',
     edits: [
       edit(
         SENDER,
@@ -24,12 +24,12 @@ export const FORWARDING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'sent-proposal-given-up-in-its-own-term',
-    source: 'another entry of the same leader taken for the loss of this one',
+    source: 'another entry from the same leader is mistaken for the loss of this one',
     edits: [edit(SENT, '(stream) => stream.term < term', '(stream) => stream.term <= term')],
   },
   {
     name: 'sent-proposal-under-a-snapshot-called-lost',
-    source: 'what a snapshot covers may have taken effect',
+    source: 'a command covered by a snapshot may have taken effect',
     edits: [
       edit(
         SENT,
@@ -40,7 +40,7 @@ export const FORWARDING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'marked-replies-change-places',
-    source: 'replies matched by arrival',
+    source: 'replies are matched by arrival order',
     edits: [
       edit(
         SENT,

@@ -6,7 +6,7 @@ const GROUP_KEEPER = 'src/server/control/group-reconciler.ts'
 export const GROWING_MUTANTS: readonly Mutant[] = [
   {
     name: 'group-made-by-everybody',
-    source: 'eRaft: servers of a new group that start it on their own',
+    source: 'eRaft: each server of a new group bootstraps it independently',
     edits: [edit(GROUP_KEEPER, 'if (founding?.by === self && ', 'if (founding !== null && ')],
   },
   {
@@ -33,8 +33,7 @@ export const GROWING_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'replica-dropped-by-an-old-catalog',
-    source:
-      'Jepsen RethinkDB 2.2.3: a configuration that comes late deletes the Raft state of an active replica',
+    source: 'Jepsen RethinkDB 2.2.3: a delayed configuration deletes the Raft state of an active replica',
     edits: [edit('src/cluster/groups.ts', ' && group < nextGroup && ', ' && nextGroup > 0 && ')],
   },
 ]

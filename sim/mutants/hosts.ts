@@ -4,7 +4,7 @@ import { edit, type Mutant } from './mutant.ts'
 export const HOST_MUTANTS: readonly Mutant[] = [
   {
     name: 'moved-peer-not-adopted',
-    source: 'ours: nodes that all moved dialled the addresses in the catalog for ever',
+    source: 'Holdfast: after all nodes moved, they kept dialling the old addresses in the catalog',
     edits: [
       edit(
         'src/replica/transport/transport.ts',

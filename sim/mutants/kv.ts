@@ -27,7 +27,7 @@ export const KV_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'session-written-without-its-reply',
-    source: 'a retry answered with another reply than the first time',
+    source: 'a retry gets a different reply than the first attempt',
     edits: [
       edit('src/kv/session.ts', '  const stored = formatReply(reply)\n', '  const stored = STORED_OK\n'),
     ],
@@ -39,7 +39,7 @@ export const KV_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'expiry-index-not-moved',
-    source: 'Redis: a key that lives on is deleted when its old expiry comes',
+    source: 'Redis: a key whose TTL was extended is deleted at its old expiry time',
     edits: [
       edit(
         'src/kv/transaction.ts',

@@ -26,7 +26,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'last-changes-not-sent-and-not-missed',
-    source: 'Kvrocks #2723 and others: what is written during a migration, in its last moments',
+    source: 'Kvrocks #2723 and others: writes at the very end of a migration are lost',
     edits: [
       edit(
         'src/server/moves/slot-mover.ts',
@@ -60,7 +60,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'refused-command-loses-its-mark',
-    source: 'found here: carried out before its slots moved, and once more by the group that has them now',
+    source: 'Holdfast: a command runs before its slots move, and again on the new owner',
     edits: [
       edit(
         'src/server/routing/operation.ts',
@@ -71,7 +71,8 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'abandoned-move-begins-again',
-    source: 'a driver that slept through the end of its move: the slots are expected for ever',
+    source:
+      'a move driver that was paused past the end of its move leaves the target expecting the slots indefinitely',
     edits: [
       edit(
         'src/kv/slots/move-slots.ts',
@@ -82,7 +83,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'forgotten-move-begins-again',
-    source: 'MIT 6.824: a shard that arrives under an old number of the configuration is taken',
+    source: 'MIT 6.824: a shard with a stale configuration number is accepted',
     edits: [edit('src/kv/slots/move-slots.ts', 'if (move < floor || !isFree)', 'if (!isFree)')],
   },
   {
@@ -98,7 +99,8 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'sessions-of-slots-that-left-are-kept',
-    source: 'MIT 6.824, the challenge of garbage collection: the state of shards that a group has lost',
+    source:
+      'MIT 6.824, garbage collection challenge: a group keeps the state of shards that it no longer owns',
     edits: [edit('src/kv/slots/import-records.ts', ', ...companionRangesOfSlots(first, last, limit)]', ']')],
   },
 ]

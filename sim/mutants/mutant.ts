@@ -7,7 +7,7 @@
  */
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
-import type { Extra } from '../judges.ts'
+import type { Extra } from '../simulations.ts'
 
 export type Mutant = {
   readonly name: string
@@ -21,8 +21,8 @@ export type Mutant = {
 /** `find` must occur exactly once in the file. */
 export type Edit = { readonly file: string; readonly find: string; readonly replace: string }
 
-export class EditDoesNotFit extends Error {
-  override readonly name = 'EditDoesNotFit'
+export class EditMismatchError extends Error {
+  override readonly name = 'EditMismatchError'
 }
 
 export function edit(file: string, find: string, replace: string): Edit {
@@ -32,8 +32,8 @@ export function edit(file: string, find: string, replace: string): Edit {
 /** Returns the file's text with the edit applied. */
 export function edited(text: string, { file, find, replace }: Edit): string {
   const count = find === '' ? 0 : text.split(find).length - 1
-  if (count !== 1) throw new EditDoesNotFit(`${file} has ${count} places that read ${JSON.stringify(find)}`)
-  if (find === replace) throw new EditDoesNotFit(`${file}: an edit that changes nothing`)
+  if (count !== 1) throw new EditMismatchError(`${file} has ${count} occurrences of ${JSON.stringify(find)}`)
+  if (find === replace) throw new EditMismatchError(`${file}: the edit changes nothing`)
   return text.replace(find, () => replace)
 }
 

@@ -15,13 +15,13 @@ const ROOT = path.join(import.meta.dirname, '..', '..')
 const KILLS = JSON.parse(readFileSync(path.join(import.meta.dirname, 'kills.json'), 'utf8')) as object
 
 function mutantNamed(name: string): Mutant {
-  return MUTANTS.find((mutant) => mutant.name === name) ?? assert.fail(`no mutant is called ${name}`)
+  return MUTANTS.find((mutant) => mutant.name === name) ?? assert.fail(`unknown mutant: ${name}`)
 }
 
 function mutatedFiles(mutant: Mutant): ReadonlyMap<string, string> {
   const texts = new Map<string, string>()
   for (const one of mutant.edits) {
-    assert.match(one.file, /^src\/.*(?<!\.test)\.ts$/, 'bugs are put into the product, not into its tests')
+    assert.match(one.file, /^src\/.*(?<!\.test)\.ts$/, 'mutants edit the product, not its tests')
     const before = texts.get(one.file) ?? readFileSync(path.join(ROOT, one.file), 'utf8')
     texts.set(one.file, edited(before, one))
   }
@@ -42,8 +42,8 @@ test('every mutant has a name of its own and a seed that killed it, and the list
 })
 
 test('an edit that fits nowhere, or twice, is refused', () => {
-  assert.throws(() => edited('a b a', edit('x.ts', 'a', 'c')), /2 places/)
-  assert.throws(() => edited('a b a', edit('x.ts', 'd', 'c')), /0 places/)
+  assert.throws(() => edited('a b a', edit('x.ts', 'a', 'c')), /2 occurrences/)
+  assert.throws(() => edited('a b a', edit('x.ts', 'd', 'c')), /0 occurrences/)
   assert.equal(edited('a b', edit('x.ts', 'b', '$&')), 'a $&')
 })
 
@@ -52,17 +52,17 @@ test('a checker that speaks has found the bug; a program that stumbles has not',
   const assertion = new assert.AssertionError({ message: 'both 1 and 2 lead term 3' })
   assert.equal(of(new Error('seed 1 failed', { cause: assertion })), 'killed')
   assert.equal(
-    of(new Error('seed 1 failed', { cause: new Error('n1 gave up without a reason', { cause: assertion }) })),
+    of(new Error('seed 1 failed', { cause: new Error('n1 exited without a cause', { cause: assertion }) })),
     'killed',
   )
-  assert.equal(of(new Error('n1 gave up without a reason')), 'broken')
+  assert.equal(of(new Error('n1 exited without a cause')), 'broken')
   assert.equal(of(new Error('seed 1 failed', { cause: new TypeError('x is not a function') })), 'broken')
   assert.equal(of(new Error('applying the log failed: RangeError: out of bounds')), 'broken')
   assert.equal(of('a text'), 'killed')
 })
 
 test('a search that gave up has found nothing', () => {
-  const of = (verdict: string) => verdictOf(chainOf(new Error(`no explanation: ${verdict}`))).kind
+  const of = (verdict: string) => verdictOf(chainOf(new Error(`not linearizable: ${verdict}`))).kind
   assert.deepEqual([of('violated'), of('undecided')], ['killed', 'broken'])
   assert.doesNotMatch(JSON.stringify(KILLS), /undecided/)
 })
@@ -77,16 +77,16 @@ test('every directed test exists and belongs to a mutant', () => {
 test('a seed or a directed test kills only if it fails with the mutant and passes without it', () =>
   withWorkspace(async (folder) => {
     const unrelated = mutantNamed('vote-before-durable')
-    const search = { judge: 'raft', from: FIRST_SEED, budget: { seedsMax: 20, cpuSeconds: 20 } } as const
-    const { fate, reason } = await tryMutant(folder, unrelated, [search])
-    assert.equal(fate, 'killed', reason)
+    const search = { simulation: 'raft', from: FIRST_SEED, budget: { seedsMax: 20, cpuSeconds: 20 } } as const
+    const { status, reason } = await tryMutant(folder, unrelated, [search])
+    assert.equal(status, 'killed', reason)
 
     const mutant = mutantNamed('sequences-acknowledged-too-early')
-    const directed = { judge: 'directed', ...(DIRECTED_TESTS[mutant.name] ?? assert.fail()) } as const
-    assert.equal((await tryMutant(folder, mutant, [directed])).fate, 'killed')
+    const directed = { simulation: 'directed', ...(DIRECTED_TESTS[mutant.name] ?? assert.fail()) } as const
+    assert.equal((await tryMutant(folder, mutant, [directed])).status, 'killed')
     const missing = await tryMutant(folder, mutant, [{ ...directed, title: 'no such title' }])
-    assert.equal(missing.fate, 'broken')
+    assert.equal(missing.status, 'broken')
     const failing = await withMutant(folder, mutant, () => tryMutant(folder, unrelated, [directed]))
-    assert.equal(failing.fate, 'broken')
+    assert.equal(failing.status, 'broken')
     assert.match(failing.reason, /fails without the mutant/)
   }))

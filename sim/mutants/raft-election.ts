@@ -15,14 +15,14 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'vote-request-before-durable',
-    source: 'Raft Fig. 2: the candidate votes for itself, durably, before it asks',
+    source: 'Raft Fig. 2: a candidate persists its own vote before it requests votes',
     edits: [
       edit('src/raft/election.ts', "sendAfterPersist(core, { kind: 'vote',", "send(core, { kind: 'vote',"),
     ],
   },
   {
     name: 'own-vote-counted-before-durable',
-    source: 'Raft Fig. 2; the last vote may be the own one',
+    source: "Raft Fig. 2: the candidate's own vote may be the deciding one",
     edits: [
       edit(
         'src/raft/election.ts',
@@ -71,7 +71,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'vote-without-stickiness',
-    source: 'Raft thesis 4.2.3: a removed replica deposes the leader again and again',
+    source: 'Raft thesis 4.2.3: a removed replica repeatedly deposes the leader',
     edits: [
       edit(
         'src/raft/step.ts',
@@ -82,7 +82,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'pre-vote-despite-a-leader',
-    source: 'Cloudflare 2020: a partial partition elects for ever',
+    source: 'Cloudflare 2020: a partial partition causes endless elections',
     edits: [
       edit(
         'src/raft/election.ts',
@@ -93,7 +93,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'campaigns-again-while-a-vote-is-written',
-    source: 'Raft 5.6: the time to broadcast, and to sync, must be far below the election timeout',
+    source: 'Raft 5.6: broadcast and sync times must be far below the election timeout',
     edits: [
       edit(
         'src/raft/election.ts',
@@ -120,7 +120,7 @@ export const ELECTION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'quorum-not-checked',
-    source: 'Raft thesis 6.2; etcd#20418: a leader that hears nobody goes on',
+    source: 'Raft thesis 6.2; etcd#20418: a leader that has lost its quorum does not step down',
     edits: [
       edit('src/raft/leader.ts', '    if (!isQuorumActive(core)) {', '    if (core.peers.length > 64) {'),
     ],

@@ -4,7 +4,7 @@ import { edit, type Mutant } from './mutant.ts'
 export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   {
     name: 'membership-before-commit-in-term',
-    source: 'Ongaro, raft-dev 2015: a change that an earlier leader began is not seen',
+    source: 'Ongaro, raft-dev 2015: a leader misses a membership change that an earlier leader began',
     edits: [
       edit(
         'src/raft/leader.ts',
@@ -15,7 +15,7 @@ export const MEMBERSHIP_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'membership-changed-in-one-step',
-    source: 'Raft Fig. 10: two majorities that need not meet',
+    source: 'Raft Fig. 10: two majorities that need not overlap',
     edits: [
       edit(
         'src/raft/membership-change.ts',

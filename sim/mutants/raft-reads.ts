@@ -20,14 +20,14 @@ export const READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'read-without-asking-a-quorum',
-    source: 'a leader that trusts itself; etcd#20418',
+    source: 'etcd#20418: a leader serves reads without confirming its leadership',
     edits: [
       edit('src/raft/read-index.ts', 'if (isSoleVoter(core.memberships.current, core.id)) {', 'if (true) {'),
     ],
   },
   {
     name: 'immediate-read-where-others-vote',
-    source: 'as above, on the way that asks nobody',
+    source: 'etcd#20418, on the path that reads without a heartbeat round',
     edits: [
       edit(
         'src/raft/read-index.ts',
@@ -38,7 +38,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'read-index-answers-what-is-applied',
-    source: 'tikv#9239: the latest is checked, an older one is answered',
+    source: 'tikv#9239: the latest read request is confirmed, but an older one is answered',
     edits: [
       edit(
         'src/raft/read-index.ts',
@@ -49,7 +49,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'read-joins-a-round-under-way',
-    source: 'Raft thesis 6.4: the round must begin after the read was asked',
+    source: 'Raft thesis 6.4: the heartbeat round must begin after the read was requested',
     edits: [
       edit(
         'src/raft/read-index.ts',
@@ -60,7 +60,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'read-contexts-used-twice',
-    source: 'etcd-io/raft#397: an answer to an earlier incarnation',
+    source: 'etcd-io/raft#397: a response meant for an earlier incarnation',
     edits: [
       edit(
         'src/raft/core.ts',
@@ -71,7 +71,7 @@ export const READ_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'reads-outlive-the-leadership',
-    source: 'tikv#8034: what a leader may answer ends with its term',
+    source: "tikv#8034: a leader's right to serve reads ends with its term",
     edits: [
       edit(
         'src/raft/roles.ts',

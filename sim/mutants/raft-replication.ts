@@ -15,14 +15,14 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'leader-counts-itself-before-durable',
-    source: 'Raft thesis 10.2.1, done wrong',
+    source: 'Raft thesis 10.2.1, implemented incorrectly',
     edits: [
       edit('src/raft/core.ts', 'return core.durability.persistedIndex\n', 'return core.log.lastIndex\n'),
     ],
   },
   {
     name: 'applied-before-durable',
-    source: 'etcd#10508: the engine ahead of the own log',
+    source: 'etcd#10508: the engine is ahead of the local log',
     edits: [
       edit(
         'src/raft/ready.ts',
@@ -139,7 +139,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'bytes-in-flight-leak',
-    source: 'etcd-io/raft e419ba5: a peer stalls for ever',
+    source: 'etcd-io/raft e419ba5: a peer stalls indefinitely',
     edits: [
       edit(
         'src/raft/inflights.ts',
@@ -172,7 +172,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'lost-acknowledgement-not-taken-back',
-    source: 'Protocol-Aware Recovery, FAST 2018: a damaged peer is never filled again',
+    source: 'Protocol-Aware Recovery, FAST 2018: a peer with a corrupt log is never repaired',
     edits: [
       edit(
         'src/raft/leader.ts',
@@ -183,7 +183,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'repair-ends-before-a-leader-was-heard',
-    source: 'Protocol-Aware Recovery, FAST 2018: a log can not tell what it lost',
+    source: 'Protocol-Aware Recovery, FAST 2018: a corrupt log cannot tell which entries it lost',
     edits: [
       edit(
         'src/raft/repair.ts',
@@ -194,7 +194,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'repair-without-hearing-the-voters',
-    source: 'docs/internals/design/voting-after-corruption.md: a forgotten vote is given twice',
+    source: 'docs/internals/design/voting-after-corruption.md: a replica that lost its vote votes twice',
     edits: [
       edit('src/raft/repair.ts', '    if (votersToHear(core, core.lostVote).length > 0) return\n', ''),
       edit('src/raft/repair.ts', '    core.vote ??= core.id\n', ''),
@@ -202,7 +202,7 @@ export const REPLICATION_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'promises-of-an-earlier-term-leave',
-    source: 'an acknowledgement that waits for a write from which its entries have gone',
+    source: 'an acknowledgement waits for a write that no longer contains its entries',
     edits: [
       edit(
         'src/raft/roles.ts',

@@ -40,7 +40,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'log-cut-beyond-the-engine',
-    source: 'etcd#10508: the log goes before the state is durable',
+    source: 'etcd#10508: the log is compacted before the state is durable',
     edits: [
       edit(
         'src/replica/log-compactor.ts',
@@ -51,7 +51,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'log-cut-before-the-engine-is-synced',
-    source: 'LevelDB: written is not synced',
+    source: 'LevelDB: a write is not durable until it is synced',
     edits: [
       edit(
         STORE,
@@ -173,7 +173,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'log-failure-taken-for-a-refusal',
-    source: 'an unknown outcome called a failure: Jepsen TiDB 2.1.7',
+    source: 'Jepsen TiDB 2.1.7: an unknown outcome is reported as a failure',
     edits: [
       edit(
         'src/replica/failure-handler.ts',
@@ -186,7 +186,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
     // The bug fails them at the loss of leadership, not when an entry overwrites them: overwritten entries are
     // certainly lost with three voters, but may still commit with five.
     name: 'entries-of-a-lost-leadership-taken-for-lost',
-    source: 'a leader that steps down and refuses what others hold: Jepsen, a definite error',
+    source: 'Jepsen: a leader that steps down returns a definite error for entries that other replicas hold',
     edits: [
       edit(
         'src/replica/group.ts',
@@ -197,7 +197,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'skipped-entry-taken-for-lost',
-    source: 'what a snapshot covers may have taken effect',
+    source: 'a command covered by a snapshot may have taken effect',
     edits: [
       edit(
         'src/replica/proposer.ts',
@@ -208,7 +208,7 @@ export const REPLICA_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'prefix-deleted-without-a-bound',
-    source: 'eRaft storage/rocksdb.go: deleting one shard deletes all behind it',
+    source: 'eRaft storage/rocksdb.go: deleting one shard deletes all later ones',
     edits: [
       edit(
         'src/replica/state/engine-records.ts',

@@ -4,7 +4,7 @@ import { edit, type Mutant } from './mutant.ts'
 const BUGS: readonly Mutant[] = [
   {
     name: 'known-damage-not-written-again',
-    source: 'ours: a log that was known to be damaged was taken to have lost nothing more',
+    source: 'Holdfast: a WAL that was already known to be corrupt was assumed to have lost nothing more',
     edits: [
       edit(
         'src/replica/recovery/log-repair.ts',
@@ -15,7 +15,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'loss-during-opening-untold',
-    source: 'ours: a replica appended behind what the log had lost while its engine was being opened',
+    source: 'Holdfast: a replica appended after entries that the WAL had lost while its engine was opening',
     edits: [edit('src/replica/group-host.ts', 'if (damage !== null) group.resumeLog(damage)', '')],
   },
 ]

@@ -66,7 +66,7 @@ export const SERVER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'local-write-repeated-without-a-mark',
-    source: 'Jepsen TiDB 2.1.7: an unknown outcome tried again',
+    source: 'Jepsen TiDB 2.1.7: a command with an unknown outcome is retried',
     edits: [
       edit(ROUTER, 'if (operation.mayHaveHappened && !operation.isTagged) {', 'if (operation.isDone) {'),
     ],
@@ -85,7 +85,7 @@ export const SERVER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'sequences-acknowledged-too-early',
-    source: 'Raft thesis 6.3: what the client has not seen must not be forgotten',
+    source: 'Raft thesis 6.3: replies that the client has not seen must be kept',
     edits: [
       edit(
         'src/server/routing/gateway-session.ts',
@@ -101,7 +101,7 @@ export const SERVER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'answered-twice',
-    source: 'a late answer to an attempt that was given up',
+    source: 'a late reply to an abandoned attempt',
     edits: [
       edit(
         'src/server/routing/operation.ts',
@@ -112,7 +112,7 @@ export const SERVER_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'forwarded-answers-change-places',
-    source: 'a batch whose answers are matched by arrival',
+    source: 'the replies of a batch are matched by arrival order',
     edits: [
       edit(
         'src/server/routing/forwarder.ts',

@@ -17,7 +17,7 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'snapshot-claims-more-than-it-holds',
-    source: 'eRaft: a gap behind an installed snapshot',
+    source: 'eRaft: a log gap after an installed snapshot',
     edits: [
       edit(
         SENDER,
@@ -62,14 +62,14 @@ export const SNAPSHOT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'cache-kept-under-a-snapshot',
-    source: 'eRaft restoreSnapshot: what the old state had is still answered',
+    source: 'eRaft restoreSnapshot: reads still return data of the replaced state',
     edits: [
       edit(MEMORY, '    this.#overlay.reset()\n    this.#cache.clear()\n', '    this.#overlay.reset()\n'),
     ],
   },
   {
     name: 'sessions-absent-from-snapshots',
-    source: 'eRaft; MIT 6.824: the table of duplicates does not travel',
+    source: 'eRaft; MIT 6.824: the snapshot omits the deduplication table',
     edits: [
       edit(
         SENDER,

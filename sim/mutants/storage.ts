@@ -50,7 +50,8 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'bad-checksum-taken-for-torn',
-    source: 'Protocol-Aware Recovery, FAST 2018: a last frame that was written whole',
+    source:
+      'Protocol-Aware Recovery, FAST 2018: corruption of a complete last frame is mistaken for a torn write',
     edits: [
       edit(
         'src/storage/log/segment-scan.ts',
@@ -72,7 +73,7 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'abandoned-tail-comes-back',
-    source: 'fsyncgate: what was never acknowledged is found after a restart',
+    source: 'fsyncgate: an unacknowledged write reappears after a restart',
     edits: [
       edit(
         'src/storage/log/log-recovery.ts',
@@ -95,7 +96,7 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   {
     // Both waits must be removed: the floor record follows the copies in the same WAL, so waiting for it covers both.
     name: 'segment-removed-beside-its-copies',
-    source: 'LevelDB, RocksDB: the old file goes before the new one is synced',
+    source: 'LevelDB, RocksDB: the old file is deleted before the new one is synced',
     edits: [
       edit(
         'src/storage/log/log-garbage.ts',
@@ -111,7 +112,7 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'segment-removed-before-the-floor-is-durable',
-    source: 'docs/internals/formats/log.md: the order in which a segment goes',
+    source: 'docs/internals/formats/log.md: the order of the steps that remove a segment',
     edits: [
       edit(
         'src/storage/log/log-garbage.ts',
@@ -133,7 +134,7 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'log-written-again-without-its-vote',
-    source: 'a repair that forgets promises: Protocol-Aware Recovery, FAST 2018',
+    source: 'Protocol-Aware Recovery, FAST 2018: a repair forgets what the replica acknowledged',
     edits: [
       edit(
         'src/storage/log/group-book.ts',
@@ -144,7 +145,7 @@ export const STORAGE_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'log-written-again-behind-writes-that-are-under-way',
-    source: 'a copy that is older than its place: Redis-Raft, Jepsen 2020',
+    source: 'Redis-Raft, Jepsen 2020: a node starts from an outdated copy of its data',
     edits: [
       edit(
         'src/raft/ready.ts',

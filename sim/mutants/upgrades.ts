@@ -4,7 +4,7 @@ import { edit, type Mutant } from './mutant.ts'
 const BUGS: readonly Mutant[] = [
   {
     name: 'newer-engine-opened',
-    source: 'ours: a program that was set back answers from what its successor wrote',
+    source: 'Holdfast: a downgraded node serves from state that a newer release wrote',
     edits: [
       edit(
         'src/replica/group-host.ts',
@@ -15,7 +15,7 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'newer-snapshot-installed',
-    source: 'ours: only entries of the log are asked for their version',
+    source: 'Holdfast: only log entries have their version checked',
     edits: [
       edit(
         'src/replica/snapshot/snapshot-receiver.ts',
@@ -48,12 +48,12 @@ const BUGS: readonly Mutant[] = [
   },
   {
     name: 'value-limit-of-replica',
-    source: 'ours: each replica applied writes under its own max-value-size',
+    source: 'Holdfast: each replica applied writes under its own max-value-size',
     edits: [edit('src/kv/machine.ts', ': valueLimitOf(command)', ': limits.maxValueBytes')],
   },
   {
     name: 'v1-value-limit-forgotten',
-    source: 'ours: a restart with another max-value-size changed the replay',
+    source: 'Holdfast: a restart with another max-value-size changed the replay',
     edits: [
       edit('src/server/upgrade/v1-value-limit.ts', 'known ?? options.maxValueBytes', 'options.maxValueBytes'),
     ],

@@ -14,9 +14,9 @@ export type Verdict =
   /** Needs investigation; the mutant counts as alive. */
   | { readonly kind: 'broken'; readonly reason: string }
 
-const STUMBLE = /\b(Type|Reference|Syntax|Range)Error\b/
+const CRASH_PATTERN = /\b(Type|Reference|Syntax|Range)Error\b/
 /** These messages report only that something stopped, so the reason must come from their cause. */
-const SAYS_NOTHING = /gave up without a reason|did not stop well/
+const GENERIC_MESSAGE = /exited without a cause|did not stop cleanly/
 
 export function chainOf(error: unknown): readonly ErrorFacts[] {
   return causesOf(error).map((at) =>
@@ -33,13 +33,15 @@ export function isUndecided(chain: readonly ErrorFacts[]): boolean {
 
 export function verdictOf(chain: readonly ErrorFacts[]): Verdict {
   const root = chain.at(-1)
-  if (root === undefined) return { kind: 'broken', reason: 'an error without words' }
+  if (root === undefined) return { kind: 'broken', reason: 'an error without a message' }
   const reason = firstLine(root.message)
-  const hasStumbled = chain.some(({ name, message }) => STUMBLE.test(name) || STUMBLE.test(message))
-  if (hasStumbled) return { kind: 'broken', reason: `${root.name}: ${reason}` }
+  const hasCrashed = chain.some(
+    ({ name, message }) => CRASH_PATTERN.test(name) || CRASH_PATTERN.test(message),
+  )
+  if (hasCrashed) return { kind: 'broken', reason: `${root.name}: ${reason}` }
   // Node's own errors do not count, except for assertions, which are ours.
   if (/\[ERR_/.test(root.name) && !/ERR_ASSERTION/.test(root.name)) return { kind: 'broken', reason }
-  if (SAYS_NOTHING.test(root.message) || isUndecided(chain)) return { kind: 'broken', reason }
+  if (GENERIC_MESSAGE.test(root.message) || isUndecided(chain)) return { kind: 'broken', reason }
   return { kind: 'killed', reason }
 }
 

@@ -53,7 +53,7 @@ const TOUCHED: ReadonlySet<number> = new Set([
 /** These frames have no response, so they may arrive on any connection at any time. */
 const REPLAYED: ReadonlySet<number> = new Set([FrameType.raft, FrameType.notice])
 
-export class FrameMeddler {
+export class FrameFaultInjector {
   readonly #scheduler: Scheduler
   readonly #random: SimRandom
   readonly #peerPort: number

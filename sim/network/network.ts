@@ -331,7 +331,7 @@ class Fabric implements SimNetwork {
     if (process === null || listener === undefined || process.gate.state === 'killed') return false
     const remote = { host: from.host, port: clientPort }
     const connection = this.#open(machine, process.gate, from.host, remote, () =>
-      assert.fail('only clients open'),
+      assert.fail('only clients open connections'),
     )
     connection.accept(client)
     process.gate.deliver(() => {

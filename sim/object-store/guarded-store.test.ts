@@ -14,8 +14,8 @@ import { FlakyService } from './flaky-service.ts'
 
 const SEEDS = 300
 
-type Told = 'written' | 'refused' | 'unknown'
-type Write = { readonly text: string; readonly told: Told }
+type Outcome = 'written' | 'refused' | 'unknown'
+type Write = { readonly text: string; readonly told: Outcome }
 
 async function write(store: ObjectStore, text: string, condition: PutCondition): Promise<Write> {
   try {
@@ -47,7 +47,7 @@ async function runSeed(
   await scheduler.run()
   for (const { text, told } of writes) {
     const times = service.history.filter((each) => each === text).length
-    const about = `seed ${seed}: «${text}» was told ${told} and took effect ${times} times`
+    const about = `seed ${seed}: "${text}" returned ${told} and took effect ${times} times`
     if (told === 'written') assert.equal(times, 1, about)
     if (told === 'refused') assert.equal(times, 0, about)
     assert(times <= 1, about)
@@ -55,7 +55,7 @@ async function runSeed(
   return writes
 }
 
-function count(writes: readonly Write[], told: Told): number {
+function count(writes: readonly Write[], told: Outcome): number {
   return writes.filter((each) => each.told === told).length
 }
 
@@ -73,8 +73,8 @@ describe('a guarded store on a service that loses replies', () => {
       won += count(writes, 'written')
       unknown += count(writes, 'unknown')
     }
-    assert(won > SEEDS * 0.9, `only ${won} of ${SEEDS} races had a winner that knew it`)
-    assert(unknown < SEEDS * 5 * 0.05, `${unknown} writers were left in the dark`)
+    assert(won > SEEDS * 0.9, `only ${won} of ${SEEDS} races had a confirmed winner`)
+    assert(unknown < SEEDS * 5 * 0.05, `${unknown} writers got an unknown outcome`)
   })
 
   test('no versioned replace is lost, applied twice, or wrongly reported as refused', async () => {

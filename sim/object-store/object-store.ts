@@ -185,10 +185,7 @@ class Bucket implements SimObjectStore {
   /** Only directory stores enforce this rule. Checking it here catches a violation before it breaks a real backup. */
   #assertNoFolder(name: string): void {
     for (const other of this.#objects.keys())
-      assert(
-        !other.startsWith(`${name}/`) && !name.startsWith(`${other}/`),
-        `${name} and ${other} exclude each other`,
-      )
+      assert(!other.startsWith(`${name}/`) && !name.startsWith(`${other}/`), `${name} and ${other} conflict`)
   }
 
   async #wait(delayMs: number): Promise<void> {

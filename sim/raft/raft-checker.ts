@@ -187,10 +187,11 @@ class Checker implements RaftChecker {
     const shadow = this.#shadow(raft.id)
     const { id, term, commit, appliedIndex } = raft
     // This runs after every step, so build messages only on failure.
-    if (term < shadow.term) assert.fail(`${id}: the term fell from ${shadow.term} to ${term}`)
-    if (commit < shadow.commit) assert.fail(`${id}: commit fell from ${shadow.commit} to ${commit}`)
+    if (term < shadow.term) assert.fail(`${id}: the term decreased from ${shadow.term} to ${term}`)
+    if (commit < shadow.commit)
+      assert.fail(`${id}: the commit index decreased from ${shadow.commit} to ${commit}`)
     if (appliedIndex < shadow.applied)
-      assert.fail(`${id}: applied fell from ${shadow.applied} to ${appliedIndex}`)
+      assert.fail(`${id}: the applied index decreased from ${shadow.applied} to ${appliedIndex}`)
     shadow.term = term
     shadow.applied = appliedIndex
     if (raft.role === 'leader') this.#checkLeader(raft)
@@ -257,10 +258,10 @@ class Checker implements RaftChecker {
       const durableTerm = shadow.durable.termAt(message.index) ?? 0
       if (durableTerm > message.term)
         assert.fail(
-          `${message.from} acknowledged ${message.index} to the leader of an earlier term than it has there`,
+          `${message.from} acknowledged ${message.index} to a leader whose term is older than that of its entry`,
         )
       if (message.term > shadow.hardState.term)
-        assert.fail(`${message.from} acknowledged in a term it may forget`)
+        assert.fail(`${message.from} acknowledged in a term that is not durable`)
     }
   }
 
@@ -280,7 +281,7 @@ class Checker implements RaftChecker {
     const asked = this.#asked.get(id)
     const floor = asked?.get(grant.context)
     if (asked === undefined || floor === undefined)
-      assert.fail(`${id}: read ${grant.context} was never asked, or granted twice`)
+      assert.fail(`${id}: read ${grant.context} was never requested, or was granted twice`)
     asked.delete(grant.context)
     if (grant.index < floor)
       assert.fail(`${id}: stale read: granted at ${grant.index}, ${floor} was committed before it`)
@@ -377,7 +378,7 @@ class Checker implements RaftChecker {
   #checkVote(shadow: Shadow, voter: ReplicaId, term: Term, candidate: ReplicaId): void {
     const { hardState } = shadow
     const isDurable = hardState.term > term || (hardState.term === term && hardState.vote === candidate)
-    assert(isDurable, `${voter} votes for ${candidate} in term ${term} before that is durable`)
+    assert(isDurable, `${voter} votes for ${candidate} in term ${term} before the vote is durable`)
     const key = `${voter}:${term}`
     const known = this.#votes.get(key)
     assert(
@@ -403,7 +404,8 @@ class Checker implements RaftChecker {
     if (known?.term !== entry.term)
       assert.fail(`${id} applies entry ${entry.index}, which is not the committed one`)
     const facts = this.#factsOf(entry)
-    if (facts?.checksum !== crc32(entry.payload)) assert.fail(`${id} applies other bytes at ${entry.index}`)
+    if (facts?.checksum !== crc32(entry.payload))
+      assert.fail(`${id} applies a different payload at ${entry.index}`)
     if (!shadow.durable.holds(entry.index, entry.term))
       assert.fail(`${id} applies entry ${entry.index} before it is durable`)
   }

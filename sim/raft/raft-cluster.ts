@@ -9,7 +9,7 @@ import type { ReplicaId } from '../../src/base/ids.ts'
 import { makeReplicaId } from '../../src/base/ids.ts'
 import { EMPTY_MEMBERSHIP } from '../../src/raft/membership.ts'
 import { createSimRandom } from '../world/random.ts'
-import { founding } from './raft-host.ts'
+import { bootstrapState } from './raft-host.ts'
 import { RaftNemesis } from './raft-nemesis.ts'
 import { proveDeafLeader, proveHealing, proveMajority, proveStability, proveTransfer } from './raft-proofs.ts'
 import { drawOptions, drawWeights } from './raft-swarm.ts'
@@ -64,10 +64,10 @@ class RaftRun {
     const ids = Array.from({ length: REPLICAS_MAX }, (_, at) => makeReplicaId(at + 1))
     const voters = ids.slice(0, random.pick([1, 2, 3, 3, 3, 5]))
     // With fewer voters, every quorum needs the corrupt one, so the group may correctly block forever.
-    const mayDamage = !mayChangeMembership && voters.length >= 3 && random.chance(0.7)
+    const mayCorrupt = !mayChangeMembership && voters.length >= 3 && random.chance(0.7)
     this.#voters = voters
     const flapping = random.pick(voters)
-    const weights = drawWeights(random, mayChangeMembership, mayDamage)
+    const weights = drawWeights(random, mayChangeMembership, mayCorrupt)
     const options = drawOptions(random)
     const { electionTicks } = options
     this.#electionTicks = electionTicks
@@ -75,12 +75,12 @@ class RaftRun {
     const clockSpeeds = new Map<ReplicaId, number>()
     const membership = { voters, votersOutgoing: [], learners: [], learnersNext: [] }
     for (const id of mayChangeMembership ? ids : voters) {
-      const state = founding(voters.includes(id) ? membership : EMPTY_MEMBERSHIP)
+      const state = bootstrapState(voters.includes(id) ? membership : EMPTY_MEMBERSHIP)
       const own = random.fork(`replica ${id}`)
       if (isDrifting) clockSpeeds.set(id, own.pick([1, 1, 0.5, 0.1]))
       this.#world.addHost(id, state, { ...options, random: () => own.next() })
     }
-    const plan = { weights, mayDamage, flapping, electionTicks, clockSpeeds }
+    const plan = { weights, mayCorrupt, flapping, electionTicks, clockSpeeds }
     this.#nemesis = new RaftNemesis(this.#world, plan)
   }
 

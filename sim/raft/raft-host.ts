@@ -70,7 +70,7 @@ export class RaftHost {
   #mayVoteFrom: LogIndex | null = null
   #isVoteLost = false
   /** The disk contents before the corruption. */
-  #undamaged: { readonly log: readonly Entry[]; readonly hardState: HardState } | null = null
+  #beforeCorruption: { readonly log: readonly Entry[]; readonly hardState: HardState } | null = null
 
   // Volatile state.
   #writes: Ready[] = []
@@ -80,7 +80,7 @@ export class RaftHost {
 
   constructor(
     id: ReplicaId,
-    founding: Checkpoint,
+    bootstrapState: Checkpoint,
     options: HostOptions,
     checker: RaftChecker,
     events: HostEvents,
@@ -89,10 +89,10 @@ export class RaftHost {
     this.#options = options
     this.#checker = checker
     this.#events = events
-    this.#base = founding.position
-    this.#baseMembership = founding.membership
-    this.#checkpoint = founding
-    this.#state = founding
+    this.#base = bootstrapState.position
+    this.#baseMembership = bootstrapState.membership
+    this.#checkpoint = bootstrapState
+    this.#state = bootstrapState
   }
 
   get isRunning(): boolean {
@@ -112,7 +112,7 @@ export class RaftHost {
     return this.#writes.length
   }
 
-  get isDamaged(): boolean {
+  get isCorrupt(): boolean {
     return this.#mayVoteFrom !== null
   }
 
@@ -153,17 +153,17 @@ export class RaftHost {
    * While the host is down, makes the durable log unreadable from `index` onwards. Recovery still sees that
    * it reached `known`.
    */
-  damage(index: LogIndex, known: LogIndex): void {
+  corrupt(index: LogIndex, known: LogIndex): void {
     assert(this.#raft === null && this.#mayVoteFrom === null)
     const { first, last } = this.durableRange
     assert(index >= first && index <= last && known >= index - 1 && known <= last)
-    this.#undamaged = { log: [...this.#log], hardState: this.#hardState }
+    this.#beforeCorruption = { log: [...this.#log], hardState: this.#hardState }
     this.#mayVoteFrom = Math.max(known, this.#checkpoint.position.index) as LogIndex
     this.#log.length = index - this.#base.index - 1
   }
 
   /** While the host is down, loses the latest write that replaced entries and all later writes. */
-  damageReplacement(): boolean {
+  corruptReplacement(): boolean {
     assert(this.#raft === null && this.#mayVoteFrom === null)
     const { index, term } = this.#base
     const older = this.#replacedLog
@@ -188,7 +188,7 @@ export class RaftHost {
     this.#log = []
   }
 
-  /** After `damage`, also loses the latest `count` hard states. */
+  /** After `corrupt`, also loses the latest `count` hard states. */
   forgetVotes(count: number): void {
     assert(this.#raft === null && this.#mayVoteFrom !== null)
     this.#isVoteLost = true
@@ -197,9 +197,9 @@ export class RaftHost {
 
   /** While the host is down, undoes the corruption. Valid only if nothing was written since. */
   restore(): void {
-    assert(this.#raft === null && this.#undamaged !== null)
-    this.#log = [...this.#undamaged.log]
-    this.#hardState = this.#undamaged.hardState
+    assert(this.#raft === null && this.#beforeCorruption !== null)
+    this.#log = [...this.#beforeCorruption.log]
+    this.#hardState = this.#beforeCorruption.hardState
     this.#mayVoteFrom = null
     this.#isVoteLost = false
   }
@@ -262,7 +262,7 @@ export class RaftHost {
     let taken = 0
     while (this.takeReady()) {
       taken++
-      assert(taken < READYS_IN_A_ROW_MAX, `replica ${this.id} never runs out of work`)
+      assert(taken < READYS_IN_A_ROW_MAX, `replica ${this.id} never becomes idle`)
     }
   }
 
@@ -351,6 +351,6 @@ export class RaftHost {
   }
 }
 
-export function founding(membership: Membership): Checkpoint {
+export function bootstrapState(membership: Membership): Checkpoint {
   return { position: { term: TERM_ZERO, index: INDEX_ZERO }, membership, digest: 0 }
 }

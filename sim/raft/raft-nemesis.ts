@@ -8,7 +8,7 @@ import type { RaftWorld } from './raft-world.ts'
 
 export type NemesisPlan = {
   readonly weights: Weights
-  readonly mayDamage: boolean
+  readonly mayCorrupt: boolean
   /** The replica that restarts constantly, if the run has that fault. */
   readonly flapping: ReplicaId
   readonly electionTicks: number
@@ -49,7 +49,7 @@ export class RaftNemesis {
     const world = this.#world
     switch (action) {
       case 'tick':
-        world.meetSome(host)
+        world.connectSome(host)
         if (this.#random.chance(this.#plan.clockSpeeds.get(host.id) ?? 1)) host.call((raft) => raft.tick())
         return
       case 'work':
@@ -77,16 +77,16 @@ export class RaftNemesis {
       case 'pause':
         world.paused ??= world.leaderOr(host).id
         return
-      case 'betray':
-        return this.#betray()
-      case 'usurp':
-        return this.#usurp()
+      case 'loseAcknowledged':
+        return this.#loseAcknowledged()
+      case 'deposeLeader':
+        return this.#deposeLeader()
       case 'flap':
         return this.#flap()
       case 'rivals':
         return this.#rivals()
-      case 'disown':
-        return this.#disown()
+      case 'loseVote':
+        return this.#loseVote()
       case 'unreachable':
         return host.call((raft) => raft.reportUnreachable(peer))
     }
@@ -120,17 +120,17 @@ export class RaftNemesis {
     this.#world.crashes++
     const { pendingWrites } = host
     host.crash(this.#random.below(pendingWrites + 1), this.#random.below(3))
-    if (this.#plan.mayDamage && this.#random.chance(0.5)) this.#damage(host)
+    if (this.#plan.mayCorrupt && this.#random.chance(0.5)) this.#corrupt(host)
     if (this.#random.chance(0.3)) host.start()
   }
 
-  #damage(host: RaftHost): void {
+  #corrupt(host: RaftHost): void {
     const { first, last } = host.durableRange
-    if (last < first || this.#world.hosts.some((other) => other.isDamaged)) return
+    if (last < first || this.#world.hosts.some((other) => other.isCorrupt)) return
     this.#world.endConnections(host)
-    if (!this.#random.chance(0.5) || !host.damageReplacement()) {
+    if (!this.#random.chance(0.5) || !host.corruptReplacement()) {
       const index = this.#random.between(first, last)
-      host.damage(index as LogIndex, this.#random.between(index - 1, last) as LogIndex)
+      host.corrupt(index as LogIndex, this.#random.between(index - 1, last) as LogIndex)
     }
     if (this.#random.chance(0.5)) host.forgetVotes(this.#random.between(0, 3))
   }
@@ -152,7 +152,7 @@ export class RaftNemesis {
   /**
    * Isolates the leader just as a follower loses entries that it acknowledged, and that the others may lack.
    */
-  #betray(): void {
+  #loseAcknowledged(): void {
     const world = this.#world
     const leader = world.awake.find((host) => host.raft.role === 'leader')
     const follower = world.awake.find((host) => host.raft.leader === leader?.id && host !== leader)
@@ -160,7 +160,7 @@ export class RaftNemesis {
     if (this.#random.chance(0.5)) this.#replicateToBareMajority(leader, follower)
     world.crashes++
     follower.crash(follower.pendingWrites, 0)
-    this.#damage(follower)
+    this.#corrupt(follower)
     follower.start()
     world.isolate(leader)
   }
@@ -204,7 +204,7 @@ export class RaftNemesis {
   }
 
   /** Isolates the leader until the others may have elected another, then possibly reconnects it. */
-  #usurp(): void {
+  #deposeLeader(): void {
     const world = this.#world
     const leader = world.awake.find((host) => host.raft.role === 'leader')
     if (leader === undefined) return
@@ -250,7 +250,7 @@ export class RaftNemesis {
    * A voter loses the vote that it just gave to a candidate, which pauses before receiving it. The previous
    * leader continues meanwhile.
    */
-  #disown(): void {
+  #loseVote(): void {
     const world = this.#world
     const leader = world.awake.find((host) => host.raft.role === 'leader')
     const others = this.#random.shuffle(
@@ -270,12 +270,12 @@ export class RaftNemesis {
     if (candidate.raft.role !== 'candidate' || voter.raft.term !== candidate.raft.term) return
     world.crashes++
     voter.crash(voter.pendingWrites, 0)
-    this.#damage(voter)
+    this.#corrupt(voter)
     voter.start()
     for (let ticks = this.#random.below(3 * this.#plan.electionTicks); ticks > 0; ticks--) {
       world.propose(leader)
       for (const host of world.awake) {
-        world.meetSome(host)
+        world.connectSome(host)
         host.call((raft) => raft.tick())
       }
       this.#exchangeMessages(world.awake, this.#random.below(4))

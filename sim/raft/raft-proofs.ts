@@ -15,7 +15,7 @@ import { allMembers, isJoint } from '../../src/raft/membership.ts'
 import type { RaftWorld } from './raft-world.ts'
 
 /** A replica that was removed long ago, does not know it, and does not use pre-vote. */
-const STRANGER = makeReplicaId(99)
+const REMOVED_REPLICA = makeReplicaId(99)
 /** Far more than a leadership transfer needs, which is two messages and an election. */
 const ROUNDS_PER_TICK = 40
 
@@ -28,18 +28,18 @@ export function proveHealing(world: RaftWorld): void {
 
 /** Any majority with intact logs makes progress on its own. */
 export function proveMajority(world: RaftWorld, voters: readonly ReplicaId[]): void {
-  const damaged = world.hosts.filter((host) => host.isDamaged)
-  const others = world.random.shuffle(world.hosts.filter((host) => !host.isDamaged))
+  const corrupt = world.hosts.filter((host) => host.isCorrupt)
+  const others = world.random.shuffle(world.hosts.filter((host) => !host.isCorrupt))
   const minority = Math.floor((voters.length - 1) / 2)
-  if (damaged.length > minority) return
-  const down = [...damaged, ...others].slice(0, minority)
+  if (corrupt.length > minority) return
+  const down = [...corrupt, ...others].slice(0, minority)
   for (const host of world.hosts) {
     const isDown = down.includes(host)
     if (isDown && host.isRunning) host.crash(host.pendingWrites, 0)
     if (!isDown && !host.isRunning) host.start()
   }
   const before = world.checker.commit
-  world.runUntil('a majority was left alone', () => world.checker.commit > before)
+  world.runUntil('isolating a majority', () => world.checker.commit > before)
 }
 
 /** Neither a replica that returns from a partition nor a non-member with a high term deposes the leader. */
@@ -57,13 +57,13 @@ export function proveStability(world: RaftWorld, electionTicks: number): void {
   for (const to of voters) {
     const host = hosts.find((each) => each.id === to)
     const lastLog = { term: makeTerm(term + 4), index: makeLogIndex(10_000) }
-    const message = { from: STRANGER, to, term: makeTerm(term + 5), lastLog }
+    const message = { from: REMOVED_REPLICA, to, term: makeTerm(term + 5), lastLog }
     host?.call((raft) => raft.step({ kind: 'vote', ...message, isTransfer: false }))
     host?.call((raft) => raft.step({ kind: 'preVote', ...message }))
   }
   world.runFor(electionTicks)
   const isUndisturbed = leader.raft.role === 'leader' && leader.raft.term === term
-  assert(isUndisturbed, `leader ${leader.id} of term ${term} was deposed without need`)
+  assert(isUndisturbed, `leader ${leader.id} of term ${term} was deposed unnecessarily`)
 }
 
 /**
@@ -84,7 +84,7 @@ export function proveTransfer(world: RaftWorld, electionTicks: number): void {
   }
   assert(
     leader.call((raft) => raft.transferLeadership(to)),
-    `leader ${leader.id} can't hand over to ${to}`,
+    `leader ${leader.id} cannot transfer leadership to ${to}`,
   )
   for (let ticks = 0; ticks < electionTicks; ticks++) {
     for (let rounds = 0; rounds < ROUNDS_PER_TICK; rounds++) {
@@ -96,7 +96,7 @@ export function proveTransfer(world: RaftWorld, electionTicks: number): void {
   const { role } = target.raft
   assert(
     role === 'leader' && target.raft.term === term + 1,
-    `leader ${leader.id} of term ${term} handed over to ${to}, which is ${role} in term ${target.raft.term}`,
+    `leader ${leader.id} of term ${term} transferred leadership to ${to}, which is ${role} in term ${target.raft.term}`,
   )
 }
 
@@ -107,7 +107,10 @@ export function proveDeafLeader(world: RaftWorld): void {
   if (voters.length < 3) return
   world.deaf = leader.id
   const before = world.checker.commit
-  world.runUntil('the leader went deaf', () => world.checker.commit > before && world.leader !== leader)
+  world.runUntil(
+    'the leader stopped receiving messages',
+    () => world.checker.commit > before && world.leader !== leader,
+  )
   world.deaf = null
 }
 
@@ -123,6 +126,6 @@ function isConverged(world: RaftWorld, commitBefore: number): boolean {
     .filter((host) => members.includes(host.id))
     .every((host) => {
       const { applied } = host.raft.status()
-      return applied === leader.raft.commit && host.state.digest === leader.state.digest && !host.isDamaged
+      return applied === leader.raft.commit && host.state.digest === leader.state.digest && !host.isCorrupt
     })
 }

@@ -27,11 +27,11 @@ export type Action =
   | 'unreachable'
   | 'pause'
   | 'resume'
-  | 'betray'
-  | 'usurp'
+  | 'loseAcknowledged'
+  | 'deposeLeader'
   | 'flap'
   | 'rivals'
-  | 'disown'
+  | 'loseVote'
 
 export function drawOptions(random: SimRandom): HostOptions {
   return {
@@ -47,7 +47,7 @@ export function drawOptions(random: SimRandom): HostOptions {
   }
 }
 
-export function drawWeights(random: SimRandom, mayChangeMembership: boolean, mayDamage: boolean): Weights {
+export function drawWeights(random: SimRandom, mayChangeMembership: boolean, mayCorrupt: boolean): Weights {
   const sometimes = (weight: number): number => (random.chance(0.5) ? weight * random.next() : 0)
   const crash = sometimes(4)
   const partition = sometimes(5)
@@ -73,10 +73,10 @@ export function drawWeights(random: SimRandom, mayChangeMembership: boolean, may
     unreachable: sometimes(1),
     pause,
     resume: pause * (0.05 + random.next() * 0.5),
-    betray: mayDamage ? 2 * random.next() : 0,
-    usurp: sometimes(3),
+    loseAcknowledged: mayCorrupt ? 2 * random.next() : 0,
+    deposeLeader: sometimes(3),
     flap: random.chance(0.3) ? 15 * random.next() : 0,
     rivals: sometimes(1),
-    disown: mayDamage ? sometimes(1) : 0,
+    loseVote: mayCorrupt ? sometimes(1) : 0,
   }
 }

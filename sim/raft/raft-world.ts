@@ -36,7 +36,7 @@ export class RaftWorld {
   /**
    * Pairs (a, b) in which b restarted after disk corruption, and a has not yet connected to the new process.
    */
-  readonly #unmet = new Set<string>()
+  readonly #unconnected = new Set<string>()
   /** Sent by a process that has died since. */
   readonly #fromDeadProcess = new WeakSet<Packet>()
   /** Replicas on different sides cannot communicate. Null means no partition. */
@@ -60,8 +60,8 @@ export class RaftWorld {
     this.#conditions = conditions
   }
 
-  addHost(id: ReplicaId, founding: Checkpoint, options: HostOptions): void {
-    const host = new RaftHost(id, founding, options, this.checker, {
+  addHost(id: ReplicaId, bootstrapState: Checkpoint, options: HostOptions): void {
+    const host = new RaftHost(id, bootstrapState, options, this.checker, {
       send: (packet) => this.#send(packet),
       granted: () => {
         this.grants++
@@ -93,9 +93,9 @@ export class RaftWorld {
   }
 
   persist(host: RaftHost): void {
-    const wasDamaged = host.isDamaged
+    const wasCorrupt = host.isCorrupt
     host.persistOne()
-    if (wasDamaged && !host.isDamaged) this.repairs++
+    if (wasCorrupt && !host.isCorrupt) this.repairs++
   }
 
   persistSome(host: RaftHost): void {
@@ -152,27 +152,27 @@ export class RaftWorld {
 
   /**
    * Connections end with their process. Packets sent to it never reach its successor. Packets that it sent
-   * can still arrive, but only at replicas that have not yet connected to the successor (`#meet`).
+   * can still arrive, but only at replicas that have not yet connected to the successor (`#connect`).
    */
   endConnections(host: RaftHost): void {
     this.#removePackets((packet) => receiverOf(packet) === host.id)
     for (const packet of this.packets) if (senderOf(packet) === host.id) this.#fromDeadProcess.add(packet)
-    for (const other of this.hosts) if (other !== host) this.#unmet.add(pairOf(other.id, host.id))
-    if (this.random.chance(0.3)) for (const other of this.hosts) this.#meet(other, host.id)
+    for (const other of this.hosts) if (other !== host) this.#unconnected.add(pairOf(other.id, host.id))
+    if (this.random.chance(0.3)) for (const other of this.hosts) this.#connect(other, host.id)
   }
 
   /** `host` may notice that other replicas have restarted. */
-  meetSome(host: RaftHost): void {
-    if (this.#unmet.size > 0 && this.random.chance(0.3)) this.#meetAll(host)
+  connectSome(host: RaftHost): void {
+    if (this.#unconnected.size > 0 && this.random.chance(0.3)) this.#connectAll(host)
   }
 
-  #meetAll(host: RaftHost): void {
-    for (const { id, isRunning } of this.hosts) if (isRunning) this.#meet(host, id)
+  #connectAll(host: RaftHost): void {
+    for (const { id, isRunning } of this.hosts) if (isRunning) this.#connect(host, id)
   }
 
   /** `host` connects to the current process of `peer`. This precedes any message on that connection. */
-  #meet(host: RaftHost, peer: ReplicaId): void {
-    if (!this.#unmet.delete(pairOf(host.id, peer))) return
+  #connect(host: RaftHost, peer: ReplicaId): void {
+    if (!this.#unconnected.delete(pairOf(host.id, peer))) return
     this.#removePackets(
       (packet) =>
         receiverOf(packet) === host.id && senderOf(packet) === peer && this.#fromDeadProcess.has(packet),
@@ -180,11 +180,11 @@ export class RaftWorld {
     if (host.isRunning) host.call((raft) => raft.peerRestarted(peer))
   }
 
-  #isUnmet(packet: Packet): boolean {
+  #isUnconnected(packet: Packet): boolean {
     const [from, to] = [senderOf(packet), receiverOf(packet)]
     return (
-      this.#unmet.has(pairOf(from, to)) ||
-      (this.#unmet.has(pairOf(to, from)) && !this.#fromDeadProcess.has(packet))
+      this.#unconnected.has(pairOf(from, to)) ||
+      (this.#unconnected.has(pairOf(to, from)) && !this.#fromDeadProcess.has(packet))
     )
   }
 
@@ -235,8 +235,8 @@ export class RaftWorld {
   #send(packet: Packet): void {
     const { lossChance, duplicateChance } = this.#conditions
     if (packet.kind === 'snapshot') this.snapshots++
-    if (this.isReliable) for (const host of this.hosts) this.#meetAll(host)
-    if (this.#isUnmet(packet)) return this.#lose(packet)
+    if (this.isReliable) for (const host of this.hosts) this.#connectAll(host)
+    if (this.#isUnconnected(packet)) return this.#lose(packet)
     if (!this.isReliable && this.random.chance(lossChance)) return this.#lose(packet)
     this.packets.push(packet)
     if (!this.isReliable && this.random.chance(duplicateChance)) this.packets.push(packet)
@@ -264,7 +264,7 @@ export class RaftWorld {
     const receiver = this.hosts.find((host) => host.id === to)
     const isCut =
       to === this.deaf ||
-      this.#isUnmet(packet) ||
+      this.#isUnconnected(packet) ||
       (this.side !== null && this.side.get(from) !== this.side.get(to))
     if (receiver === undefined || !receiver.isRunning || isCut) return this.#lose(packet)
     receiver.deliver(packet)

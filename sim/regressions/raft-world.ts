@@ -22,7 +22,7 @@ import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { createRaftChecker } from '../../sim/raft/raft-checker.ts'
 import type { Packet } from '../../sim/raft/raft-host.ts'
-import { founding, RaftHost } from '../../sim/raft/raft-host.ts'
+import { bootstrapState, RaftHost } from '../../sim/raft/raft-host.ts'
 import type { ReplicaId } from '../../src/base/ids.ts'
 import { makeReplicaId } from '../../src/base/ids.ts'
 import type { LogIndex } from '../../src/base/log-entry.ts'
@@ -92,7 +92,7 @@ export class RaftWorld {
     restart: (args) => this.#restart(this.#host(args[0])),
     damage: (args) => {
       const host = this.#host(args[0])
-      host.damage(Number(option(args, 'from')) as LogIndex, host.durableRange.last as LogIndex)
+      host.corrupt(Number(option(args, 'from')) as LogIndex, host.durableRange.last as LogIndex)
       const votes = option(args, 'votes')
       if (votes !== undefined) host.forgetVotes(Number(votes))
     },
@@ -145,7 +145,7 @@ export class RaftWorld {
     const membership = { voters, votersOutgoing: [], learners, learnersNext: [] }
     const joiners = idsOf(option(args, 'joiners'))
     for (const id of [...voters, ...learners, ...joiners]) {
-      const state = founding(joiners.includes(id) ? EMPTY_MEMBERSHIP : membership)
+      const state = bootstrapState(joiners.includes(id) ? EMPTY_MEMBERSHIP : membership)
       // The election timeout is always `electionTicks`; incarnations differ in their reads only.
       const random = (): number => (this.#incarnations.get(id) ?? 0) * 2 ** -26
       const host = new RaftHost(id, state, { ...options, random }, this.#checker, {
@@ -283,7 +283,7 @@ export class RaftWorld {
       }
       if (!isBusy) return
     }
-    assert.fail('the replicas never fall silent')
+    assert.fail('the replicas never become idle')
   }
 
   #restart(host: RaftHost): void {

@@ -29,11 +29,11 @@ const SMALL = {
   },
 }
 
-type Trouble = 'ENOSPC' | 'EDQUOT' | 'EIO' | 'EROFS' | 'EMFILE' | 'stall'
-const TROUBLES: readonly Trouble[] = ['ENOSPC', 'EDQUOT', 'EIO', 'EROFS', 'EMFILE', 'stall']
+type MatrixFault = 'ENOSPC' | 'EDQUOT' | 'EIO' | 'EROFS' | 'EMFILE' | 'stall'
+const FAULTS: readonly MatrixFault[] = ['ENOSPC', 'EDQUOT', 'EIO', 'EROFS', 'EMFILE', 'stall']
 
 /** For each place, a function that injects the fault there. The fault lasts until all faults are cleared. */
-const PLACES: Readonly<Record<string, (node: SimNode, trouble: Trouble) => void>> = {
+const PLACES: Readonly<Record<string, (node: SimNode, faultKind: MatrixFault) => void>> = {
   // A failed write may leave any part of its data behind, as a short write does.
   'log: write': onDisk(({ operation, path }) => operation === 'write' && path.startsWith('log/')),
   'log: sync': onDisk(({ operation, path }) => operation === 'datasync' && path.startsWith('log/')),
@@ -47,17 +47,18 @@ const PLACES: Readonly<Record<string, (node: SimNode, trouble: Trouble) => void>
   'engine: read': inEngine(['getMany', 'range']),
 }
 
-function onDisk(isThere: (call: SimDiskCall) => boolean): (node: SimNode, trouble: Trouble) => void {
-  return (node, trouble) => {
-    const fault: SimDiskFault = trouble === 'stall' ? { kind: 'stall' } : { kind: 'error', errno: trouble }
+function onDisk(isThere: (call: SimDiskCall) => boolean): (node: SimNode, faultKind: MatrixFault) => void {
+  return (node, faultKind) => {
+    const fault: SimDiskFault =
+      faultKind === 'stall' ? { kind: 'stall' } : { kind: 'error', errno: faultKind }
     node.disk.setFaults((call) => (isThere(call) ? fault : null))
   }
 }
 
-function inEngine(calls: readonly EngineCall[]): (node: SimNode, trouble: Trouble) => void {
-  return (node, trouble) => {
-    if (trouble === 'stall') node.engineDelayMsMax = STALL_MS
-    else node.failEngine(trouble, new Set(calls))
+function inEngine(calls: readonly EngineCall[]): (node: SimNode, faultKind: MatrixFault) => void {
+  return (node, faultKind) => {
+    if (faultKind === 'stall') node.engineDelayMsMax = STALL_MS
+    else node.failEngine(faultKind, new Set(calls))
   }
 }
 
@@ -71,50 +72,54 @@ function heal(node: SimNode): void {
 function leaderOf(cluster: SimCluster): SimNode {
   const leads = ({ replicas }: SimNode): boolean =>
     replicas.some(({ group, raft }) => group === 1 && raft.role === 'leader')
-  return cluster.nodes.find(leads) ?? assert.fail('nobody leads')
+  return cluster.nodes.find(leads) ?? assert.fail('no node is the leader')
 }
 
-function isWell(node: SimNode): boolean {
+function isHealthy(node: SimNode): boolean {
   const status = node.running?.status()
   return status?.storage.state === 'healthy' && status.groups.every(({ local }) => local?.healthy !== false)
 }
 
 /** Returns a summary of the replies during the fault, and of the time until writes resumed. */
-async function meet(nodes: number, place: string, trouble: Trouble): Promise<string> {
-  const cluster = createSimCluster({ seed: `${place} ${trouble} ${nodes}`, nodes, node: SMALL })
+async function runWithFault(nodes: number, place: string, faultKind: MatrixFault): Promise<string> {
+  const cluster = createSimCluster({ seed: `${place} ${faultKind} ${nodes}`, nodes, node: SMALL })
   await formCluster(cluster)
   const hosts = cluster.nodes.map(({ host }) => host)
   const writer = new NumberedWriter(cluster, 'writer', hosts)
   await cluster.runUntil('writes', () => writer.acknowledged.length > 100, 20_000)
   const victim = leaderOf(cluster)
   const before = writer.acknowledged.length
-  PLACES[place]?.(victim, trouble)
-  await cluster.run(trouble === 'stall' ? STALL_MS : FAULT_MS)
+  PLACES[place]?.(victim, faultKind)
+  await cluster.run(faultKind === 'stall' ? STALL_MS : FAULT_MS)
   const meanwhile = writer.acknowledged.length - before
   heal(victim)
   const healedMs = cluster.scheduler.nowMs
   const count = writer.acknowledged.length
-  await cluster.runUntil(`${place} ${trouble}: writes`, () => writer.acknowledged.length > count, HEALS_MS)
+  await cluster.runUntil(`${place} ${faultKind}: writes`, () => writer.acknowledged.length > count, HEALS_MS)
   const tookMs = cluster.scheduler.nowMs - healedMs
-  await cluster.runUntil(`${place} ${trouble}: all is well`, () => cluster.nodes.every(isWell), 2 * HEALS_MS)
+  await cluster.runUntil(
+    `${place} ${faultKind}: the cluster is healthy`,
+    () => cluster.nodes.every(isHealthy),
+    2 * HEALS_MS,
+  )
   writer.stop()
   await driveUntilSettled(cluster.scheduler, () => writer.done)
   for (const node of cluster.nodes) assert.deepEqual([node.failure, node.startFailure], [null, null])
   const missing = await driveUntilSettled(cluster.scheduler, () =>
     missingAt(cluster, victim.host, writer.acknowledged),
   )
-  assert.deepEqual(missing, [], `${place} ${trouble}: acknowledged and lost`)
+  assert.deepEqual(missing, [], `${place} ${faultKind}: acknowledged writes are lost`)
   for (const refusal of writer.refusals) assert.match(refusal, /^[A-Z]+ \d{4} \w+$|^lost$/)
   const answers = [...writer.refusals].map((refusal) => refusal.replace(/^\w+ /, ''))
-  return `${meanwhile} written meanwhile, again after ${tookMs.toFixed(0)} ms; ${answers.join(', ') || 'no error'}`
+  return `${meanwhile} written during the fault, writes resumed after ${tookMs.toFixed(0)} ms; ${answers.join(', ') || 'no error'}`
 }
 
 for (const nodes of [1, 3]) {
   const isWhole = nodes === 1 || process.env['FAULT_MATRIX'] === 'all'
   for (const [at, place] of Object.keys(PLACES).entries()) {
-    for (const trouble of isWhole ? TROUBLES : [TROUBLES[at % TROUBLES.length] as Trouble]) {
-      test(`${nodes === 1 ? 'one node' : 'three nodes'}, ${place}, ${trouble}`, async (t) => {
-        t.diagnostic(await meet(nodes, place, trouble))
+    for (const faultKind of isWhole ? FAULTS : [FAULTS[at % FAULTS.length] as MatrixFault]) {
+      test(`${nodes === 1 ? 'one node' : 'three nodes'}, ${place}, ${faultKind}`, async (t) => {
+        t.diagnostic(await runWithFault(nodes, place, faultKind))
       })
     }
   }

@@ -9,8 +9,8 @@ import assert from 'node:assert/strict'
 import { DEFAULT_GROUP_OPTIONS } from '../../src/replica/group-options.ts'
 import { compareEngines } from '../checkers/engine-records.ts'
 import { checkDirectories, checkProcesses } from '../checkers/leftovers.ts'
+import { startScenario } from '../cluster/scenario.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'
-import { beginStory } from '../cluster/story.ts'
 import { DiskFiller } from '../workloads/disk-filler.ts'
 import { DocumentClients } from '../workloads/document-clients.ts'
 import { WORKLOAD_KEYS } from '../workloads/document-messages.ts'
@@ -51,7 +51,7 @@ export async function runFullDiskSeed(seed: number, options: FullDiskOptions = {
   const { nodes, smallDisks } = options.shape ?? random.pick(FULL_DISK_SHAPES)
   const firstSmall = random.below(nodes)
   const outOfSpace: string[] = []
-  const story = await beginStory({
+  const timeline = await startScenario({
     seed,
     nodes,
     node: { ...NODE, dataGroups: random.pick([1, 1, 2]) },
@@ -63,9 +63,9 @@ export async function runFullDiskSeed(seed: number, options: FullDiskOptions = {
       options.onLine?.(line)
     },
   })
-  const { cluster } = story
+  const { cluster } = timeline
   const documents = options.documents === true ? new DocumentClients(cluster) : null
-  const filler = new DiskFiller(story, random, documents === null ? [] : WORKLOAD_KEYS)
+  const filler = new DiskFiller(timeline, random, documents === null ? [] : WORKLOAD_KEYS)
   const allAre = (state: string): boolean =>
     cluster.nodes.every(({ running }) => running?.status().storage.state === state)
   const majorityBytes = (2 * smallDisks > nodes ? 1 : 3) * CAPACITY_BYTES
@@ -83,14 +83,14 @@ export async function runFullDiskSeed(seed: number, options: FullDiskOptions = {
   }
   await poll(cluster, 'every node is healthy', async () => allAre('healthy'))
   documents?.stop()
-  await story.settle(
+  await timeline.settle(
     'the documents agree',
     Promise.resolve(documents?.done).then(() => documents?.verify()),
   )
   await cluster.run(5_000)
   await filler.verify()
   assert.deepEqual(outOfSpace.slice(0, 3), [])
-  await story.settle(
+  await timeline.settle(
     'every node stops',
     Promise.all(cluster.nodes.map(async ({ running }) => running?.stop())),
   )
@@ -114,7 +114,7 @@ async function crashSome(cluster: SimCluster, random: SimRandom): Promise<void> 
 
 async function poll(cluster: SimCluster, what: string, isDone: () => Promise<boolean>): Promise<void> {
   for (let waitedMs = 0; !(await isDone()); waitedMs += POLL_MS) {
-    assert(waitedMs < TIMEOUT_MS, `${what}: not within ${TIMEOUT_MS} virtual ms`)
+    assert(waitedMs < TIMEOUT_MS, `${what}: timed out after ${TIMEOUT_MS} virtual ms`)
     await cluster.run(POLL_MS)
   }
 }

@@ -11,7 +11,7 @@ test('a seed is deterministic, and its clients are served', async () => {
     for (const seed of SEEDS) {
       const first = await runSeed(seed, { ...SHORT, collections })
       assert(first.answered > 0, 'no client was served')
-      assert.equal(first.rows > 0, collections, 'clients of collections are served where there are any')
+      assert.equal(first.rows > 0, collections, 'the collection clients, if any, are served')
       assert.deepEqual(await runSeed(seed, { ...SHORT, collections }), first)
     }
   }

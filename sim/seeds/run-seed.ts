@@ -8,7 +8,7 @@
  * must be served within `SERVE_MS`, every replica must be healthy, every node must stop without leaks, all
  * replicas must hold the same records, and the run's history must be linearizable.
  *
- * If the plan ruins the cluster (a majority loses its data), it need not serve. It must give no wrong answer,
+ * If the plan destroys a majority's data, the cluster need not serve. It must give no wrong answer,
  * and a node that refuses to start must say why.
  */
 
@@ -20,7 +20,7 @@ import { compareEngines } from '../checkers/engine-records.ts'
 import { checkDirectories, checkProcesses } from '../checkers/leftovers.ts'
 import { checkLogicalTimes } from '../checkers/logical-time.ts'
 import { checkServedSlots } from '../checkers/served-slots.ts'
-import { type ServedKeys, serveEverything, serveSomewhere } from '../checkers/service.ts'
+import { expectAllKeysServed, expectAnyKeyServed, type ServedKeys } from '../checkers/service.ts'
 import { createSimCluster, type SimCluster } from '../cluster/sim-cluster.ts'
 import { REDIS_PORT, type SimNode } from '../cluster/sim-node.ts'
 import type { FaultKind } from '../faults/fault-plan.ts'
@@ -64,7 +64,7 @@ import { eventTag } from '../world/scheduler.ts'
 import { failOnUnhandledRejection } from '../world/unhandled-rejection.ts'
 import { describeNode } from './describe-node.ts'
 import { runFullDiskSeed } from './full-disk-seed.ts'
-import { NodeStories } from './node-stories.ts'
+import { NodeTimelines } from './node-timelines.ts'
 import { drawSeedPlan, type PlanLimits, type SeedPlan } from './seed-plan.ts'
 import { MOVES_MS, pollUntil, SETTLE_MS, settle } from './settle.ts'
 
@@ -80,7 +80,7 @@ export type SeedResult = {
   readonly rows: number
   readonly elections: number
   /** A majority had to serve alone. This is skipped if voters were about to change, or no majority was intact. */
-  readonly wasMajorityTried: boolean
+  readonly wasMajorityChecked: boolean
   /** The number of faults injected. */
   readonly strikes: number
   readonly faults: NemesisCounts
@@ -88,7 +88,7 @@ export type SeedResult = {
 }
 
 type FailedRun = {
-  readonly story: string
+  readonly timeline: string
   readonly strikes: number
   readonly clients: number
   readonly durationMs: number
@@ -99,7 +99,7 @@ export class SeedFailure extends Error {
   readonly seed: number
   readonly virtualMs: number
   readonly reason: string
-  readonly story: string
+  readonly timeline: string
   /** The size of the run, for shrink.ts. */
   readonly strikes: number
   readonly clients: number
@@ -111,7 +111,7 @@ export class SeedFailure extends Error {
     this.seed = seed
     this.virtualMs = virtualMs
     this.reason = reason
-    this.story = run.story
+    this.timeline = run.timeline
     this.strikes = run.strikes
     this.clients = run.clients
     this.durationMs = run.durationMs
@@ -120,7 +120,7 @@ export class SeedFailure extends Error {
 
 export type SeedOptions = PlanLimits & {
   /** The number of log lines to include in a failure report. */
-  readonly storyLines?: number
+  readonly timelineLines?: number
   /** Receives each log line as it is written. */
   readonly onLine?: (line: string) => void
 }
@@ -131,12 +131,12 @@ const FORM_MS = 30_000
 /** The time within which a healed cluster must serve, in addition to the time for elections. */
 const SERVE_MS = 10_000
 const SERVE_ELECTIONS = 20
-/** How long a ruined cluster is watched. */
-const RUINED_MS = 15_000
-/** The fraction of the run after which a cluster is ruined, if the plan ruins it. */
-const RUIN_AT = 0.6
+/** How long a cluster is observed after it has lost a majority. */
+const MAJORITY_LOST_MS = 15_000
+/** The fraction of the run after which a majority loses its data, if the plan says so. */
+const MAJORITY_LOSS_AT = 0.6
 /** The faults that replay earlier frames. */
-const REPEATING_KINDS: readonly FaultKind[] = ['looseFrames', 'replayConnection', 'foreignPeer']
+const REPEATING_KINDS: readonly FaultKind[] = ['frameFaults', 'replayConnection', 'foreignPeer']
 const CLIENTS_END_MS = 15_000
 /** Node removals stop this long before the faults do, so that a removed node can be replaced in time. */
 const REMOVAL_MS = 20_000
@@ -182,7 +182,7 @@ export async function runSeed(seed: number, options: SeedOptions = {}): Promise<
     if (seed % FULL_DISK_SEEDS === 0 && options.durationMs === undefined) await fillDisks(seed, options)
     return result
   } catch (error) {
-    const failed = { ...run.size, story: run.story(options.storyLines ?? 60) }
+    const failed = { ...run.size, timeline: run.timeline(options.timelineLines ?? 60) }
     throw new SeedFailure(seed, cluster.scheduler.nowMs, failed, error)
   }
 }
@@ -227,9 +227,9 @@ class SeedRun {
   #collections: CollectionUsers | null = null
   /** Slots that the operator moves most often. */
   readonly #movedKeys: string[] = []
-  readonly #stories: NodeStories
+  readonly #timelines: NodeTimelines
   #undecided = ''
-  #wasMajorityTried = false
+  #wasMajorityChecked = false
 
   constructor(
     seed: number,
@@ -244,7 +244,7 @@ class SeedRun {
     this.#plan = plan
     this.#cluster = cluster
     this.#nemesis = new Nemesis(cluster, plan.faults, cluster.random.fork('nemesis'))
-    this.#stories = new NodeStories(cluster)
+    this.#timelines = new NodeTimelines(cluster)
     this.#observe()
     this.#histories = Array.from(
       { length: plan.workload.keyGroups },
@@ -271,10 +271,10 @@ class SeedRun {
     this.#startClients()
     await this.#cluster.run(faults.disturbsFormation ? 0 : 500)
     if (!faults.disturbsFormation) {
-      this.#nemesis.allowDamage()
+      this.#nemesis.allowDataLoss()
       this.#nemesis.begin()
     }
-    if (faults.ruins) await this.#runRuined()
+    if (faults.losesMajority) await this.#runAfterMajorityLoss()
     else {
       await this.#cluster.run(durationMs)
       await this.#serveWithMajority()
@@ -285,13 +285,13 @@ class SeedRun {
     return this.#result()
   }
 
-  async #runRuined(): Promise<void> {
+  async #runAfterMajorityLoss(): Promise<void> {
     const { durationMs } = this.#plan
-    await this.#cluster.run(durationMs * RUIN_AT)
-    this.#nemesis.ruin()
-    await this.#cluster.run(durationMs * (1 - RUIN_AT))
+    await this.#cluster.run(durationMs * MAJORITY_LOSS_AT)
+    this.#nemesis.destroyMajority()
+    await this.#cluster.run(durationMs * (1 - MAJORITY_LOSS_AT))
     this.#nemesis.heal()
-    await this.#cluster.run(RUINED_MS)
+    await this.#cluster.run(MAJORITY_LOST_MS)
     await this.#endClients()
   }
 
@@ -301,9 +301,9 @@ class SeedRun {
     const isChanging = this.#cluster.nodes.some(({ running }) => (running?.status().changes.length ?? 0) > 0)
     const core = isChanging || this.#plan.balancing !== null ? null : this.#nemesis.chooseCore()
     if (core === null) return
-    this.#wasMajorityTried = true
+    this.#wasMajorityChecked = true
     this.#nemesis.healOnly(core)
-    const served = serveSomewhere(this.#cluster, core, this.#keys, 'core')
+    const served = expectAnyKeyServed(this.#cluster, core, this.#keys, 'core')
     await this.#until(`${core.map((node) => node.host).join()} serve alone`, this.#serveMs, served)
   }
 
@@ -311,10 +311,10 @@ class SeedRun {
     this.#nemesis.heal()
     this.#archive?.heal()
     await this.#endClients()
-    const isWhole = (): boolean => this.#nemesis.isOver && this.#isFormed()
-    await pollUntil(this.#cluster, 'the cluster is whole again', isWhole, FORM_MS)
+    const isRecovered = (): boolean => this.#nemesis.isOver && this.#isFormed()
+    await pollUntil(this.#cluster, 'the cluster recovers', isRecovered, FORM_MS)
     const { nodes } = this.#cluster
-    const served = serveEverything(this.#cluster, nodes, this.#keys, 'last')
+    const served = expectAllKeysServed(this.#cluster, nodes, this.#keys, 'last')
     await this.#until('every key is served by every node', this.#serveMs, served)
     const servers = nodes.map((node) => ({ host: node.host, port: REDIS_PORT }))
     const reads = this.#serials.map((client, at) => client.readAll(servers[at % servers.length] as Address))
@@ -322,7 +322,7 @@ class SeedRun {
     await this.#until('every serial number and job is read', this.#serveMs, Promise.all(reads))
     await this.#until('the script ledger is read', this.#serveMs, this.#scripts?.checkLedger() ?? null)
     await this.#until('every node checks logins', this.#serveMs, this.#access?.verify() ?? null)
-    await this.#until('every node tells all rows', this.#serveMs, this.#collections?.readAll(nodes) ?? null)
+    await this.#until('every node returns all rows', this.#serveMs, this.#collections?.readAll(nodes) ?? null)
     await this.#until('the keys of every type are read', this.#serveMs, this.#types?.verify() ?? null)
     await this.#until(
       'the snapshot store is emptied',
@@ -363,15 +363,15 @@ class SeedRun {
     return SERVE_MS + SERVE_ELECTIONS * this.#plan.electionTimeoutMs
   }
 
-  story(lines: number): string {
-    const calls = this.#histories.map((history, group) => `-- keys of group ${group}\n${history.story(8)}`)
+  timeline(lines: number): string {
+    const calls = this.#histories.map((history, group) => `-- keys of group ${group}\n${history.timeline(8)}`)
     return [
       JSON.stringify(this.#plan, (_name, value: unknown) => (value instanceof Map ? [...value] : value)),
       ...calls,
-      ...(this.#collections === null ? [] : [this.#collections.story(40)]),
+      ...(this.#collections === null ? [] : [this.#collections.timeline(40)]),
       `-- log`,
-      this.#cluster.log.story(lines),
-      this.#stories.tell(),
+      this.#cluster.log.timeline(lines),
+      this.#timelines.format(),
       `-- nodes`,
       ...this.#cluster.nodes.flatMap(describeNode),
       this.#undecided,
@@ -379,7 +379,7 @@ class SeedRun {
   }
 
   #observe(): void {
-    this.#stories.observe()
+    this.#timelines.observe()
     this.#cluster.scheduler.after(OBSERVE_MS, OBSERVE, () => this.#observe())
   }
 
@@ -462,11 +462,11 @@ class SeedRun {
     const keys = this.#movedKeys
     for (let group = 0; group < workload.keyGroups; group++) keys.push(taggedName(group, 0))
     for (let number = 1; number <= serialClients; number++) keys.push(serialKey(`s${number}:0`))
-    const causeDoubts = (): void => this.#nemesis.strikeNow('halfDeafLeader')
+    const causeUnknownOutcomes = (): void => this.#nemesis.injectNow('halfDeafLeader')
     const placement = {
       pauseMsMax: placementPauseMs,
       keys,
-      causeDoubts,
+      causeUnknownOutcomes,
       removalsUntilMs: durationMs - REMOVAL_MS,
       expectRemoval: (host: string) => this.#nemesis.expectRemoval(this.#nodeAt(host)),
     }
@@ -547,8 +547,8 @@ class SeedRun {
     for (const [group, history] of this.#histories.entries()) {
       const verdict = history.check()
       if (verdict === 'linearizable') continue
-      this.#undecided = `-- all calls of group ${group}\n${history.story(5_000)}`
-      throw new Error(`the answers about key group ${group} have no explanation: ${verdict}`)
+      this.#undecided = `-- all calls of group ${group}\n${history.timeline(5_000)}`
+      throw new Error(`key group ${group} fails the linearizability check: ${verdict}`)
     }
   }
 
@@ -580,7 +580,7 @@ class SeedRun {
       unknown: sum((history) => history.unknown),
       serials: this.#serials.reduce((total, client) => total + client.acknowledged, 0),
       rows: this.#collections?.answered ?? 0,
-      wasMajorityTried: this.#wasMajorityTried,
+      wasMajorityChecked: this.#wasMajorityChecked,
       strikes: this.#nemesis.strikes,
       elections: [...checkers.values()].reduce((total, checker) => total + checker.elections, 0),
       faults: this.#nemesis.counts,

@@ -109,7 +109,7 @@ export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPl
   const faults = drawFaults(random, limits)
   const isSmall = random.chance(0.6)
   // A replica is left behind only if logs are compacted, and seldom by two snapshots unless fsyncs are slow.
-  const mustCut = faults.weights.has('leftBehind')
+  const mustCompact = faults.weights.has('leftBehind')
   const clock = drawClock(random.fork('clock'))
   const workload = drawWorkload(random.fork('workload'), faults, clock)
   const timeouts = drawTimeouts(random.fork('timeouts'))
@@ -135,10 +135,10 @@ export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPl
     hasDocuments: limits.documents ?? random.fork('documents').chance(DOCUMENTS_SHARE),
     collections: drawCollections(random.fork('collections'), limits.collections),
     faults,
-    groupOptions: isSmall || mustCut ? smallGroupOptions(random.fork('limits'), mustCut) : {},
+    groupOptions: isSmall || mustCompact ? smallGroupOptions(random.fork('limits'), mustCompact) : {},
     logSegmentBytes: random.pick([16, 64, 256]) * KIB,
     diskLatencyMsMax: random.pick([0.2, 1, 5]),
-    syncLatencyMs: random.chance(mustCut ? 0.5 : 0.15)
+    syncLatencyMs: random.chance(mustCompact ? 0.5 : 0.15)
       ? drawSyncLatencies(random.fork('syncs'), nodes, timeouts.electionTimeoutMs)
       : [],
     engineLatencyMsMax: random.pick([0.1, 1, 10]),
@@ -146,13 +146,13 @@ export function drawSeedPlan(random: SimRandom, limits: PlanLimits = {}): SeedPl
   const isSlow = plan.syncLatencyMs.some((ms) => ms > 0)
   return {
     ...plan,
-    ...(isSlow && withRoom(plan)),
+    ...(isSlow && withSlowSyncLimits(plan)),
     durationMs: Math.min(plan.durationMs, limits.durationMs ?? plan.durationMs),
     workload: {
       ...plan.workload,
       clients: Math.min(plan.workload.clients, limits.clients ?? plan.workload.clients),
     },
-    faults: { ...faults, strikesMax: limits.strikes ?? faults.strikesMax },
+    faults: { ...faults, faultsMax: limits.strikes ?? faults.faultsMax },
   }
 }
 
@@ -161,7 +161,7 @@ function drawFaults(random: SimRandom, { upgrades, leaps, losses, hosts, wipes }
   if (wipes === true) return { ...faults, weights: new Map([['wipe', 1]]), disturbsFormation: false }
   const share = faults.weights.size === 0 ? 0 : RARE_FAULT_SHARE
   if (upgrades ?? random.fork('upgrades').chance(2 * share))
-    faults = withFault(faults, random.fork('upgrade kind').chance(0.5) ? 'oldProgram' : 'rollingUpgrade')
+    faults = withFault(faults, random.fork('upgrade kind').chance(0.5) ? 'oldRelease' : 'rollingUpgrade')
   if (hosts ?? random.fork('addresses').chance(share)) faults = withFault(faults, 'addressChange')
   if (hosts ?? random.fork('rollbacks').chance(share)) faults = withFault(faults, 'rollback')
   if (random.fork('restarts').chance(3 * share)) faults = withFault(faults, 'rollingRestart')
@@ -170,7 +170,7 @@ function drawFaults(random: SimRandom, { upgrades, leaps, losses, hosts, wipes }
   return faults
 }
 
-function withRoom({ groupOptions, logSegmentBytes }: SeedPlan): Partial<SeedPlan> {
+function withSlowSyncLimits({ groupOptions, logSegmentBytes }: SeedPlan): Partial<SeedPlan> {
   const { maxMessageBytes = DEFAULT_GROUP_OPTIONS.maxMessageBytes } = groupOptions
   return {
     groupOptions: { ...groupOptions, maxMessageBytes: Math.max(maxMessageBytes, SLOW_SYNC_BYTES_MIN) },
@@ -226,7 +226,7 @@ function drawSerials(
     requestTimeoutMs,
     values: random.pick([1, 1, 2, 4]),
     burstMax: random.pick([1, 3, 10]),
-    keepsOrder: !faults.weights.has('looseFrames'),
+    keepsOrder: !faults.weights.has('frameFaults'),
   }
 }
 
@@ -243,12 +243,12 @@ function drawCollections(random: SimRandom, isWanted: boolean | undefined): Coll
 }
 
 /** In some seeds each I/O batch fetches only a record or two, as happens with large values. */
-function drawTrips(random: SimRandom): Pick<GroupOptions['store'], 'trips'> {
+function drawFetchLimits(random: SimRandom): Pick<GroupOptions['store'], 'trips'> {
   return random.chance(0.25) ? { trips: { firstReads: random.pick([1, 4]), bytesMax: 0 } } : {}
 }
 
 /** Limits so small that snapshots, log compactions, flushes and fetches happen constantly. */
-function smallGroupOptions(random: SimRandom, mustCut: boolean): Partial<GroupOptions> {
+function smallGroupOptions(random: SimRandom, mustCompact: boolean): Partial<GroupOptions> {
   const flushBytes = random.pick([1, 16]) * KIB
   return {
     maxMessageBytes: random.pick([1, 64]) * KIB,
@@ -267,10 +267,10 @@ function smallGroupOptions(random: SimRandom, mustCut: boolean): Partial<GroupOp
       flushBytes,
       overlayBytesMax: flushBytes * random.pick([2, 8]),
       cacheBytes: random.pick([0, 4, 1_000]) * KIB,
-      ...drawTrips(random.fork('trips')),
+      ...drawFetchLimits(random.fork('trips')),
     },
-    logBytesMax: random.pick(mustCut ? [0.25, 1] : [1, 20, 500]) * KIB,
-    logKeepBytes: random.pick(mustCut ? [0, 1] : [0, 1, 20]) * KIB,
+    logBytesMax: random.pick(mustCompact ? [0.25, 1] : [1, 20, 500]) * KIB,
+    logKeepBytes: random.pick(mustCompact ? [0, 1] : [0, 1, 20]) * KIB,
     checkIntervalMs: random.pick([200, 2_000]),
   }
 }

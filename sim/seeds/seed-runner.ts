@@ -18,12 +18,12 @@ export type SeedOutcome =
       readonly kind: 'failed'
       readonly seed: number
       readonly message: string
-      readonly story: string
+      readonly timeline: string
       /** The stack of the error that failed the seed. */
       readonly stack: string
     }
 
-export type SeedOrder = { readonly seed: number; readonly limits: PlanLimits }
+export type SeedRequest = { readonly seed: number; readonly limits: PlanLimits }
 
 /** One seed at a time. */
 export interface SeedRunner {
@@ -32,7 +32,7 @@ export interface SeedRunner {
 }
 
 export function createRunners(jobs: number): readonly SeedRunner[] {
-  assert(Number.isSafeInteger(jobs) && jobs >= 1, `--jobs ${jobs}: a whole number from 1 on`)
+  assert(Number.isSafeInteger(jobs) && jobs >= 1, `--jobs ${jobs}: expected a positive integer`)
   if (jobs === 1) return [{ run: outcomeOf, close: () => undefined }]
   return Array.from({ length: jobs }, () => new ProcessRunner())
 }
@@ -46,8 +46,8 @@ export function twice(runner: SeedRunner): SeedRunner {
       if (first.kind === 'failed') return first
       const second = await runner.run(seed, limits)
       if (isDeepStrictEqual(first, second)) return first
-      const story = [first, second].map((outcome) => JSON.stringify(outcome)).join('\n')
-      return { kind: 'failed', seed, message: `two runs of seed ${seed} differ`, story, stack: '' }
+      const timeline = [first, second].map((outcome) => JSON.stringify(outcome)).join('\n')
+      return { kind: 'failed', seed, message: `two runs of seed ${seed} differ`, timeline, stack: '' }
     },
   }
 }
@@ -63,8 +63,8 @@ export async function outcomeOf(seed: number, limits: PlanLimits = {}): Promise<
 /** Rethrows any error that is not a `SeedFailure`. */
 export function failureOf(error: unknown): Extract<SeedOutcome, { kind: 'failed' }> {
   if (!(error instanceof SeedFailure)) throw error
-  const { seed, message, story, cause } = error
-  return { kind: 'failed', seed, message, story, stack: cause instanceof Error ? (cause.stack ?? '') : '' }
+  const { seed, message, timeline, cause } = error
+  return { kind: 'failed', seed, message, timeline, stack: cause instanceof Error ? (cause.stack ?? '') : '' }
 }
 
 class ProcessRunner implements SeedRunner {
@@ -81,7 +81,7 @@ class ProcessRunner implements SeedRunner {
       this.#waiting = null
     })
     this.#child.on('exit', (code, signal) => {
-      this.#end = `a process that runs seeds ended with ${signal ?? code}`
+      this.#end = `a seed worker exited with ${signal ?? code}`
       this.#waiting?.reject(new Error(this.#end))
       this.#waiting = null
     })
@@ -92,7 +92,7 @@ class ProcessRunner implements SeedRunner {
     return new Promise((resolve, reject) => {
       if (this.#end !== null) return reject(new Error(`${this.#end}, before seed ${seed}`))
       this.#waiting = { resolve, reject }
-      this.#child.send({ seed, limits } satisfies SeedOrder)
+      this.#child.send({ seed, limits } satisfies SeedRequest)
     })
   }
 

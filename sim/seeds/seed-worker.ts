@@ -1,10 +1,10 @@
 /** A child process of `npm run sim -- --jobs N`. It receives seeds, returns their outcomes, and exits with its parent. */
-import { outcomeOf, type SeedOrder } from './seed-runner.ts'
+import { outcomeOf, type SeedRequest } from './seed-runner.ts'
 
 // Exit even in the middle of a seed, because no parent is left to receive the outcome.
 process.on('disconnect', () => process.exit())
 process.on('message', (order) => {
-  const { seed, limits } = order as SeedOrder
+  const { seed, limits } = order as SeedRequest
   outcomeOf(seed, limits).then(
     (outcome) => process.send?.(outcome),
     (error: unknown) => {

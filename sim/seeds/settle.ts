@@ -12,7 +12,7 @@ const SETTLE_MS_OF_LOST_FRAMES = 45_000
 const POLL_MS = 10
 
 export async function settle(cluster: SimCluster, plan: SeedPlan): Promise<void> {
-  const baseMs = plan.faults.weights.has('looseFrames') ? SETTLE_MS_OF_LOST_FRAMES : SETTLE_MS
+  const baseMs = plan.faults.weights.has('frameFaults') ? SETTLE_MS_OF_LOST_FRAMES : SETTLE_MS
   const limitMs = (): number => baseMs + backlogMs(cluster, plan)
   await pollUntil(
     cluster,
@@ -61,7 +61,7 @@ function isChanging({ nodes }: SimCluster): boolean {
 function hasHealthyEngines({ nodes }: SimCluster): boolean {
   return nodes.every((node) => {
     const groups = node.running?.status().groups ?? []
-    return !node.hasRottenEngines && groups.every(({ local }) => local?.healthy !== false)
+    return !node.hasCorruptEngines && groups.every(({ local }) => local?.healthy !== false)
   })
 }
 

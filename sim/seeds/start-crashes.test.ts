@@ -38,7 +38,7 @@ function serves(node: SimNode): boolean {
 
 function firstServes(cluster: SimCluster): Promise<void> {
   nodeAt(cluster, 0).start()
-  return cluster.runUntil('the founder serves', () => serves(nodeAt(cluster, 0)), SERVING_MS)
+  return cluster.runUntil('the bootstrap node serves', () => serves(nodeAt(cluster, 0)), SERVING_MS)
 }
 
 function nodeAt(cluster: SimCluster, at: number): SimNode {
@@ -51,12 +51,12 @@ function make(phase: Phase): SimCluster {
   return createSimCluster({ seed: 'starts', nodes: phase.nodes, node: { logSegmentBytes: SEGMENT_BYTES } })
 }
 
-const nobodyYet = async (): Promise<void> => {}
+const noSetup = async (): Promise<void> => {}
 
 const PHASES: Readonly<Record<string, Phase>> = {
   'the first start': {
     nodes: 1,
-    prepare: nobodyYet,
+    prepare: noSetup,
     begin: (cluster) => nodeAt(cluster, 0).start(),
     victim: 0,
   },
@@ -82,9 +82,9 @@ const PHASES: Readonly<Record<string, Phase>> = {
     begin: (cluster) => nodeAt(cluster, 1).start(),
     victim: 0,
   },
-  'founding, while another waits to join': {
+  'bootstrapping, while another node waits to join': {
     nodes: 2,
-    prepare: nobodyYet,
+    prepare: noSetup,
     begin: (cluster) => {
       for (const node of cluster.nodes) node.start()
     },
@@ -135,35 +135,35 @@ async function crashAt(phase: Phase, event: number, losesPower: boolean): Promis
     victim.crash('reset', losesPower)
     await cluster.run(event % 3)
     victim.start()
-    await assertGoesOn(cluster, writer)
+    await assertWritesContinue(cluster, writer)
   })
 }
 
-async function assertGoesOn(cluster: SimCluster, writer: NumberedWriter): Promise<void> {
+async function assertWritesContinue(cluster: SimCluster, writer: NumberedWriter): Promise<void> {
   await cluster.runUntil('all are members', () => cluster.nodes.every(isMember), SERVING_MS)
   const { acknowledged } = writer
   const before = acknowledged.length
-  await cluster.runUntil('writes go on', () => acknowledged.length > before, SERVING_MS)
+  await cluster.runUntil('writes continue', () => acknowledged.length > before, SERVING_MS)
   writer.stop()
   await driveUntilSettled(cluster.scheduler, async () => {
     await writer.done
-    await assertWhole(cluster, acknowledged)
+    await assertRecovered(cluster, acknowledged)
   })
 }
 
-async function assertWhole(cluster: SimCluster, acknowledged: readonly number[]): Promise<void> {
+async function assertRecovered(cluster: SimCluster, acknowledged: readonly number[]): Promise<void> {
   const clusters = new Set<string>()
   const replicas = new Set<number>()
   for (const node of cluster.nodes) {
     const identity = await readIdentity(node.disk.disk())
     assert(identity !== null, `${node.host} has no identity yet`)
-    assert(identity.clusterId !== null && identity.replicaId !== null, `${node.host} has no place yet`)
+    assert(identity.clusterId !== null && identity.replicaId !== null, `${node.host} is not a member yet`)
     clusters.add(identity.clusterId)
     replicas.add(identity.replicaId)
     assert.deepEqual(await missingAt(cluster, node.host, acknowledged), [], `writes are lost at ${node.host}`)
   }
   assert.equal(clusters.size, 1, 'one cluster')
-  assert.equal(replicas.size, cluster.nodes.length, 'every node its own vote')
+  assert.equal(replicas.size, cluster.nodes.length, 'every node has its own replica ID')
 }
 
 /** The number of calls to the victim's disk from the start of the phase until all nodes are members. */
@@ -189,15 +189,15 @@ async function failCall(phase: Phase, call: number, errno: string): Promise<void
     let calls = 0
     victim.disk.setFaults(() => (++calls === call ? { kind: 'error', errno } : null))
     phase.begin(cluster)
-    const hasGivenUp = (): boolean => victim.startFailure !== null || victim.failure !== null
-    const isOver = (): boolean => hasGivenUp() || (calls > call && cluster.nodes.every(isMember))
-    await cluster.runUntil('it is a member or gives up', isOver, SERVING_MS)
+    const hasExited = (): boolean => victim.startFailure !== null || victim.failure !== null
+    const isOver = (): boolean => hasExited() || (calls > call && cluster.nodes.every(isMember))
+    await cluster.runUntil('it is a member or exits', isOver, SERVING_MS)
     victim.disk.setFaults(null)
-    if (hasGivenUp()) {
+    if (hasExited()) {
       victim.crash('reset', call % 2 === 0)
       victim.start()
     }
-    await assertGoesOn(cluster, writer)
+    await assertWritesContinue(cluster, writer)
   })
 }
 

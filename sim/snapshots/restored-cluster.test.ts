@@ -6,7 +6,7 @@ import { restoreNode } from '../../src/server/backup/restore-node.ts'
 import { startNode } from '../../src/server/node.ts'
 import { listBackups } from '../../src/storage/backup/backup-objects.ts'
 import type { Manifest } from '../../src/storage/backup/manifest.ts'
-import { STILL_COMPRESSION } from '../backup/still-compression.ts'
+import { SYNC_COMPRESSION } from '../backup/sync-compression.ts'
 import { createSimObjectStore } from '../object-store/object-store.ts'
 import { ofCollection } from '../workloads/row-messages.ts'
 import { checkNothingRemains, createSnapshotWorld, type SnapshotWorld } from './snapshot-world.ts'
@@ -26,7 +26,7 @@ async function restoredFrom(old: SnapshotWorld, manifest: Manifest): Promise<Sna
   const store = createSimObjectStore().connect()
   for (const name of old.bucket.names())
     await store.put(name, await old.settle('a read', old.bucket.connect().get(name)))
-  const source = { store, codec: { compression: STILL_COMPRESSION, key: null } }
+  const source = { store, codec: { compression: SYNC_COMPRESSION, key: null } }
   const next = await createSnapshotWorld('restored', 1, {}, async (world, options) => {
     await restoreNode(world, { source, manifest, nodeId: options.nodeId, onProgress: () => undefined })
     return startNode(world, options)

@@ -1,6 +1,6 @@
 /**
  * The life of a snapshot on three nodes, with one fault at a chosen step: create, export, restore, drop and garbage collection,
- * amid writes, compaction, a slot move, concurrent collections and duplicated frames.
+ * during writes, compaction, a slot move, concurrent collections and duplicated frames.
  *
  * A step is any call to the object store, and any log entry that is appended or applied in any group. Whatever the step, the
  * restore must be row-exact, and afterwards no object may be orphaned or missing.
@@ -48,7 +48,7 @@ export async function runSnapshots(seed: number, fault: StepFault, hasLateWorker
     await settle('filling the collection', fill(world))
     for (const { frames } of cluster.nodes)
       frames.setFaults({ drop: 0, duplicate: 0.2, overtake: 0, replay: 0 })
-    const hasStruck = await runWithFault(world, lifeCycle(world, operator), fault)
+    const hasInjected = await runWithFault(world, lifeCycle(world, operator), fault)
     await untilAllServe(world)
     if (hasLateWorkers) {
       const snapshot = await settle('a snapshot of a dropped collection', snapshotThenDrop(world))
@@ -60,7 +60,7 @@ export async function runSnapshots(seed: number, fault: StepFault, hasLateWorker
     operator.close()
     await checkNothingRemains(world)
     user.stop()
-    return hasStruck
+    return hasInjected
   })
 }
 
@@ -121,8 +121,8 @@ async function runWithFault(
     },
     LIMIT_MS,
   )
-  if (steps >= step) strike(world, kind)
-  await world.settle('the life of a snapshot', work, LIMIT_MS)
+  if (steps >= step) injectFault(world, kind)
+  await world.settle('the life cycle of a snapshot', work, LIMIT_MS)
   return steps >= step
 }
 
@@ -136,7 +136,7 @@ function positionOf({ cluster, bucket }: SnapshotWorld): number {
   return [...furthest.values()].reduce((sum, position) => sum + position, bucket.calls)
 }
 
-function strike(world: SnapshotWorld, kind: StepFault['kind']): void {
+function injectFault(world: SnapshotWorld, kind: StepFault['kind']): void {
   const { cluster, clock } = world
   const leader = controlLeader(world) ?? (cluster.nodes[0] as SimNode)
   if (kind === 'freeze') {

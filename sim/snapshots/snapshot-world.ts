@@ -9,9 +9,9 @@ import { compareRecords } from '../checkers/collection-rows.ts'
 import { compareEngines } from '../checkers/engine-records.ts'
 import { checkProcesses } from '../checkers/leftovers.ts'
 import { MilvusClient } from '../cluster/milvus-client.ts'
+import { type Scenario, startScenarioOn } from '../cluster/scenario.ts'
 import { createSimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode, SimProgram } from '../cluster/sim-node.ts'
-import { beginStoryOn, type Story } from '../cluster/story.ts'
 import { createSimObjectStore, type SimObjectStore } from '../object-store/object-store.ts'
 import { SIM_SNAPSHOTS, SnapshotUser } from '../workloads/snapshot-user.ts'
 import { createSimClock, type SimClock } from '../world/clock.ts'
@@ -23,7 +23,7 @@ const CLEAN_UP_MS = 90_000
 /** Dropped collections are emptied by a task that runs every second. */
 const RECLAIM_MS = 1_500
 
-export type SnapshotWorld = Story & {
+export type SnapshotWorld = Scenario & {
   readonly clock: SimClock
   readonly bucket: SimObjectStore
   readonly user: SnapshotUser
@@ -56,12 +56,17 @@ export async function createSnapshotWorld(
   const cluster = createSimCluster({ seed, nodes, bucket, node, remembersFrames: false })
   const { scheduler, random } = cluster
   const clock: SimClock = createSimClock(scheduler)
-  const story = await beginStoryOn(cluster, program)
+  const scenario = await startScenarioOn(cluster, program)
   const shards: string[] = []
   const milvus = new MilvusClient(clock, random.fork('latency'), REQUEST_TIMEOUT_MS)
-  const world = { clock, milvus, nodes: story.cluster.nodes, onShard: (shard: string) => shards.push(shard) }
+  const world = {
+    clock,
+    milvus,
+    nodes: scenario.cluster.nodes,
+    onShard: (shard: string) => shards.push(shard),
+  }
   return {
-    ...story,
+    ...scenario,
     clock,
     bucket,
     shards,

@@ -26,7 +26,7 @@ import type { Manifest } from '../../src/storage/backup/manifest.ts'
 import { manifestsOf } from '../../src/storage/backup/retention.ts'
 import { createMemoryEngineStore } from '../../src/storage/memory-engine.ts'
 import type { RunSource } from '../../src/storage/objects/run-reader.ts'
-import { STILL_COMPRESSION } from '../backup/still-compression.ts'
+import { SYNC_COMPRESSION } from '../backup/sync-compression.ts'
 import { digestingStore } from '../checkers/engine-digests.ts'
 import { machinesOfRelease, NEWEST_RELEASE } from '../cluster/releases.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'
@@ -114,7 +114,7 @@ export class ArchiveWorkload {
   check(): Promise<void> {
     this.#isChecking = true
     return driveUntilSettled(this.#cluster.scheduler, async () => {
-      const source = { store: this.#bucket.connect(), codec: { compression: STILL_COMPRESSION, key: null } }
+      const source = { store: this.#bucket.connect(), codec: { compression: SYNC_COMPRESSION, key: null } }
       const [clusterId] = await listArchivedClusters(source.store)
       assert(clusterId !== undefined, 'nothing was archived')
       const archive = new Archive(source, clusterId)

@@ -121,7 +121,10 @@ export class AutoIdClient extends CollectionWorkload<AutoIdWorld> {
     const { rows, scores } = answer.reply
     for (const [at, [, serial]] of rows.entries()) {
       assert.equal(scores[at], distanceTo(near, serial), `the score of row ${serial}`)
-      assert(at === 0 || (scores[at] as number) >= (scores[at - 1] as number), 'the nearest come first')
+      assert(
+        at === 0 || (scores[at] as number) >= (scores[at - 1] as number),
+        'hits must be sorted by distance',
+      )
     }
     const bound = rows.length < limit ? Number.POSITIVE_INFINITY : (scores.at(-1) as number)
     answered(rows, (serial) => distanceTo(near, serial) < bound)

@@ -41,7 +41,7 @@ export class CollectionAdmin {
     this.#random = random
   }
 
-  /** Abandons unanswered requests, because a ruined cluster never answers. */
+  /** Abandons unanswered requests, because an unrecoverable cluster never answers. */
   stop(): void {
     this.#isStopping = true
   }
@@ -82,7 +82,7 @@ export class CollectionAdmin {
   async #ask(method: string, request: object): Promise<object | null> {
     const { milvus, nodes } = this.#world
     const answer = await milvus.call<object>(this.#random.pick(nodes), method, request, (reply) => reply)
-    assert(answer.kind !== 'notThere', `${method} of a collection that is there: ${JSON.stringify(answer)}`)
+    assert(answer.kind !== 'notThere', `${method} of an existing collection: ${JSON.stringify(answer)}`)
     return answer.kind === 'done' ? answer.reply : null
   }
 }

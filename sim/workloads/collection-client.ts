@@ -8,7 +8,7 @@ import { spreadRows } from '../../src/vector/spread.ts'
 import type { MilvusAnswer, MilvusClient } from '../cluster/milvus-client.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { SimRandom } from '../world/random.ts'
-import type { CollectionKeeper, UsedCollection } from './collection-keeper.ts'
+import type { CollectionManager, UsedCollection } from './collection-manager.ts'
 import type { RowInvocation } from './row-history.ts'
 import {
   countRequest,
@@ -42,7 +42,7 @@ export type CollectionClientWorld = {
   readonly clock: Clock
   readonly nodes: readonly SimNode[]
   readonly milvus: MilvusClient
-  readonly keeper: CollectionKeeper
+  readonly manager: CollectionManager
   /** Returns the next row serial, which is unique across clients. */
   readonly nextSerial: () => number
 }
@@ -69,7 +69,7 @@ export class CollectionClient {
 
   /** Reads all rows from `node`, retrying until it answers. */
   async readAll(node: SimNode): Promise<void> {
-    const { current } = this.#world.keeper
+    const { current } = this.#world.manager
     while (current !== null && !(await this.#query(current, node, null))) {
       // The client that released the collection may have stopped before reloading it.
       await this.#ask(node, 'LoadCollection', ofCollection(current.name))
@@ -79,7 +79,7 @@ export class CollectionClient {
 
   async #run(): Promise<void> {
     while (!this.#isStopping) {
-      const { current } = this.#world.keeper
+      const { current } = this.#world.manager
       if (current !== null) await this.#use(current, this.#random.pick(this.#world.nodes))
       await sleep(this.#world.clock, this.#random.next() * this.#pauseMsMax)
     }
@@ -138,7 +138,7 @@ export class CollectionClient {
       const keys = answer.reply.map(([key]) => key)
       assert(
         keys.every((key, at) => at === 0 || key > (keys[at - 1] as number)),
-        `rows of a query in their order, each once: ${keys.join()}`,
+        `query rows must be sorted and unique: ${keys.join()}`,
       )
     }
     return settleReads(
@@ -164,10 +164,7 @@ export class CollectionClient {
       assert.equal(scores[at], distanceTo(near, serial), `the score of row ${serial}`)
       const [before = -1] = rows[at - 1] ?? []
       const nearer = (scores[at] as number) - (scores[at - 1] ?? Number.NEGATIVE_INFINITY)
-      assert(
-        nearer > 0 || (nearer === 0 && key > before),
-        'the nearest come first, of equally near ones by key',
-      )
+      assert(nearer > 0 || (nearer === 0 && key > before), 'hits must be sorted by distance, then by key')
     }
     const bound = rows.length < limit ? Infinity : (scores.at(-1) as number)
     settleReads(collection, reads, { rows, bound })

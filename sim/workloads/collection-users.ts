@@ -10,7 +10,7 @@ import type { SimNode } from '../cluster/sim-node.ts'
 import type { SimRandom } from '../world/random.ts'
 import { AutoIdClient, type AutoIdWorkload } from './auto-id-client.ts'
 import { CollectionClient, type CollectionWorkload } from './collection-client.ts'
-import { CollectionKeeper } from './collection-keeper.ts'
+import { CollectionManager } from './collection-manager.ts'
 import { RenamingClient } from './renaming-client.ts'
 import { RowRaceClient } from './row-race-client.ts'
 import { RowUpdateClient } from './row-update-client.ts'
@@ -28,7 +28,7 @@ export type CollectionUsersWorld = {
 export type CollectionUsersWorkload = CollectionWorkload & { readonly autoIds: AutoIdWorkload }
 
 export class CollectionUsers {
-  readonly #keeper: CollectionKeeper
+  readonly #manager: CollectionManager
   readonly #clients: readonly CollectionClient[]
   readonly #autoIds: AutoIdClient
   readonly #renaming: RenamingClient
@@ -45,7 +45,7 @@ export class CollectionUsers {
       const clock = world.clock()
       return { clock, milvus: new MilvusClient(clock, random.fork(`${name}-latency`), requestTimeoutMs) }
     }
-    this.#keeper = new CollectionKeeper(
+    this.#manager = new CollectionManager(
       { ...place('keeper'), nodes, nowMs, onShard },
       unknownWritesMax,
       random.fork('keeper'),
@@ -54,7 +54,7 @@ export class CollectionUsers {
     const nextSerial = (): number => ++serial
     this.#clients = Array.from({ length: clients }, (_, at) => {
       const name = `v${at + 1}`
-      const own = { ...place(name), nodes, keeper: this.#keeper, nextSerial }
+      const own = { ...place(name), nodes, manager: this.#manager, nextSerial }
       return new CollectionClient(name, own, pauseMsMax, random.fork(name))
     })
     const autoIds = { ...place('auto-ids'), nodes, onShard, nextSerial }
@@ -69,7 +69,7 @@ export class CollectionUsers {
       this.#races,
       this.#updates,
       this.#texts,
-      this.#keeper,
+      this.#manager,
       this.#autoIds,
       this.#renaming,
       ...this.#clients,
@@ -78,12 +78,12 @@ export class CollectionUsers {
   }
 
   get answered(): number {
-    const { collections } = this.#keeper
+    const { collections } = this.#manager
     return collections.reduce((sum, { history }) => sum + history.answered, this.#autoIds.answered)
   }
 
   stop(): void {
-    this.#keeper.stop()
+    this.#manager.stop()
     this.#autoIds.stop()
     this.#renaming.stop()
     this.snapshots.stop()
@@ -103,12 +103,12 @@ export class CollectionUsers {
   }
 
   check(): void {
-    for (const { name, history } of this.#keeper.collections) history.check(name)
+    for (const { name, history } of this.#manager.collections) history.check(name)
   }
 
-  story(lines: number): string {
-    return this.#keeper.collections
-      .map(({ name, id, history }) => `-- collection ${id}, ${name}\n${history.story(lines)}`)
+  timeline(lines: number): string {
+    return this.#manager.collections
+      .map(({ name, id, history }) => `-- collection ${id}, ${name}\n${history.timeline(lines)}`)
       .join('\n')
   }
 }

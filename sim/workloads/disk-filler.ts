@@ -1,7 +1,7 @@
 /** A client that writes keys until the disks are full, deletes them again, and knows which keys must exist. */
 import assert from 'node:assert/strict'
 import type { ClientReply, RedisClient } from '../cluster/redis-client.ts'
-import type { Story } from '../cluster/story.ts'
+import type { Scenario } from '../cluster/scenario.ts'
 import type { SimRandom } from '../world/random.ts'
 import { isRefusal, isUnknown } from './answers.ts'
 
@@ -12,7 +12,7 @@ const RETRY_MS = 100
 const ATTEMPTS_MAX = 10
 
 export class DiskFiller {
-  readonly #story: Story
+  readonly #story: Scenario
   readonly #random: SimRandom
   readonly #values = new Map<string, string>()
   readonly #foreignKeys: readonly string[]
@@ -20,9 +20,9 @@ export class DiskFiller {
   #next = 0
 
   /** `foreignKeys` belong to another workload, and are left alone. */
-  constructor(story: Story, random: SimRandom, foreignKeys: readonly string[] = []) {
+  constructor(scenario: Scenario, random: SimRandom, foreignKeys: readonly string[] = []) {
     this.#foreignKeys = foreignKeys
-    this.#story = story
+    this.#story = scenario
     this.#random = random
   }
 

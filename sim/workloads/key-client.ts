@@ -148,7 +148,7 @@ export class KeyClient {
       case 1:
         return { kind: 'append', key, value: this.#value(false) }
       case 2:
-        return { kind: 'delete', keys: [key], answersOld: false }
+        return { kind: 'delete', keys: [key], returnsOld: false }
       case 3:
         return { kind: 'get', keys: [0, 1, 2] }
       default:
@@ -197,9 +197,9 @@ export class KeyClient {
       case 0:
         return { kind: 'append', key, value: this.#value(false) }
       case 1:
-        return { kind: 'delete', keys: this.#someKeys(), answersOld: false }
+        return { kind: 'delete', keys: this.#someKeys(), returnsOld: false }
       case 2:
-        return { kind: 'delete', keys: [key], answersOld: true }
+        return { kind: 'delete', keys: [key], returnsOld: true }
       case 3:
         return this.#set([[key, this.#value(true)]], true, 0)
       case 4: {
@@ -209,7 +209,7 @@ export class KeyClient {
       case 6:
         return { kind: random.chance(0.5) ? 'rename' : 'copy', from: key, to: COUNTER_KEY - 1 - key }
       case 5:
-        return { ...this.#set([[key, this.#value(true)]], false, 0), answersOld: true }
+        return { ...this.#set([[key, this.#value(true)]], false, 0), returnsOld: true }
       default: {
         const expires = random.chance(expiryShare) ? this.#newExpiry(random.between(1, 999)) : 0
         return this.#set([[key, this.#value(true)]], false, expires)
@@ -222,7 +222,7 @@ export class KeyClient {
     ifAbsent: boolean,
     expires: number,
   ): KeyOperation & { readonly kind: 'set' } {
-    return { kind: 'set', writes, ifAbsent, expires, answersOld: false }
+    return { kind: 'set', writes, ifAbsent, expires, returnsOld: false }
   }
 
   #someKeys(): readonly number[] {
@@ -274,7 +274,7 @@ function wordsOf(name: (key: number) => string, operation: KeyOperation): readon
     case 'append':
       return ['APPEND', name(operation.key), expandText(operation.value)]
     case 'delete':
-      return [operation.answersOld ? 'GETDEL' : 'DEL', ...operation.keys.map(name)]
+      return [operation.returnsOld ? 'GETDEL' : 'DEL', ...operation.keys.map(name)]
     case 'set':
       return setWords(name, operation)
     case 'rename':
@@ -284,17 +284,17 @@ function wordsOf(name: (key: number) => string, operation: KeyOperation): readon
     case 'transaction':
       return ['EXEC']
     case 'expire':
-      throw new Error('nobody asks for an expiry')
+      throw new Error('no operation sets an expiry')
   }
 }
 
 function setWords(
   name: (key: number) => string,
-  { writes, ifAbsent, expires, answersOld }: KeyOperation & { readonly kind: 'set' },
+  { writes, ifAbsent, expires, returnsOld }: KeyOperation & { readonly kind: 'set' },
 ): readonly string[] {
   if (writes.length > 1) return ['MSET', ...writes.flatMap(([key, value]) => [name(key), expandText(value)])]
   const [key, value] = writes[0] as readonly [number, string]
-  if (answersOld) return ['GETSET', name(key), expandText(value)]
+  if (returnsOld) return ['GETSET', name(key), expandText(value)]
   const expiry = expires === 0 ? [] : ['PX', String(expires % EXPIRY_UNIT)]
   return ['SET', name(key), expandText(value), ...(ifAbsent ? ['NX'] : []), ...expiry]
 }

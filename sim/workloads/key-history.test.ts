@@ -6,10 +6,10 @@ import { EXPIRED, type KeyOperation } from './key-model.ts'
 
 const KEYS = 3
 
-type Told = readonly [client: string, operation: KeyOperation, answer: string | null]
+type Recorded = readonly [client: string, operation: KeyOperation, answer: string | null]
 
 /** Checks sequential calls. A null reply means that none arrived. */
-function verdictOf(...calls: readonly Told[]): string {
+function verdictOf(...calls: readonly Recorded[]): string {
   const history = new KeyHistory(KEYS, () => 0)
   for (const [client, operation, answer] of calls) {
     const invocation = history.invoke(client, operation)
@@ -20,7 +20,7 @@ function verdictOf(...calls: readonly Told[]): string {
 }
 
 function set(value: string, expires = 0): KeyOperation {
-  return { kind: 'set', writes: [[0, value]], ifAbsent: false, expires, answersOld: false }
+  return { kind: 'set', writes: [[0, value]], ifAbsent: false, expires, returnsOld: false }
 }
 
 const get: KeyOperation = { kind: 'get', keys: [0] }
@@ -29,13 +29,13 @@ const increment: KeyOperation = { kind: 'increment', key: 2, by: 1 }
 const append = (value: string): KeyOperation => ({ kind: 'append', key: 1, value })
 const getText: KeyOperation = { kind: 'get', keys: [1] }
 /** An expiry that may happen at any time from now on. */
-const expire = (expires: number): Told => ['store', { kind: 'expire', keys: [0, 1], expires }, null]
+const expire = (expires: number): Recorded => ['store', { kind: 'expire', keys: [0, 1], expires }, null]
 /** An expiry that must have happened by now. */
-const expired = (expires: number): Told => ['store', { kind: 'expire', keys: [0, 1], expires }, EXPIRED]
+const expired = (expires: number): Recorded => ['store', { kind: 'expire', keys: [0, 1], expires }, EXPIRED]
 
 describe('key history verdicts', () => {
   test('a stale read', () => {
-    const calls: Told[] = [
+    const calls: Recorded[] = [
       ['a', set('x1/0;'), 'OK'],
       ['a', set('x2/0;'), 'OK'],
     ]
@@ -50,7 +50,7 @@ describe('key history verdicts', () => {
       seen,
       steps: [set('t/0;'), get, increment],
     })
-    const before: Told[] = [
+    const before: Recorded[] = [
       ['a', set('x/0;'), 'OK'],
       ['b', get, '"x/0;"'],
     ]
@@ -59,7 +59,7 @@ describe('key history verdicts', () => {
       verdictOf(...before, ['b', transaction('"x/0;"'), done], ['a', get, '"t/0;"']),
       'linearizable',
     )
-    const between: Told[] = [...before, ['a', set('y/0;'), 'OK']]
+    const between: Recorded[] = [...before, ['a', set('y/0;'), 'OK']]
     assert.equal(verdictOf(...between, ['b', transaction('"x/0;"'), done]), 'violated')
     assert.equal(
       verdictOf(...between, ['b', transaction('"x/0;"'), 'nil'], ['a', get, '"y/0;"']),
@@ -77,7 +77,7 @@ describe('key history verdicts', () => {
   test('a value that was renamed or copied, with its expiry', () => {
     const rename: KeyOperation = { kind: 'rename', from: 0, to: 1 }
     const copy: KeyOperation = { kind: 'copy', from: 0, to: 1 }
-    const made: Told = ['a', set('x/0;', 7), 'OK']
+    const made: Recorded = ['a', set('x/0;', 7), 'OK']
     assert.equal(
       verdictOf(made, ['a', rename, 'OK'], ['b', get, 'nil'], ['b', getText, '"x/0;"']),
       'linearizable',
@@ -101,7 +101,7 @@ describe('key history verdicts', () => {
     assert.equal(verdictOf(['a', increment, '1'], ['b', getCounter, '"1"']), 'linearizable')
     assert.equal(verdictOf(['a', increment, '1'], ['b', getCounter, '"2"']), 'violated')
     assert.equal(verdictOf(['a', increment, null], ['b', getCounter, '"2"']), 'violated')
-    const doubled: Told[] = [
+    const doubled: Recorded[] = [
       ['a', append('x/0;'), null],
       ['b', getText, '"x/0;x/0;"'],
     ]
@@ -109,7 +109,7 @@ describe('key history verdicts', () => {
   })
 
   test('a write of unknown outcome that is read and then disappears', () => {
-    const read: Told[] = [
+    const read: Recorded[] = [
       ['a', set('x/0;'), null],
       ['b', get, '"x/0;"'],
     ]
@@ -133,26 +133,38 @@ describe('key history verdicts', () => {
 
   test('a key that expires early, expires with the wrong value, or returns after expiry', () => {
     const due = 1_000_005
-    const written: Told[] = [['a', set('x/0;', due), 'OK']]
+    const written: Recorded[] = [['a', set('x/0;', due), 'OK']]
     assert.equal(verdictOf(...written, ['b', get, 'nil']), 'violated', 'not due')
     assert.equal(verdictOf(...written, expire(due), ['b', get, 'nil']), 'linearizable')
-    assert.equal(verdictOf(...written, expire(due), ['b', get, '"x/0;"']), 'linearizable', 'late is allowed')
-    const gone: Told[] = [...written, expire(due), ['b', get, 'nil']]
-    assert.equal(verdictOf(...gone, ['b', get, '"x/0;"']), 'violated', 'it came back')
-    const replaced: Told[] = [...written, ['a', set('y/0;'), 'OK'], expire(due)]
-    assert.equal(verdictOf(...replaced, ['b', get, 'nil']), 'violated', 'another value was to expire')
+    assert.equal(
+      verdictOf(...written, expire(due), ['b', get, '"x/0;"']),
+      'linearizable',
+      'late expiry is allowed',
+    )
+    const gone: Recorded[] = [...written, expire(due), ['b', get, 'nil']]
+    assert.equal(verdictOf(...gone, ['b', get, '"x/0;"']), 'violated', 'the expired key reappeared')
+    const replaced: Recorded[] = [...written, ['a', set('y/0;'), 'OK'], expire(due)]
+    assert.equal(
+      verdictOf(...replaced, ['b', get, 'nil']),
+      'violated',
+      'the expiry belonged to another value',
+    )
   })
 
   test('a key that outlives its TTL', () => {
     const due = 1_000_005
-    const written: Told[] = [['a', set('x/0;', due), 'OK']]
+    const written: Recorded[] = [['a', set('x/0;', due), 'OK']]
     assert.equal(verdictOf(...written, expired(due), ['b', get, 'nil']), 'linearizable')
     assert.equal(verdictOf(...written, expired(due), ['b', get, '"x/0;"']), 'violated')
     const rename: KeyOperation = { kind: 'rename', from: 0, to: 1 }
-    const moved: Told[] = [...written, ['a', rename, 'OK'], expired(due)]
+    const moved: Recorded[] = [...written, ['a', rename, 'OK'], expired(due)]
     assert.equal(verdictOf(...moved, ['b', getText, 'nil']), 'linearizable')
-    assert.equal(verdictOf(...moved, ['b', getText, '"x/0;"']), 'violated', 'it takes its expiry along')
-    const replaced: Told[] = [...written, ['a', set('y/0;'), 'OK'], expired(due)]
-    assert.equal(verdictOf(...replaced, ['b', get, '"y/0;"']), 'linearizable', 'another value was to expire')
+    assert.equal(verdictOf(...moved, ['b', getText, '"x/0;"']), 'violated', 'the expiry moves with the value')
+    const replaced: Recorded[] = [...written, ['a', set('y/0;'), 'OK'], expired(due)]
+    assert.equal(
+      verdictOf(...replaced, ['b', get, '"y/0;"']),
+      'linearizable',
+      'the expiry belonged to another value',
+    )
   })
 })

@@ -72,7 +72,7 @@ export class KeyHistory {
     this.#calls.push(call)
     let isOpen = true
     const end = (): void => {
-      assert(isOpen, 'an operation ends once')
+      assert(isOpen, 'an operation completes only once')
       isOpen = false
     }
     return {
@@ -99,7 +99,7 @@ export class KeyHistory {
   }
 
   /** Formats the last calls for a failure report. */
-  story(count: number): string {
+  timeline(count: number): string {
     return this.#calls
       .filter((call) => !call.isVoid)
       .slice(-count)

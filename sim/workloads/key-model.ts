@@ -18,11 +18,11 @@ export type KeyOperation =
       readonly ifAbsent: boolean
       /** The id of the expiry, if the command sets one. */
       readonly expires: number
-      readonly answersOld: boolean
+      readonly returnsOld: boolean
     }
   | { readonly kind: 'append'; readonly key: number; readonly value: string }
   | { readonly kind: 'increment'; readonly key: number; readonly by: number }
-  | { readonly kind: 'delete'; readonly keys: readonly number[]; readonly answersOld: boolean }
+  | { readonly kind: 'delete'; readonly keys: readonly number[]; readonly returnsOld: boolean }
   | { readonly kind: 'rename' | 'copy'; readonly from: number; readonly to: number }
   /** EXEC, after WATCH and then GET of `watched`, which answered `seen`. */
   | {
@@ -101,7 +101,7 @@ function perform(state: KeyState, operation: KeyOperation): Performed | null {
     case 'delete': {
       const present = operation.keys.filter((key) => (state[key] ?? null) !== null)
       const next = operation.keys.reduce((left, key) => put(left, key, null), state)
-      const old = operation.answersOld ? show(state[operation.keys[0] as number] ?? null) : null
+      const old = operation.returnsOld ? show(state[operation.keys[0] as number] ?? null) : null
       return { state: next, answer: old ?? String(present.length) }
     }
     case 'rename':
@@ -123,12 +123,12 @@ function expireDue(state: KeyState, { keys, expires }: KeyOperation & { readonly
 }
 
 function performSet(state: KeyState, operation: KeyOperation & { readonly kind: 'set' }): Performed {
-  const { writes, ifAbsent, expires, answersOld } = operation
+  const { writes, ifAbsent, expires, returnsOld } = operation
   const first = writes[0] as readonly [number, string]
   const old = state[first[0]] ?? null
-  if (ifAbsent && old !== null) return { state, answer: answersOld ? show(old) : 'nil' }
+  if (ifAbsent && old !== null) return { state, answer: returnsOld ? show(old) : 'nil' }
   const next = writes.reduce((left, [key, value]) => put(left, key, { value, expires }), state)
-  return { state: next, answer: answersOld ? show(old) : 'OK' }
+  return { state: next, answer: returnsOld ? show(old) : 'OK' }
 }
 
 function performMove(
@@ -201,9 +201,9 @@ export function answerOf(reply: ClientReply): KeyAnswer {
       return reply.items.map(answerOf).join(' ')
     case 'error':
       if (isAnswer(reply)) return reply.text
-      throw new Error(`${reply.text} is no answer of a key`)
+      throw new Error(`${reply.text} is not a valid reply for a key`)
     case 'lost':
-      throw new Error(`${reply.kind} is no answer of a key`)
+      throw new Error(`${reply.kind} is not a valid reply for a key`)
   }
 }
 

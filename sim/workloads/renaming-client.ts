@@ -47,7 +47,7 @@ export class RenamingClient extends CollectionWorkload {
     await Promise.all(
       Object.entries(uses).map(async ([method, request]) => {
         const answer = await this.#ask(method, request)
-        assert(answer.kind !== 'done', `${method} is carried out under the name ${before}, which is gone`)
+        assert(answer.kind !== 'done', `${method} succeeded under the name ${before}, which no longer exists`)
       }),
     )
   }

@@ -38,7 +38,9 @@ export function makeDeadEndTest(calls: readonly RowCall[], model: RowModel): Dea
     for (const [read, { input, invokedAt, answer }] of calls.entries()) {
       if (answer?.output.kind !== 'rows') continue
       const last = possiblyLast(ofKey, invokedAt, answer.at)
-      const fitting = last.filter(({ leaves }) => (model.wrongFor(leaves, input, answer.output) & bit) === 0)
+      const fitting = last.filter(
+        ({ leaves }) => (model.mismatchMask(leaves, input, answer.output) & bit) === 0,
+      )
       const due = last.filter(({ answeredAt }) => answeredAt < invokedAt)
       const need = { read, fitting: fitting.map(({ call }) => call), due: due.map(({ call }) => call) }
       for (const { call } of last) needsByChange[call]?.push(need)

@@ -9,10 +9,10 @@ import { DONE, distanceTo, type Row, type RowAnswer, type RowOperation } from '.
 
 const KEYS = 4
 
-type Told = readonly [operation: RowOperation, answer: RowAnswer | null]
+type Recorded = readonly [operation: RowOperation, answer: RowAnswer | null]
 
 /** Checks sequential calls. A null reply means that none arrived. */
-function verdictOf(...told: readonly Told[]): string {
+function verdictOf(...told: readonly Recorded[]): string {
   const calls = told.map(
     ([input, output], at): Call<RowOperation, RowAnswer> => ({
       client: 'a',
@@ -25,14 +25,14 @@ function verdictOf(...told: readonly Told[]): string {
 }
 
 const write = (...rows: readonly Row[]): RowOperation => ({ kind: 'write', rows })
-const wrote = (...rows: readonly Row[]): Told => [write(...rows), DONE]
-const tried = (...rows: readonly Row[]): Told => [write(...rows), null]
-const deleted = (key: number): Told => [{ kind: 'delete', key }, DONE]
-const read = (...rows: readonly Row[]): Told => [
+const wrote = (...rows: readonly Row[]): Recorded => [write(...rows), DONE]
+const tried = (...rows: readonly Row[]): Recorded => [write(...rows), null]
+const deleted = (key: number): Recorded => [{ kind: 'delete', key }, DONE]
+const read = (...rows: readonly Row[]): Recorded => [
   { kind: 'read', partition: null, near: null },
   { kind: 'rows', rows, bound: Number.POSITIVE_INFINITY },
 ]
-const counted = (partition: number | null, count: number): Told => [
+const counted = (partition: number | null, count: number): Recorded => [
   { kind: 'count', partition },
   { kind: 'count', count },
 ]
@@ -48,9 +48,9 @@ describe('the row history checker', () => {
     assert.equal(verdictOf(tried([0, 2], [1, 4]), read()), 'linearizable')
     assert.equal(verdictOf(tried([0, 2], [1, 4]), read([0, 2], [1, 4])), 'linearizable')
     assert.equal(verdictOf(tried([0, 2], [1, 4]), read([0, 2])), 'violated')
-    const replaced: Told[] = [tried([0, 2]), read([0, 2]), wrote([0, 4])]
+    const replaced: Recorded[] = [tried([0, 2]), read([0, 2]), wrote([0, 4])]
     assert.equal(verdictOf(...replaced, read([0, 4])), 'linearizable')
-    assert.equal(verdictOf(...replaced, read([0, 2])), 'violated', 'it came once more')
+    assert.equal(verdictOf(...replaced, read([0, 2])), 'violated', 'the write was applied again')
   })
 
   test('requires a delete to remove earlier writes, and no later ones', () => {
@@ -62,7 +62,7 @@ describe('the row history checker', () => {
   test('decides a history with a hundred unanswered writes', () => {
     const random = createSimRandom(7)
     const rows = new Map<number, number>()
-    const told: Told[] = []
+    const told: Recorded[] = []
     for (let serial = 2; serial < 400; serial += 4) {
       const keys = random.shuffle([0, 1, 2, 3])
       const written = keys.slice(0, 2).map((key, at): Row => [key, serial + 2 * at])
@@ -109,7 +109,7 @@ describe('the row history checker', () => {
       ([, left], [, right]) => distanceTo(near, left) - distanceTo(near, right),
     )
     const [first, second, third] = byDistance as [Row, Row, Row]
-    const found = (...found: readonly Row[]): Told => [
+    const found = (...found: readonly Row[]): Recorded => [
       { kind: 'read', partition: null, near },
       { kind: 'rows', rows: found, bound: Math.max(...found.map(([, serial]) => distanceTo(near, serial))) },
     ]

@@ -81,13 +81,11 @@ export class RowHistory {
       const calls = open.filter(({ isVoid }) => !isVoid)
       const verdict = checkRowCalls(calls, this.#keyCount)
       if (verdict === 'linearizable') continue
-      throw new Error(
-        `the answers about shard ${shard} of collection ${name} have no explanation: ${verdict}`,
-      )
+      throw new Error(`shard ${shard} of collection ${name} fails the linearizability check: ${verdict}`)
     }
   }
 
-  story(count: number): string {
+  timeline(count: number): string {
     return this.#shards
       .flatMap((calls, shard) => [
         `shard ${shard}`,

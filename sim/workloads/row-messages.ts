@@ -229,7 +229,7 @@ export function readCountReply({
 }: {
   readonly fields_data: readonly FieldDataMessage[]
 }): number {
-  return longsOf(fields_data, 'count(*)')[0] ?? assert.fail('an answer without a count')
+  return longsOf(fields_data, 'count(*)')[0] ?? assert.fail('the reply has no count')
 }
 
 export function readQueryReply({
@@ -285,6 +285,6 @@ export function readSearchReply({
 
 export function longsOf(columns: readonly FieldDataMessage[], name: string): readonly number[] {
   const data = columns.find(({ field_name }) => field_name === name)?.scalars?.long_data?.data
-  assert(data !== undefined, `an answer without ${name}`)
+  assert(data !== undefined, `the reply has no ${name}`)
   return Array.from(unpackLongs(data), Number)
 }

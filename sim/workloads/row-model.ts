@@ -59,7 +59,7 @@ export function makeRowModel(keyCount: number): RowModel {
     },
     nameOf: (operation) => (operation.kind === 'delete' ? `delete ${operation.key}` : null),
     touches: touchedKeys,
-    wrongFor: wrongKeys,
+    mismatchMask: wrongKeys,
     keyOf: (state) => state.join(' '),
   }
 }

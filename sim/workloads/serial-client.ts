@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict'
 import type { Clock } from '../../src/env/clock.ts'
 import type { Address } from '../../src/env/network.ts'
-import { type Fate, SerialOracle } from '../checkers/serial-oracle.ts'
+import { type AppendOutcome, SerialOracle } from '../checkers/serial-oracle.ts'
 import { type ClientReply, RedisClient } from '../cluster/redis-client.ts'
 import type { SimRandom } from '../world/random.ts'
 import { isRefusal, isUnknown } from './answers.ts'
@@ -113,12 +113,12 @@ export class SerialClient {
     if (appends.includes('refused')) await this.#pause(RECONNECT_PAUSE_MS_MAX)
   }
 
-  async #appendOne(oracle: SerialOracle): Promise<Fate['kind']> {
+  async #appendOne(oracle: SerialOracle): Promise<AppendOutcome['kind']> {
     const { serial, text } = oracle.next()
     const reply = await this.#call('APPEND', keyOf(oracle), text)
-    const fate = fateOf(reply)
-    oracle.told(serial, fate)
-    return fate.kind
+    const outcome = outcomeOf(reply)
+    oracle.completed(serial, outcome)
+    return outcome.kind
   }
 
   /** False when there was no answer. */
@@ -141,7 +141,7 @@ export class SerialClient {
   }
 }
 
-function fateOf(reply: ClientReply): Fate {
+function outcomeOf(reply: ClientReply): AppendOutcome {
   if (reply.kind === 'integer') return { kind: 'acknowledged', length: reply.value }
   if (isUnknown(reply)) return { kind: 'unknown' }
   assert(isRefusal(reply), `unexpected reply to an append: ${JSON.stringify(reply)}`)

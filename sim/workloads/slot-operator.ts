@@ -18,13 +18,13 @@ export type PlacementWorkload = {
   /** The clients' keys, whose slots are moved most often. */
   readonly keys: readonly string[]
   /** Makes replies get lost, so that writes that may have been applied are retried after their slots have moved. */
-  readonly causeDoubts: () => void
+  readonly causeUnknownOutcomes: () => void
 }
 
 const REBALANCE_SHARE = 0.1
 const CANCEL_SHARE = 0.15
 const LARGE_SHARE = 0.15
-const DOUBTFUL_SHARE = 0.3
+const UNKNOWN_OUTCOME_SHARE = 0.3
 const ADD_GROUP_SHARE = 0.03
 const REMOVE_GROUP_SHARE = 0.02
 const REMOVE_NODE_SHARE = 0.02
@@ -93,7 +93,7 @@ export class SlotOperator {
       return ['REMOVENODE', host]
     }
     if (this.#lastMove > 0 && this.#random.chance(CANCEL_SHARE)) return ['CANCEL', String(this.#lastMove)]
-    if (this.#random.chance(DOUBTFUL_SHARE)) this.#workload.causeDoubts()
+    if (this.#random.chance(UNKNOWN_OUTCOME_SHARE)) this.#workload.causeUnknownOutcomes()
     const to = String(this.#random.pick(this.#groups))
     const slot = slotOf(this.#random.pick(this.#workload.keys))
     const length = this.#random.chance(LARGE_SHARE) ? this.#random.below(4_000) : this.#random.below(3)

@@ -115,7 +115,7 @@ export class SnapshotUser {
     let progress = 0
     const job = await this.until(async () => {
       const info = await this.insist((api) => api.job(id))
-      assert(info.progress >= progress, 'the progress of a restore fell')
+      assert(info.progress >= progress, 'the progress of a restore decreased')
       progress = info.progress
       return hasEnded(info) ? info : null
     })

@@ -76,7 +76,7 @@ class IncarnationClock implements SimClock {
 
   constructor(scheduler: Scheduler, options: SimClockOptions) {
     const driftPerMillion = options.driftPerMillion ?? 0
-    assert(Math.abs(driftPerMillion) < 500_000, `no clock drifts by ${driftPerMillion} ppm`)
+    assert(Math.abs(driftPerMillion) < 500_000, `clock drift out of range: ${driftPerMillion} ppm`)
     this.#scheduler = scheduler
     this.#startMs = scheduler.nowMs
     this.#rate = 1 + driftPerMillion / 1_000_000
@@ -117,7 +117,7 @@ class IncarnationClock implements SimClock {
   deliver(run: () => void): void {
     if (this.#state === 'killed') return
     if (this.#isOpen()) return run()
-    assert(this.#backlog.length < MAX_BACKLOG, 'a frozen node holds back too much')
+    assert(this.#backlog.length < MAX_BACKLOG, 'the backlog of a frozen node is too large')
     this.#backlog.push(run)
   }
 

@@ -10,6 +10,7 @@ export async function driveUntilSettled<T>(scheduler: Scheduler, body: () => Pro
   // The caller sees a failure through the returned promise. Here it only ends the run.
   settled.catch(() => undefined)
   const end = await scheduler.run({ until: () => isSettled })
-  if (end === 'idle') throw new Error(`nothing left to do at ${scheduler.nowMs} ms, and it still waits`)
+  if (end === 'idle')
+    throw new Error(`deadlock at ${scheduler.nowMs} ms: no events remain, but the promise is pending`)
   return settled
 }

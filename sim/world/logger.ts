@@ -19,7 +19,7 @@ export interface SimLog {
   logger(node: string): Logger
   readonly lines: readonly SimLogLine[]
   /** One text line per entry, oldest first; only the last `count`. */
-  story(count?: number): string
+  timeline(count?: number): string
 }
 
 export const DEFAULT_MAX_LINES = 10_000
@@ -54,7 +54,7 @@ export function createSimLog(
     }
   }
 
-  function story(count: number = maxLines): string {
+  function timeline(count: number = maxLines): string {
     const shown = lines.slice(-count)
     const hidden = droppedLines + lines.length - shown.length
     const head = hidden > 0 ? [`… ${hidden} earlier lines`] : []
@@ -63,7 +63,7 @@ export function createSimLog(
 
   return {
     logger: (node) => logger(node, {}),
-    story,
+    timeline,
     get lines() {
       return lines
     },

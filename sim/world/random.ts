@@ -68,7 +68,8 @@ class Xoshiro implements SimRandom {
   }
 
   below(limit: number): number {
-    if (!(Number.isSafeInteger(limit) && limit > 0)) assert.fail(`no whole number below ${limit}`)
+    if (!(Number.isSafeInteger(limit) && limit > 0))
+      assert.fail(`the limit must be a positive integer, not ${limit}`)
     return Math.floor(this.next() * limit)
   }
 

@@ -122,14 +122,14 @@ describe('runs', () => {
     const scheduler = createScheduler()
     const again = (): void => scheduler.endOfTurn(again)
     scheduler.after(1, TEST, again)
-    await assert.rejects(scheduler.run(), /without end/)
+    await assert.rejects(scheduler.run(), /reschedule themselves endlessly/)
   })
 
   test('a body that can never settle is reported', async () => {
     const scheduler = createScheduler()
     await assert.rejects(
       driveUntilSettled(scheduler, () => new Promise(() => undefined)),
-      /nothing left to do/,
+      /no events remain/,
     )
   })
 
@@ -174,9 +174,9 @@ describe('log', () => {
       scheduler.after(index, TEST, () => logger.warning(`line ${index}`, { error: new Error('disk full') }))
     }
     await scheduler.run()
-    const story = log.story().split('\n')
-    assert.deepEqual(story[0], '… 4 earlier lines')
-    assert.equal(story.length, 4)
-    assert.match(story[3] ?? '', /^\s+6\.000 n1 warning line 6 group=1 error="disk full"$/)
+    const timeline = log.timeline().split('\n')
+    assert.deepEqual(timeline[0], '… 4 earlier lines')
+    assert.equal(timeline.length, 4)
+    assert.match(timeline[3] ?? '', /^\s+6\.000 n1 warning line 6 group=1 error="disk full"$/)
   })
 })

@@ -82,7 +82,7 @@ export function createScheduler(options: { readonly observe?: EventObserver } = 
  * nothing inside a microtask, so `#work` is called only from the event loop.
  */
 const { _tickCallback: drain } = process as unknown as { readonly _tickCallback: () => void }
-assert(typeof drain === 'function', 'this version of Node keeps its function that runs microtasks to itself')
+assert(typeof drain === 'function', 'this version of Node does not expose process._tickCallback')
 
 class ScheduledEvent implements SimEvent, Scheduled {
   readonly timeUs: number
@@ -159,7 +159,7 @@ class VirtualScheduler implements Scheduler {
   }
 
   run(options: RunOptions = {}): Promise<RunEnd> {
-    assert(this.#active === null, 'the scheduler is running already')
+    assert(this.#active === null, 'the scheduler is already running')
     return new Promise((resolve, reject) => {
       this.#active = {
         untilUs: Math.round((options.untilMs ?? Number.POSITIVE_INFINITY) * 1000),
@@ -196,7 +196,7 @@ class VirtualScheduler implements Scheduler {
   /** True when callbacks ran that may have queued microtasks. */
   #runTurnEnd(): boolean {
     if (this.#turnRuns.length > 0) {
-      assert(++this.#turnRounds <= MAX_TURN_ROUNDS, 'the end of a turn queues itself without end')
+      assert(++this.#turnRounds <= MAX_TURN_ROUNDS, 'end-of-turn callbacks reschedule themselves endlessly')
       const runs = this.#turnRuns
       this.#turnRuns = []
       for (const run of runs) run()
@@ -231,7 +231,7 @@ class VirtualScheduler implements Scheduler {
     assert(run !== null && event.timeUs >= this.#nowUs)
     event.run = null
     if (event.timeUs > this.#nowUs) this.#eventsAtThisTime = 0
-    if (++this.#eventsAtThisTime > MAX_EVENTS_AT_ONE_TIME) assert.fail('events without end at one moment')
+    if (++this.#eventsAtThisTime > MAX_EVENTS_AT_ONE_TIME) assert.fail('too many events at one virtual time')
     this.#nowUs = event.timeUs
     this.#eventCount++
     this.trace(event.timeUs | 0)

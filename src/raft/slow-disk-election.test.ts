@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createRaftChecker } from '../../sim/raft/raft-checker.ts'
-import { founding, type Packet, RaftHost } from '../../sim/raft/raft-host.ts'
+import { bootstrapState, type Packet, RaftHost } from '../../sim/raft/raft-host.ts'
 import { createSimRandom } from '../../sim/world/random.ts'
 import { RaftHarness } from '../../test/support/raft-harness.ts'
 import { makeReplicaId, type ReplicaId } from '../base/ids.ts'
@@ -37,7 +37,7 @@ class SlowGroup {
       random: () => random.next(),
     }
     const events = { send: (packet: Packet): void => void this.#packets.push(packet) }
-    const founders = founding({ ...EMPTY_MEMBERSHIP, voters: IDS })
+    const founders = bootstrapState({ ...EMPTY_MEMBERSHIP, voters: IDS })
     this.#hosts = new Map(IDS.map((id) => [id, new RaftHost(id, founders, options, checker, events)]))
   }
 
@@ -122,11 +122,11 @@ for (const timeouts of [0.1, 1, 2, 5, 8]) {
       assert(group.run(100, () => group.host(1).durableRange.last > 0 && group.host(1).raft.commit > 0))
       group.crashAll()
       const { last } = group.host(1).durableRange
-      group.host(1).damage(last as LogIndex, last as LogIndex)
+      group.host(1).corrupt(last as LogIndex, last as LogIndex)
       group.start(1, syncTicks / 2)
       for (const number of [2, 3]) group.start(number, syncTicks)
       assert(
-        group.run(ticksMax + 6 * syncTicks, () => group.committed > last && !group.host(1).isDamaged),
+        group.run(ticksMax + 6 * syncTicks, () => group.committed > last && !group.host(1).isCorrupt),
         `seed ${seed}`,
       )
     }

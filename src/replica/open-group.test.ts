@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimDisk } from '../../sim/disk/disk.ts'
-import { SILENT_LOGGER, STILL_CLOCK } from '../../sim/log/log-workload.ts'
+import { SILENT_LOGGER, STOPPED_CLOCK } from '../../sim/log/log-workload.ts'
 import { createSimRandom } from '../../sim/world/random.ts'
 import { makeGroupId, makeReplicaId } from '../base/ids.ts'
 import {
@@ -317,7 +317,13 @@ test('earlier WAL corruption does not affect a group bootstrapped after it (seed
   const random = createSimRandom('founded after damage')
   const sim = createSimDisk({ random })
   const open = () =>
-    openSharedLog({ disk: sim.disk(), clock: STILL_CLOCK, logger: SILENT_LOGGER, random, segmentBytes: 8192 })
+    openSharedLog({
+      disk: sim.disk(),
+      clock: STOPPED_CLOCK,
+      logger: SILENT_LOGGER,
+      random,
+      segmentBytes: 8192,
+    })
   for (let life = 0; life < 3; life++) await (await open()).close()
   sim.zeroSector('log/0000000002.segment', 1)
   const log = await open()

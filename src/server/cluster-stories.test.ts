@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { ClientReply } from '../../sim/cluster/redis-client.ts'
+import { type Scenario, startScenario } from '../../sim/cluster/scenario.ts'
 import { PEER_PORT, REDIS_PORT, type SimNode } from '../../sim/cluster/sim-node.ts'
-import { beginStory, type Story } from '../../sim/cluster/story.ts'
 import { createSimClock } from '../../sim/world/clock.ts'
 import { StorageError } from '../base/errors/errors.ts'
 import { CLUSTER_VERSION_MAX } from '../base/format-versions.ts'
@@ -17,13 +17,13 @@ import type { NodeStatus } from './monitoring/node-status.ts'
 
 const SEED = 1
 
-type ClusterStory = Story & {
+type ClusterStory = Scenario & {
   leader(group?: number): SimNode
   followers(group?: number): SimNode[]
 }
 
 async function tell(nodes: number): Promise<ClusterStory> {
-  const story = await beginStory({ seed: SEED, nodes })
+  const story = await startScenario({ seed: SEED, nodes })
   const { cluster } = story
   const isLeading = (node: SimNode, gid: number): boolean =>
     node.running?.status().groups.find((group) => group.gid === gid)?.local?.role === 'leader'
@@ -372,7 +372,7 @@ function assertExpelled(error: unknown): void {
 }
 
 /** Delivers a delayed join request from the node's previous data directory, with the address that it still has. */
-async function joinLate(story: Story, nodeId: string, joinToken: string): Promise<void> {
+async function joinLate(story: Scenario, nodeId: string, joinToken: string): Promise<void> {
   const { scheduler, network, log, random } = story.cluster
   const clock = createSimClock(scheduler)
   const address = { host: 'late', port: PEER_PORT }
@@ -408,7 +408,7 @@ async function joinLate(story: Story, nodeId: string, joinToken: string): Promis
   await transport.stop()
 }
 
-async function cutOff(story: Story, node: SimNode): Promise<void> {
+async function cutOff(story: Scenario, node: SimNode): Promise<void> {
   for (const other of story.cluster.nodes) {
     if (other === node) continue
     story.cluster.network.block(node.host, other.host)
@@ -423,7 +423,7 @@ test('a node whose control engine is corrupt at startup serves once the engine i
   assert(victim !== undefined)
   // Wait until no more entries are written, not even state checks, so that no apply can wake the node.
   await cluster.run(10_000)
-  victim.rotEngines(1)
+  victim.corruptEngines(1)
   victim.crash('reset', false)
   victim.start()
   await cluster.runUntil('it serves', () => victim.running !== null, 10_000)

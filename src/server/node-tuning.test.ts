@@ -1,8 +1,8 @@
 /** The options for the snapshot threshold and the retry policy take effect in a simulated node. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { startScenario } from '../../sim/cluster/scenario.ts'
 import type { SimNode } from '../../sim/cluster/sim-node.ts'
-import { beginStory } from '../../sim/cluster/story.ts'
 import { DEFAULT_RETRY_POLICY } from './routing/retry-policy.ts'
 
 const KIB = 1024
@@ -10,7 +10,7 @@ const KIB = 1024
 test('the snapshot threshold bounds the Raft log', async () => {
   const logBytes: number[] = []
   for (const snapshotThresholdBytes of [64 * KIB, null]) {
-    const story = await beginStory({ seed: 1, nodes: 1, node: { snapshotThresholdBytes } })
+    const story = await startScenario({ seed: 1, nodes: 1, node: { snapshotThresholdBytes } })
     const [node] = story.cluster.nodes as [SimNode]
     const client = await story.client(node)
     for (let at = 0; at < 50; at++) await story.settle('SET', client.call('SET', 'k', 'v'.repeat(10 * KIB)))
@@ -23,7 +23,7 @@ test('the snapshot threshold bounds the Raft log', async () => {
 
 test('a request without a quorum fails at the configured timeout', async () => {
   const retryPolicy = { ...DEFAULT_RETRY_POLICY, requestTimeoutMs: 700 }
-  const { cluster, client, settle } = await beginStory({ seed: 2, nodes: 3, node: { retryPolicy } })
+  const { cluster, client, settle } = await startScenario({ seed: 2, nodes: 3, node: { retryPolicy } })
   const [survivor, ...others] = cluster.nodes as [SimNode, ...SimNode[]]
   const connection = await client(survivor)
   for (const node of others) node.crash('close', false)

@@ -71,7 +71,7 @@ export class ReplicaCluster {
     try {
       return await driveUntilSettled(this.scheduler, body)
     } catch (error) {
-      console.error(this.log.story(60))
+      console.error(this.log.timeline(60))
       throw error
     }
   }

@@ -11,7 +11,7 @@ import type { CommitRequest, RowRequest } from '../../../src/server/vector/milvu
 import { REQUEST_ID_HEADER } from '../../../src/server/vector/milvus/request-tags.ts'
 import { shardId } from '../../../src/vector/shard/shard-records.ts'
 import { rowsOfVersion } from '../../checkers/document-oracle.ts'
-import { beginStory } from '../../cluster/story.ts'
+import { startScenario } from '../../cluster/scenario.ts'
 import { createSimObjectStore } from '../../object-store/object-store.ts'
 import {
   commandsOnly,
@@ -34,7 +34,7 @@ import {
 } from '../../workloads/row-messages.ts'
 import type { Row } from '../../workloads/row-model.ts'
 import { SIM_SNAPSHOTS } from '../../workloads/snapshot-user.ts'
-import { order } from './operator.ts'
+import { sendPlacement } from './operator.ts'
 
 const NAME = 'chunks'
 const SHAPE = { shardCount: 1, isKeyed: false, isAutoId: false }
@@ -43,13 +43,13 @@ const MOVE_MS = 3_000
 
 async function begin(request: object, node: Partial<NodeOptions> = {}) {
   const bucket = createSimObjectStore()
-  const story = await beginStory({
+  const scenario = await startScenario({
     seed: 'atomic',
     nodes: 1,
     bucket,
     node: { snapshots: SIM_SNAPSHOTS, ...node },
   })
-  const { cluster, settle } = story
+  const { cluster, settle } = scenario
   const [host] = cluster.nodes
   const running = host?.running ?? assert.fail()
   const { milvus } = running
@@ -84,7 +84,7 @@ async function begin(request: object, node: Partial<NodeOptions> = {}) {
       return slotOf(shardId({ collection: Number(collectionID), number: 0 }))
     },
     async move(slot: number, group: number) {
-      await order(cluster, ['MOVE', String(slot), String(slot), String(group)])
+      await sendPlacement(cluster, ['MOVE', String(slot), String(slot), String(group)])
       await cluster.run(MOVE_MS)
     },
   }

@@ -1,9 +1,9 @@
 /** A cluster is bootstrapped exactly once (docs/internals/design/bootstrap.md). */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import { createSimCluster, formCluster, type SimCluster } from '../../../sim/cluster/sim-cluster.ts'
 import { PEER_PORT, type SimNode, type SimProgram } from '../../../sim/cluster/sim-node.ts'
-import { beginStory, type Story } from '../../../sim/cluster/story.ts'
 import { startNode } from '../../../src/server/node.ts'
 import type { NodeOptions } from '../../../src/server/node-options.ts'
 
@@ -13,11 +13,11 @@ const WITH_MEMBERS = { ...WITH_JOIN, join: [], members: MEMBERS }
 
 type Three = readonly [SimNode, SimNode, SimNode]
 
-async function formWithKey(node: Partial<NodeOptions>): Promise<Story & { readonly nodes: Three }> {
-  const story = await beginStory({ seed: 'bootstrap', nodes: 3, node })
-  const nodes = story.cluster.nodes as Three
-  await story.settle('SET', (await story.client(nodes[0])).call('SET', 'k', 'v'))
-  return { ...story, nodes }
+async function formWithKey(node: Partial<NodeOptions>): Promise<Scenario & { readonly nodes: Three }> {
+  const scenario = await startScenario({ seed: 'bootstrap', nodes: 3, node })
+  const nodes = scenario.cluster.nodes as Three
+  await scenario.settle('SET', (await scenario.client(nodes[0])).call('SET', 'k', 'v'))
+  return { ...scenario, nodes }
 }
 
 function createEmpty(): { readonly cluster: SimCluster; readonly nodes: Three; readonly lines: string[] } {
@@ -37,15 +37,15 @@ function wipeAndRestart(node: SimNode): void {
   node.start()
 }
 
-async function assertRejoins(story: Story, node: SimNode, replicaId: number): Promise<void> {
+async function assertRejoins(scenario: Scenario, node: SimNode, replicaId: number): Promise<void> {
   const votes = (): boolean =>
     node.replicas.length === 2 &&
     node.replicas.every(
       ({ id, raft }) => raft.status().membership.voters.includes(id) && !raft.status().membershipPending,
     )
-  await story.cluster.runUntil(`${node.host} votes`, votes, 30_000)
+  await scenario.cluster.runUntil(`${node.host} votes`, votes, 30_000)
   assert.equal(node.replicas[0]?.id, replicaId)
-  assert.deepEqual(await story.settle('GET', (await story.client(node)).call('GET', 'k')), {
+  assert.deepEqual(await scenario.settle('GET', (await scenario.client(node)).call('GET', 'k')), {
     kind: 'bulk',
     text: 'v',
   })
@@ -61,23 +61,23 @@ function foreignPeersOf(node: SimNode): readonly string[] | undefined {
 
 for (const [name, options] of Object.entries({ members: WITH_MEMBERS, join: WITH_JOIN })) {
   test(`${name}: each node in turn is wiped and rejoins under a new replica ID`, async () => {
-    const story = await formWithKey(options)
-    for (const [at, node] of story.nodes.entries()) {
+    const scenario = await formWithKey(options)
+    for (const [at, node] of scenario.nodes.entries()) {
       wipeAndRestart(node)
-      await assertRejoins(story, node, 4 + at)
+      await assertRejoins(scenario, node, 4 + at)
     }
   })
 }
 
 test('members: a wiped node waits while its peers are down', async () => {
-  const story = await formWithKey(WITH_MEMBERS)
-  const [first, ...others] = story.nodes
+  const scenario = await formWithKey(WITH_MEMBERS)
+  const [first, ...others] = scenario.nodes
   for (const node of others) node.crash('nothing', true)
   wipeAndRestart(first)
-  await story.cluster.run(60_000)
+  await scenario.cluster.run(60_000)
   assert.equal(first.replicas.length, 0)
   for (const node of others) node.start()
-  await assertRejoins(story, first, 4)
+  await assertRejoins(scenario, first, 4)
 })
 
 test('members: a wiped majority does not bootstrap, whether or not the survivor runs', async () => {

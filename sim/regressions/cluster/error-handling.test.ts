@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { MilvusClient } from '../../../sim/cluster/milvus-client.ts'
+import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { beginStory, type Story } from '../../../sim/cluster/story.ts'
 import { SnapshotUser } from '../../../sim/workloads/snapshot-user.ts'
 import { createSimClock } from '../../../sim/world/clock.ts'
 import { explainCode } from '../../../src/base/errors/error-catalogue.ts'
@@ -27,32 +27,32 @@ const alertsOf = (node: SimNode): readonly string[] =>
   running(node)
     .status()
     .alerts.map(({ name }) => name)
-const untilStorageIs = ({ cluster }: Story, node: SimNode, state: string): Promise<void> =>
+const untilStorageIs = ({ cluster }: Scenario, node: SimNode, state: string): Promise<void> =>
   cluster.runUntil(`storage is ${state}`, () => node.running?.status().storage.state === state, 60_000)
 
 test('a disk fault is retried; when the retries run out it is logged and alerted, and RESUME ends it', async () => {
-  const story = await beginStory({ seed: 1, nodes: 1, node: { ...TIMING, resumeAttemptsMax: 4 } })
-  const [node] = story.cluster.nodes as [SimNode]
-  const client = await story.client(node)
-  const call = (...words: string[]) => story.settle(words.join(' '), client.call(...words))
+  const scenario = await startScenario({ seed: 1, nodes: 1, node: { ...TIMING, resumeAttemptsMax: 4 } })
+  const [node] = scenario.cluster.nodes as [SimNode]
+  const client = await scenario.client(node)
+  const call = (...words: string[]) => scenario.settle(words.join(' '), client.call(...words))
   const breakDisk = async (): Promise<void> => {
     assert.deepEqual(await call('SET', 'k', 'acknowledged'), OK)
     node.disk.setFaults(({ operation }) =>
       operation === 'datasync' ? { kind: 'error', errno: 'EIO' } : null,
     )
     assert.match(JSON.stringify(await call('SET', 'other', 'v')), /outcomeUnknown/)
-    await untilStorageIs(story, node, 'degraded')
+    await untilStorageIs(scenario, node, 'degraded')
   }
   await breakDisk()
   node.disk.setFaults(null)
-  await untilStorageIs(story, node, 'healthy')
+  await untilStorageIs(scenario, node, 'healthy')
   assert.deepEqual(alertsOf(node), [])
 
   await breakDisk()
-  await untilStorageIs(story, node, 'needs-operator')
-  await story.cluster.run(5_000)
+  await untilStorageIs(scenario, node, 'needs-operator')
+  await scenario.cluster.run(5_000)
   assert.ok(alertsOf(node).includes('HoldfastStorageNeedsOperator'))
-  assert.match(story.cluster.log.story(200), /alert: Storage recovery needs an operator/)
+  assert.match(scenario.cluster.log.timeline(200), /alert: Storage recovery needs an operator/)
   const part =
     running(node)
       .health()
@@ -66,14 +66,14 @@ test('a disk fault is retried; when the retries run out it is logged and alerted
 
   node.disk.setFaults(null)
   assert.deepEqual(await call('RESUME'), OK)
-  await story.cluster.run(5_000)
+  await scenario.cluster.run(5_000)
   assert.ok(!alertsOf(node).includes('HoldfastStorageNeedsOperator'))
   assert.deepEqual(await call('GET', 'k'), { kind: 'bulk', text: 'acknowledged' })
 })
 
 test('a replica whose collection shard diverges is alerted as corrupt and rebuilt from the others', async () => {
-  const story = await beginStory({ seed: 1, nodes: 3, node: TIMING })
-  const { nodes, scheduler, random } = story.cluster
+  const scenario = await startScenario({ seed: 1, nodes: 3, node: TIMING })
+  const { nodes, scheduler, random } = scenario.cluster
   const victim = nodes[2] as SimNode
   let corruptsNextWrite = false
   const faultyMachines: typeof makeMachines = (...limits) => {
@@ -99,7 +99,7 @@ test('a replica whose collection shard diverges is alerted as corrupt and rebuil
   const engines = createMemoryEngineStore({ random: random.fork('engines') })
   victim.crash('nothing', false)
   victim.start((world, options) => startNode({ ...world, engines, makeMachines: faultyMachines }, options))
-  await untilStorageIs(story, victim, 'healthy')
+  await untilStorageIs(scenario, victim, 'healthy')
   const clock = createSimClock(scheduler)
   const milvus = new MilvusClient(clock, random.fork('latency'), 5_000)
   const user = new SnapshotUser(
@@ -107,16 +107,20 @@ test('a replica whose collection shard diverges is alerted as corrupt and rebuil
     random.fork('user'),
     5_000,
   )
-  await story.settle('create', user.createCollection(1))
+  await scenario.settle('create', user.createCollection(1))
   corruptsNextWrite = true
-  await story.settle('insert', user.insert())
-  await story.cluster.runUntil('the alert', () => alertsOf(victim).includes('HoldfastDataCorruption'), 30_000)
+  await scenario.settle('insert', user.insert())
+  await scenario.cluster.runUntil(
+    'the alert',
+    () => alertsOf(victim).includes('HoldfastDataCorruption'),
+    30_000,
+  )
   assert.match(renderMetrics(running(victim).metrics()), /holdfast_errors_total\{type="corruption".*iverge/)
-  await untilStorageIs(story, victim, 'healthy')
-  await story.settle('insert', user.insert())
-  await story.cluster.run(5_000)
+  await untilStorageIs(scenario, victim, 'healthy')
+  await scenario.settle('insert', user.insert())
+  await scenario.cluster.run(5_000)
   const records = async (node: SimNode) => {
-    await story.settle('stop', running(node).stop())
+    await scenario.settle('stop', running(node).stop())
     const engine = await (node === victim ? engines : node.engines).open('group-1')
     // A rebuilt replica stores the same records under a later epoch.
     const { epochs } = decodeApplied((await engine.getMany([APPLIED_KEY]))[0] ?? assert.fail())

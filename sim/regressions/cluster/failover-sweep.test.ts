@@ -1,8 +1,8 @@
 /** Repeated leader failures and network jitter on a simulated cluster with the default timeouts. `KILLS` lengthens the run. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { beginStory, type Story } from '../../../sim/cluster/story.ts'
 
 const KILLS = Number(process.env['KILLS'] ?? 24)
 /** The cost of a simulated restart grows with the cluster's history. */
@@ -17,16 +17,16 @@ const leaderOf = (nodes: readonly SimNode[], group: number): SimNode | undefined
 
 /** Kills a leader and returns the virtual milliseconds until each phase ended. The write must be the `count`th. */
 async function failOver(
-  story: Story,
+  scenario: Scenario,
   group: number,
   isSilent: boolean,
   count: number,
 ): Promise<Record<string, number>> {
-  const { cluster, settle } = story
+  const { cluster, settle } = scenario
   const victim = leaderOf(cluster.nodes, group) ?? assert.fail(`group ${group} has no leader`)
   const survivors = cluster.nodes.filter((node) => node !== victim)
   const { id } = raftOf(victim, group) ?? assert.fail()
-  const client = await story.client(survivors[count % 2] as SimNode)
+  const client = await scenario.client(survivors[count % 2] as SimNode)
   const killedMs = cluster.scheduler.nowMs
   const elapsedMs = (): number => cluster.scheduler.nowMs - killedMs
   victim.crash(isSilent ? 'nothing' : 'close', isSilent)
@@ -58,10 +58,10 @@ async function failOver(
 test('every kill of the control or data leader ends in a bounded failover that loses no write', async (t) => {
   const phases = new Map<string, number[]>()
   for (let done = 0; done < KILLS; done += KILLS_PER_CLUSTER) {
-    const story = await beginStory({ seed: done + 1, nodes: 3, node: TIMING, remembersFrames: false })
+    const scenario = await startScenario({ seed: done + 1, nodes: 3, node: TIMING, remembersFrames: false })
     for (let kill = 1; kill <= Math.min(KILLS_PER_CLUSTER, KILLS - done); kill++) {
       const isSilent = kill % 4 >= 2
-      for (const [phase, ms] of Object.entries(await failOver(story, kill % 2, isSilent, kill))) {
+      for (const [phase, ms] of Object.entries(await failOver(scenario, kill % 2, isSilent, kill))) {
         const name = `${isSilent ? 'power loss' : 'kill -9'}, ${phase}`
         phases.set(name, [...(phases.get(name) ?? []), ms])
       }
@@ -75,9 +75,9 @@ test('every kill of the control or data leader ends in a bounded failover that l
 })
 
 test('network jitter of up to half the election timeout causes no election', async () => {
-  const story = await beginStory({ seed: 2, nodes: 3, node: TIMING })
-  const { nodes, network } = story.cluster
-  const client = await story.client(nodes[0] as SimNode)
+  const scenario = await startScenario({ seed: 2, nodes: 3, node: TIMING })
+  const { nodes, network } = scenario.cluster
+  const client = await scenario.client(nodes[0] as SimNode)
   const terms = () => nodes.flatMap(({ replicas }) => replicas.map(({ raft }) => raft.term))
   const before = terms()
   let value = 0
@@ -87,8 +87,11 @@ test('network jitter of up to half the election timeout causes no election', asy
         if (from !== to) network.setLink(from.host, to.host, { minLatencyMs: 0.1, maxLatencyMs })
     for (let write = 0; write < 10; write++) {
       value += 1
-      assert.deepEqual(await story.settle('INCR', client.call('INCR', 'counter')), { kind: 'integer', value })
-      await story.cluster.run(500)
+      assert.deepEqual(await scenario.settle('INCR', client.call('INCR', 'counter')), {
+        kind: 'integer',
+        value,
+      })
+      await scenario.cluster.run(500)
     }
     assert.deepEqual(terms(), before, `jitter of ${maxLatencyMs} ms`)
   }

@@ -1,8 +1,8 @@
 /** Steps shared by the scenarios of hosts that change. */
 import assert from 'node:assert/strict'
+import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import type { SimClusterOptions } from '../../../sim/cluster/sim-cluster.ts'
 import type { SimNode, SimProgram } from '../../../sim/cluster/sim-node.ts'
-import { beginStory, type Story } from '../../../sim/cluster/story.ts'
 import { examine } from '../../../src/server/diagnosis/examine.ts'
 import type { NodeStatus } from '../../../src/server/monitoring/node-status.ts'
 import { startNode } from '../../../src/server/node.ts'
@@ -10,11 +10,11 @@ import { startNode } from '../../../src/server/node.ts'
 /** Runs a node without the Raft checker, which rejects a replica that forgets its log or belongs to another cluster. */
 export const UNCHECKED: SimProgram = ({ makeRaft: _checked, ...world }, options) => startNode(world, options)
 
-export type Scenario = Story & { readonly nodes: readonly [SimNode, SimNode, SimNode, ...SimNode[]] }
+export type HostScenario = Scenario & { readonly nodes: readonly [SimNode, SimNode, SimNode, ...SimNode[]] }
 
-export async function begin(options: Partial<SimClusterOptions> = {}): Promise<Scenario> {
-  const story = await beginStory({ seed: 'hosts', nodes: 3, ...options })
-  return { ...story, nodes: story.cluster.nodes as Scenario['nodes'] }
+export async function begin(options: Partial<SimClusterOptions> = {}): Promise<HostScenario> {
+  const scenario = await startScenario({ seed: 'hosts', nodes: 3, ...options })
+  return { ...scenario, nodes: scenario.cluster.nodes as HostScenario['nodes'] }
 }
 
 export function statusOf(node: SimNode): NodeStatus {
@@ -22,17 +22,18 @@ export function statusOf(node: SimNode): NodeStatus {
 }
 
 /** Increments the scenario's counter `times` times; returns its value. */
-export async function increment(story: Story, node: SimNode, times = 1): Promise<number> {
-  const client = await story.client(node)
+export async function increment(scenario: Scenario, node: SimNode, times = 1): Promise<number> {
+  const client = await scenario.client(node)
   let reply: unknown
-  for (let done = 0; done < times; done++) reply = await story.settle('INCR', client.call('INCR', 'counter'))
+  for (let done = 0; done < times; done++)
+    reply = await scenario.settle('INCR', client.call('INCR', 'counter'))
   client.close()
   assert.equal((reply as { kind: string }).kind, 'integer', JSON.stringify(reply))
   return Number((reply as { value: unknown }).value)
 }
 
 /** Every node is connected to every other one, and every group has a leader and three voters that exist. */
-export async function untilWhole({ cluster }: Story): Promise<void> {
+export async function untilRecovered({ cluster }: Scenario): Promise<void> {
   const isWhole = ({ running, failure }: SimNode): boolean => {
     const status = running?.status()
     if (status === undefined || failure !== null) return false
@@ -48,7 +49,7 @@ export async function untilWhole({ cluster }: Story): Promise<void> {
     )
   }
   for (let waitedMs = 0; !cluster.nodes.every(isWhole); waitedMs += 100) {
-    assert(waitedMs < 20_000, `the cluster is not whole: ${diagnose(cluster.nodes).join('; ')}`)
+    assert(waitedMs < 20_000, `the cluster has not recovered: ${diagnose(cluster.nodes).join('; ')}`)
     await cluster.run(100)
   }
   await cluster.run(500)

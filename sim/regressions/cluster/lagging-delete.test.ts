@@ -1,20 +1,24 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { beginStory } from '../../../sim/cluster/story.ts'
+import { startScenario } from '../../../sim/cluster/scenario.ts'
 import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/group-options.ts'
 import { CollectionClient } from '../../../test/support/vector/collection-client.ts'
 
 test('a delete by filter through a lagging replica removes every acknowledged row', async () => {
   // Without a cache, a slow engine delays every apply.
   const store = { ...DEFAULT_GROUP_OPTIONS.store, flushRecords: 1, cacheBytes: 0 }
-  const story = await beginStory({ seed: 'lagging delete', nodes: 3, node: { groupOptions: { store } } })
-  const { nodes } = story.cluster
+  const scenario = await startScenario({
+    seed: 'lagging delete',
+    nodes: 3,
+    node: { groupOptions: { store } },
+  })
+  const { nodes } = scenario.cluster
   const lagging =
     nodes.find(({ replicas }) => replicas.every(({ raft }) => raft.role !== 'leader')) ?? assert.fail()
   const current = nodes.find((node) => node !== lagging)?.running ?? assert.fail()
-  const client = new CollectionClient(story)
+  const client = new CollectionClient(scenario)
   await client.create(current)
-  await story.cluster.run(1_000)
+  await scenario.cluster.run(1_000)
   lagging.engineDelayMsMax = 200
   for (let id = 0; id < 30; id++) await client.upsert(current, [id], id)
   await client.delete(lagging.running ?? assert.fail(), 'number > 0')

@@ -35,14 +35,14 @@ type Forming = {
   readonly victim: number
   readonly writes: number
   /** Whether to write until the log has been compacted. */
-  readonly cutsLog?: boolean
+  readonly compactsLog?: boolean
   readonly beforeCrash?: (victim: SimNode) => Promise<void>
 }
 
 /** A cluster that has accepted `writes` writes, and whose node `victim` has then crashed. */
 async function formed(forming: Forming): Promise<Formed> {
-  const { nodes, writes, cutsLog = false, beforeCrash = async () => {} } = forming
-  const groupOptions = cutsLog ? { logBytesMax: 2_000, logKeepBytes: 500 } : {}
+  const { nodes, writes, compactsLog = false, beforeCrash = async () => {} } = forming
+  const groupOptions = compactsLog ? { logBytesMax: 2_000, logKeepBytes: 500 } : {}
   const cluster = createSimCluster({
     seed: `lost files of ${nodes}`,
     nodes,
@@ -52,7 +52,7 @@ async function formed(forming: Forming): Promise<Formed> {
   const victim = cluster.nodes[forming.victim]
   assert(victim !== undefined)
   const acknowledged = [...(await write(cluster, writes)).acknowledged]
-  if (cutsLog) await cluster.runUntil('the log is cut', () => firstIndex(victim) > 1, SERVING_MS)
+  if (compactsLog) await cluster.runUntil('the WAL is compacted', () => firstIndex(victim) > 1, SERVING_MS)
   await driveUntilSettled(cluster.scheduler, () => beforeCrash(victim))
   victim.crash('reset', false)
   return { cluster, victim, acknowledged }
@@ -77,7 +77,7 @@ function logFiles(node: SimNode): readonly string[] {
 
 function lose(node: SimNode, isLost: (path: string) => boolean): void {
   const lost = node.disk.paths().filter(isLost)
-  assert(lost.length > 0, 'something to lose')
+  assert(lost.length > 0, 'the files to delete must exist')
   for (const path of lost) node.disk.loseFile(path)
 }
 
@@ -101,13 +101,13 @@ async function assertRefuses(
     assert.match(failure.message, message)
     assert(failure.hint.length > 0)
     if (name === 'logDamaged')
-      assert(!failure.healsByItself, 'no peer fills the log of a node that does not start')
+      assert(!failure.healsByItself, 'no peer repairs the WAL of a node that does not start')
     victim.crash('reset', false)
     for (const path of before) assert(victim.disk.paths().includes(path), `${path} was removed`)
   }
 }
 
-async function assertComesBack({ cluster, victim, acknowledged }: Formed): Promise<void> {
+async function assertRecovers({ cluster, victim, acknowledged }: Formed): Promise<void> {
   victim.start()
   await cluster.runUntil(
     'the node serves',
@@ -162,7 +162,7 @@ describe('a missing WAL', () => {
       const lost = await formed({ nodes, victim: nodes - 1, writes: 5 })
       lose(lost.victim, isLog)
       await assertRefuses(lost, 'logDamaged', /WAL is missing/)
-      assert.deepEqual(logFiles(lost.victim), [], 'no new log is begun')
+      assert.deepEqual(logFiles(lost.victim), [], 'no new WAL is created')
     })
   }
 
@@ -213,23 +213,23 @@ describe('missing engines', () => {
     test(`on one node of ${nodes}, with a complete log: every entry is applied again`, async () => {
       const lost = await formed({ nodes, victim: nodes - 1, writes: 20 })
       lost.victim.loseEngines()
-      await assertComesBack(lost)
+      await assertRecovers(lost)
     })
   }
 
   test('with a compacted log: the node does not vote until a peer has restored them', async () => {
-    const lost = await formed({ nodes: 3, victim: 2, writes: 60, cutsLog: true })
+    const lost = await formed({ nodes: 3, victim: 2, writes: 60, compactsLog: true })
     lost.victim.loseEngines()
     lost.victim.start()
     await lost.cluster.runUntil('a replica', () => lost.victim.replicas.some(isData), SERVING_MS)
     assert(lost.victim.replicas.find(isData)?.raft.isRepairing, 'it has lost what it acknowledged')
     lost.victim.crash('reset', true)
-    await assertComesBack(lost)
+    await assertRecovers(lost)
     assert(firstIndex(lost.victim) > 1, 'from a snapshot')
   })
 
   test('with a compacted log on a single node: the start is refused, and nothing is deleted', async () => {
-    const lost = await formed({ nodes: 1, victim: 0, writes: 60, cutsLog: true })
+    const lost = await formed({ nodes: 1, victim: 0, writes: 60, compactsLog: true })
     lost.victim.loseEngines()
     await assertRefuses(lost, 'engineDamaged', /only one/, isLog)
   })
@@ -255,7 +255,7 @@ describe('a corrupt WAL', () => {
     await lost.cluster.runUntil('a replica', () => lost.victim.replicas.some(isData), SERVING_MS)
     assert(lost.victim.replicas.find(isData)?.raft.isRepairing)
     lost.victim.crash('reset', true)
-    await assertComesBack(lost)
+    await assertRecovers(lost)
   })
 
   test('a misread header of a preallocated segment: the start is refused, and later succeeds', async () => {
@@ -267,7 +267,7 @@ describe('a corrupt WAL', () => {
     })
     await assertRefuses(lost, 'checksumMismatch', /preallocated WAL segment/, isLog)
     disk.setFaults(null)
-    await assertComesBack(lost)
+    await assertRecovers(lost)
   })
 
   test('wholly corrupt while the engines are replaced: rewritten from memory (seed 549306)', async () => {
@@ -275,7 +275,7 @@ describe('a corrupt WAL', () => {
       nodes: 3,
       victim: 2,
       writes: 20,
-      beforeCrash: async (node) => node.rotEngines(1),
+      beforeCrash: async (node) => node.corruptEngines(1),
     })
     const { cluster, victim } = lost
     victim.start()
@@ -284,12 +284,12 @@ describe('a corrupt WAL', () => {
     for (const path of used) {
       for (const sector of [0, 1]) victim.disk.zeroSector(path, sector)
     }
-    const isWell = (): boolean =>
-      !victim.hasRottenEngines &&
+    const isHealthy = (): boolean =>
+      !victim.hasCorruptEngines &&
       victim.running?.status().groups.every(({ local }) => local?.healthy) === true
-    await cluster.runUntil('it is well without a restart', isWell, SERVING_MS)
+    await cluster.runUntil('it recovers without a restart', isHealthy, SERVING_MS)
     victim.crash('reset', true)
-    await assertComesBack(lost)
+    await assertRecovers(lost)
   })
 
   test('on a single node: nothing is served, at any start', async () => {

@@ -4,18 +4,18 @@ import { test } from 'node:test'
 import { createSimCluster, formCluster, type SimCluster } from '../../../sim/cluster/sim-cluster.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 import { lastUsedSegment } from '../../../sim/log/segment-files.ts'
-import { order } from './operator.ts'
+import { sendPlacement } from './operator.ts'
 
-const PATIENCE_MS = 30_000
+const TIMEOUT_MS = 30_000
 
 /** Whether the new replica starts in repair, and so consults its peers before it votes. */
-async function beginsInDoubt(cluster: SimCluster, node: SimNode, group: number): Promise<boolean> {
+async function startsInRepair(cluster: SimCluster, node: SimNode, group: number): Promise<boolean> {
   const replica = () => node.replicas.find((one) => one.group === group)
-  await cluster.runUntil(`a replica of group ${group}`, () => replica() !== undefined, PATIENCE_MS)
-  const isInDoubt = replica()?.raft.isRepairing === true
+  await cluster.runUntil(`a replica of group ${group}`, () => replica() !== undefined, TIMEOUT_MS)
+  const isInRepair = replica()?.raft.isRepairing === true
   await cluster.run(2_000)
   assert.equal(replica()?.raft.isRepairing, false)
-  return isInDoubt
+  return isInRepair
 }
 
 test('a group lost from the WAL needs repair, even after restarts; later ones do not (seed 602846)', async () => {
@@ -26,23 +26,23 @@ test('a group lost from the WAL needs repair, even after restarts; later ones do
   victim.crash('reset', false)
   victim.start()
   await cluster.run(2_000)
-  await order(cluster, ['ADDGROUP'])
-  assert.equal(await beginsInDoubt(cluster, victim, 2), false)
+  await sendPlacement(cluster, ['ADDGROUP'])
+  assert.equal(await startsInRepair(cluster, victim, 2), false)
 
   victim.crash('reset', false)
   victim.disk.loseFile(lastUsedSegment(victim.disk))
   victim.loseEngines()
   victim.start()
-  await cluster.runUntil('its log is open', () => victim.replicas.length > 0, PATIENCE_MS)
+  await cluster.runUntil('its log is open', () => victim.replicas.length > 0, TIMEOUT_MS)
   assert(victim.replicas.every(({ group }) => group !== 2))
   victim.crash('reset', false)
   victim.start()
-  assert.equal(await beginsInDoubt(cluster, victim, 2), true)
+  assert.equal(await startsInRepair(cluster, victim, 2), true)
 
   // If later groups also started in repair they would wait for every voter, so this node could never replace a dead one.
   victim.crash('reset', true)
   victim.start()
   await cluster.run(2_000)
-  await order(cluster, ['ADDGROUP'])
-  assert.equal(await beginsInDoubt(cluster, victim, 3), false)
+  await sendPlacement(cluster, ['ADDGROUP'])
+  assert.equal(await startsInRepair(cluster, victim, 3), false)
 })

@@ -3,10 +3,18 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { PEER_PORT, type SimNode } from '../../../sim/cluster/sim-node.ts'
 import { makeNodeId } from '../../../src/base/ids.ts'
-import { begin, diagnose, increment, type Scenario, statusOf, UNCHECKED, untilWhole } from './hosts.ts'
+import {
+  begin,
+  diagnose,
+  type HostScenario,
+  increment,
+  statusOf,
+  UNCHECKED,
+  untilRecovered,
+} from './hosts.ts'
 
 /** Stops all nodes, and starts `moved` on a new port. */
-function restartAll({ nodes }: Scenario, moved: readonly SimNode[], listed: readonly SimNode[]): void {
+function restartAll({ nodes }: HostScenario, moved: readonly SimNode[], listed: readonly SimNode[]): void {
   for (const node of nodes) node.crash('close', false)
   for (const node of moved) node.changes = { peerPort: PEER_PORT + 1 }
   const members = listed.map(({ peerAddress }) => peerAddress)
@@ -16,40 +24,40 @@ function restartAll({ nodes }: Scenario, moved: readonly SimNode[], listed: read
   }
 }
 
-async function assertServes(story: Scenario): Promise<void> {
-  await untilWhole(story)
-  for (const [at, node] of story.nodes.entries()) assert.equal(await increment(story, node), at + 2)
-  const addresses = new Map(story.nodes.map((node) => [statusOf(node).nodeId, node.peerAddress]))
-  for (const node of story.nodes)
+async function assertServes(scenario: HostScenario): Promise<void> {
+  await untilRecovered(scenario)
+  for (const [at, node] of scenario.nodes.entries()) assert.equal(await increment(scenario, node), at + 2)
+  const addresses = new Map(scenario.nodes.map((node) => [statusOf(node).nodeId, node.peerAddress]))
+  for (const node of scenario.nodes)
     for (const { id, address } of statusOf(node).nodes) assert.deepEqual(address, addresses.get(id))
-  assert.deepEqual(diagnose(story.nodes), [])
+  assert.deepEqual(diagnose(scenario.nodes), [])
 }
 
 for (const count of [1, 2, 3]) {
   test(`${count} of three nodes return on new peer addresses`, async () => {
-    const story = await begin()
-    await increment(story, story.nodes[0])
-    restartAll(story, story.nodes.slice(0, count), story.nodes)
-    await assertServes(story)
+    const scenario = await begin()
+    await increment(scenario, scenario.nodes[0])
+    restartAll(scenario, scenario.nodes.slice(0, count), scenario.nodes)
+    await assertServes(scenario)
   })
 }
 
 test('five nodes move, and the list names only one that does not vote in the control group', async () => {
-  const story = await begin({ nodes: 5 })
-  await increment(story, story.nodes[0])
-  const learner = statusOf(story.nodes[0]).groups[0]?.replicas.find(({ role }) => role === 'learner')
+  const scenario = await begin({ nodes: 5 })
+  await increment(scenario, scenario.nodes[0])
+  const learner = statusOf(scenario.nodes[0]).groups[0]?.replicas.find(({ role }) => role === 'learner')
   restartAll(
-    story,
-    story.nodes,
-    story.nodes.filter(({ host }) => host === learner?.nodeId),
+    scenario,
+    scenario.nodes,
+    scenario.nodes.filter(({ host }) => host === learner?.nodeId),
   )
-  await assertServes(story)
+  await assertServes(scenario)
 })
 
 test('data directories that rotate between the hosts need no member list', async () => {
-  const story = await begin({ node: { join: [], members: ['n1', 'n2', 'n3'].map(peerAddressOf) } })
-  const { nodes } = story
-  await increment(story, nodes[0])
+  const scenario = await begin({ node: { join: [], members: ['n1', 'n2', 'n3'].map(peerAddressOf) } })
+  const { nodes } = scenario
+  await increment(scenario, nodes[0])
   for (const node of nodes) node.crash('close', false)
   const copies = nodes.map((node) => ({ nodeId: makeNodeId(node.host), copy: node.copyDisk() }))
   for (const [at, node] of nodes.entries()) {
@@ -58,37 +66,37 @@ test('data directories that rotate between the hosts need no member list', async
     node.changes = { nodeId, members: [] }
     node.start()
   }
-  await assertServes(story)
+  await assertServes(scenario)
 })
 
 test('a node that was down during two moves follows the catalog to the last address', async () => {
-  const story = await begin()
-  const [first, second, third] = story.nodes
-  await increment(story, first)
+  const scenario = await begin()
+  const [first, second, third] = scenario.nodes
+  await increment(scenario, first)
   third.crash('close', false)
   for (const peerPort of [PEER_PORT + 1, PEER_PORT + 2]) {
     second.crash('close', false)
     second.changes = { peerPort }
     second.start()
-    await story.cluster.run(3_000)
+    await scenario.cluster.run(3_000)
   }
   third.start()
-  await assertServes(story)
+  await assertServes(scenario)
 })
 
 test('without an updated list, doctor names the move instead of a partition', async () => {
-  const story = await begin()
-  restartAll(story, story.nodes, [])
-  await story.cluster.run(5_000)
-  const findings = diagnose(story.nodes).join('\n')
+  const scenario = await begin()
+  restartAll(scenario, scenario.nodes, [])
+  await scenario.cluster.run(5_000)
+  const findings = diagnose(scenario.nodes).join('\n')
   assert.match(findings, /node n1: not connected to n2, which has moved from n2:7400 to n2:7401\. .*members/)
   assert.doesNotMatch(findings, /partition/)
 })
 
 test('the addresses of another cluster in the list are reported, and neither cluster is harmed', async () => {
-  const story = await begin({ nodes: 4 })
-  const [first, second, third, stranger = assert.fail()] = story.nodes
-  await increment(story, first)
+  const scenario = await begin({ nodes: 4 })
+  const [first, second, third, stranger = assert.fail()] = scenario.nodes
+  await increment(scenario, first)
   stranger.crash('close', false)
   stranger.wipe([])
   stranger.changes = { peerPort: PEER_PORT + 9 }
@@ -96,10 +104,10 @@ test('the addresses of another cluster in the list are reported, and neither clu
   third.crash('close', false)
   third.changes = { join: [], members: [stranger.peerAddress] }
   third.start()
-  await story.cluster.run(8_000)
+  await scenario.cluster.run(8_000)
   assert.match(diagnose([first, second, third]).join('\n'), /cluster ID mismatch/)
-  assert.equal(await increment(story, third), 2)
-  assert.equal(await increment(story, stranger), 1)
+  assert.equal(await increment(scenario, third), 2)
+  assert.equal(await increment(scenario, stranger), 1)
 })
 
 function peerAddressOf(host: string): { host: string; port: number } {

@@ -7,47 +7,55 @@ import { toStorageError } from '../../../src/base/errors/errors.ts'
 import { makeNodeId } from '../../../src/base/ids.ts'
 import { REBUILD_FILE, successorOf } from '../../../src/server/discovery/rebuild-record.ts'
 import { decodeIdentity, encodeIdentity, IDENTITY_FILE } from '../../../src/storage/identity.ts'
-import { begin, diagnose, increment, type Scenario, statusOf, UNCHECKED, untilWhole } from './hosts.ts'
+import {
+  begin,
+  diagnose,
+  type HostScenario,
+  increment,
+  statusOf,
+  UNCHECKED,
+  untilRecovered,
+} from './hosts.ts'
 
-async function beginUnchecked(nodes = 3): Promise<Scenario> {
-  const story = await begin({ nodes })
-  for (const node of story.nodes) node.crash('close', false)
-  for (const node of story.nodes) node.start(UNCHECKED)
-  await untilWhole(story)
-  await increment(story, story.nodes[0])
-  return story
+async function beginUnchecked(nodes = 3): Promise<HostScenario> {
+  const scenario = await begin({ nodes })
+  for (const node of scenario.nodes) node.crash('close', false)
+  for (const node of scenario.nodes) node.start(UNCHECKED)
+  await untilRecovered(scenario)
+  await increment(scenario, scenario.nodes[0])
+  return scenario
 }
 
 /** The leader of the data group first. */
-function byRole({ nodes }: Scenario): readonly [SimNode, SimNode, SimNode] {
+function byRole({ nodes }: HostScenario): readonly [SimNode, SimNode, SimNode] {
   const leader = statusOf(nodes[0]).groups[1]?.leader
   const sorted = nodes.toSorted((left, right) => Number(right.host === leader) - Number(left.host === leader))
   return sorted as [SimNode, SimNode, SimNode]
 }
 
-async function restart(story: Scenario, node: SimNode, whileDown?: () => void): Promise<void> {
+async function restart(scenario: HostScenario, node: SimNode, whileDown?: () => void): Promise<void> {
   node.crash('close', false)
   whileDown?.()
   node.start(UNCHECKED)
-  await story.cluster.run(2_000)
+  await scenario.cluster.run(2_000)
 }
 
-async function copyWhileDown(story: Scenario, node: SimNode): Promise<DiskCopy> {
+async function copyWhileDown(scenario: HostScenario, node: SimNode): Promise<DiskCopy> {
   node.crash('close', false)
   const copy = node.copyDisk()
   node.start(UNCHECKED)
-  await story.cluster.run(2_000)
+  await scenario.cluster.run(2_000)
   return copy
 }
 
-async function failureOf({ cluster }: Scenario, node: SimNode): Promise<string> {
+async function failureOf({ cluster }: HostScenario, node: SimNode): Promise<string> {
   await cluster.runUntil(`${node.host} fails`, () => (node.startFailure ?? node.failure) !== null, 20_000)
   const { name, message } = toStorageError(node.startFailure ?? node.failure)
   return `${name}: ${message}`
 }
 
 /** Leaves the directory as `holdfast start` does after it has quarantined the data. */
-async function rebuild(story: Scenario, node: SimNode): Promise<void> {
+async function rebuild(scenario: HostScenario, node: SimNode): Promise<void> {
   node.crash('close', false)
   const record = node.disk.bytes(REBUILD_FILE)
   const identity = successorOf(decodeIdentity(node.disk.bytes(IDENTITY_FILE)), 'e'.repeat(32))
@@ -60,8 +68,8 @@ async function rebuild(story: Scenario, node: SimNode): Promise<void> {
     node.disk.putFile('evidence/data', Buffer.from('old'))
     return UNCHECKED(world, options)
   })
-  await untilWhole(story)
-  await story.cluster.run(6_000)
+  await untilRecovered(scenario)
+  await scenario.cluster.run(6_000)
 }
 
 function alertsOf(node: SimNode): readonly string[] {
@@ -70,56 +78,56 @@ function alertsOf(node: SimNode): readonly string[] {
 
 for (const restarts of [1, 2]) {
   test(`a copy from ${restarts} starts ago is recognised at the start, and the node rejoins`, async () => {
-    const story = await beginUnchecked()
-    const [leader, , follower] = byRole(story)
-    const copy = await copyWhileDown(story, follower)
-    if (restarts === 2) await restart(story, follower)
-    await increment(story, leader, 20)
-    await restart(story, follower, () => follower.restoreDisk(copy))
+    const scenario = await beginUnchecked()
+    const [leader, , follower] = byRole(scenario)
+    const copy = await copyWhileDown(scenario, follower)
+    if (restarts === 2) await restart(scenario, follower)
+    await increment(scenario, leader, 20)
+    await restart(scenario, follower, () => follower.restoreDisk(copy))
     assert.match(String(follower.startFailure), /the data directory is an old copy: a peer has seen start/)
-    for (let again = 0; again < 3; again++) await restart(story, follower)
-    assert.match(String(follower.startFailure), /old copy/, 'further starts do not outgrow the verdict')
-    await rebuild(story, follower)
-    assert.equal(await increment(story, follower), 22)
+    for (let again = 0; again < 3; again++) await restart(scenario, follower)
+    assert.match(String(follower.startFailure), /old copy/, 'further restarts do not clear the verdict')
+    await rebuild(scenario, follower)
+    assert.equal(await increment(scenario, follower), 22)
     assert.deepEqual(alertsOf(follower), ['HoldfastNodeRolledBack'])
     follower.disk.loseFile('evidence/data')
-    await story.cluster.run(11_000)
-    assert.deepEqual(diagnose(story.nodes), [])
+    await scenario.cluster.run(11_000)
+    assert.deepEqual(diagnose(scenario.nodes), [])
   })
 }
 
 test('a snapshot of a running follower is recognised by the entries that it lacks', async () => {
-  const story = await beginUnchecked()
-  const [leader, , follower] = byRole(story)
+  const scenario = await beginUnchecked()
+  const [leader, , follower] = byRole(scenario)
   const copy = follower.copyDisk()
-  await increment(story, leader, 20)
-  await restart(story, follower, () => follower.restoreDisk(copy))
-  assert.match(await failureOf(story, follower), /^staleDataDirectory: .*acknowledged entry \d+ of group/)
-  await rebuild(story, follower)
-  assert.equal(await increment(story, follower), 22)
+  await increment(scenario, leader, 20)
+  await restart(scenario, follower, () => follower.restoreDisk(copy))
+  assert.match(await failureOf(scenario, follower), /^staleDataDirectory: .*acknowledged entry \d+ of group/)
+  await rebuild(scenario, follower)
+  assert.equal(await increment(scenario, follower), 22)
 })
 
 test('an old copy that reached no peer at its start waits for a quorum, and doctor names it', async () => {
-  const story = await beginUnchecked()
-  const { network } = story.cluster
-  const [leader, other, follower] = byRole(story)
-  const copy = await copyWhileDown(story, follower)
-  await restart(story, follower)
+  const scenario = await beginUnchecked()
+  const { network } = scenario.cluster
+  const [leader, other, follower] = byRole(scenario)
+  const copy = await copyWhileDown(scenario, follower)
+  await restart(scenario, follower)
   other.crash('close', false)
   network.partition([[follower.host], [leader.host]])
-  await restart(story, follower, () => follower.restoreDisk(copy))
+  await restart(scenario, follower, () => follower.restoreDisk(copy))
   network.heal()
-  await story.cluster.run(8_000)
+  await scenario.cluster.run(8_000)
   assert.equal(follower.failure, null)
-  const findings = diagnose(story.nodes).join('\n')
+  const findings = diagnose(scenario.nodes).join('\n')
   assert.match(findings, /whose handshake it rejects .*restored from an older copy/)
   assert.doesNotMatch(findings, /partition/)
   network.partition([[follower.host], [other.host]])
   other.start(UNCHECKED)
-  assert.match(await failureOf(story, follower), /^staleDataDirectory: .*a peer has seen start/)
+  assert.match(await failureOf(scenario, follower), /^staleDataDirectory: .*a peer has seen start/)
   network.heal()
-  await rebuild(story, follower)
-  assert.equal(await increment(story, follower), 2)
+  await rebuild(scenario, follower)
+  assert.equal(await increment(scenario, follower), 2)
 })
 
 for (const [name, laterWrites] of [
@@ -127,91 +135,98 @@ for (const [name, laterWrites] of [
   ['longer', 300],
 ] as const) {
   test(`a node whose committed entries a ${name} log contradicts gives up its data and alerts`, async () => {
-    const story = await beginUnchecked()
-    const [leader, other, follower] = byRole(story)
-    const copy = await copyWhileDown(story, follower)
+    const scenario = await beginUnchecked()
+    const [leader, other, follower] = byRole(scenario)
+    const copy = await copyWhileDown(scenario, follower)
     other.crash('close', false)
-    await story.cluster.run(2_000)
-    assert.equal(await increment(story, leader, 201), 202)
+    await scenario.cluster.run(2_000)
+    assert.equal(await increment(scenario, leader, 201), 202)
     for (const node of [leader, follower]) node.crash('close', false)
     follower.restoreDisk(copy)
     for (const node of [other, follower]) node.start(UNCHECKED)
-    await story.cluster.run(3_000)
-    assert.equal(await increment(story, other, laterWrites), 1 + laterWrites, 'Raft cannot prevent the loss')
+    await scenario.cluster.run(3_000)
+    assert.equal(
+      await increment(scenario, other, laterWrites),
+      1 + laterWrites,
+      'Raft cannot prevent the loss',
+    )
     leader.start(UNCHECKED)
-    assert.match(await failureOf(story, leader), /^staleDataDirectory: the cluster lost committed writes/)
-    await rebuild(story, leader)
+    assert.match(await failureOf(scenario, leader), /^staleDataDirectory: the cluster lost committed writes/)
+    await rebuild(scenario, leader)
     assert.deepEqual(alertsOf(leader), ['HoldfastCommittedWritesLost'])
-    assert.equal(await increment(story, leader), 2 + laterWrites)
+    assert.equal(await increment(scenario, leader), 2 + laterWrites)
   })
 }
 
 test('a second leader of the same term makes the first one give up its data', async () => {
-  const story = await beginUnchecked()
-  const [first, second, third] = byRole(story)
-  const copies = [await copyWhileDown(story, second), await copyWhileDown(story, third)] as const
+  const scenario = await beginUnchecked()
+  const [first, second, third] = byRole(scenario)
+  const copies = [await copyWhileDown(scenario, second), await copyWhileDown(scenario, third)] as const
   const termOf = (node: SimNode): number | undefined => statusOf(node).groups[1]?.term
   first.crash('close', false)
-  await story.cluster.run(3_000)
+  await scenario.cluster.run(3_000)
   const term = termOf(second)
-  await increment(story, second, 50)
+  await increment(scenario, second, 50)
   for (const node of [second, third]) node.crash('close', false)
   third.restoreDisk(copies[1])
   for (const node of [first, third]) node.start(UNCHECKED)
-  await story.cluster.run(3_000)
+  await scenario.cluster.run(3_000)
   assert.equal(termOf(first), term, 'the rolled-back node voted twice in one term')
   second.start(UNCHECKED)
-  assert.match(await failureOf(story, second), /^staleDataDirectory: the cluster lost committed writes/)
-  await rebuild(story, second)
-  assert.equal(await increment(story, second), 2)
+  assert.match(await failureOf(scenario, second), /^staleDataDirectory: the cluster lost committed writes/)
+  await rebuild(scenario, second)
+  assert.equal(await increment(scenario, second), 2)
 })
 
 test('a copy of a running node refuses to start, and the original is not disturbed', async () => {
-  const story = await beginUnchecked(4)
-  const [first, , third, spare = assert.fail()] = story.nodes
+  const scenario = await beginUnchecked(4)
+  const [first, , third, spare = assert.fail()] = scenario.nodes
   spare.crash('close', false)
   spare.restoreDisk(third.copyDisk())
   spare.changes = { nodeId: makeNodeId(third.host) }
   for (let attempt = 0; attempt < 3; attempt++) {
     spare.start(UNCHECKED)
     assert.match(
-      await failureOf(story, spare),
+      await failureOf(scenario, spare),
       /^invalidConfiguration: node n3 is already running at n3:7400/,
     )
     spare.crash('close', false)
   }
-  await story.cluster.run(3_000)
+  await scenario.cluster.run(3_000)
   assert.equal(third.failure, null)
-  assert.equal(await increment(story, third), 2)
+  assert.equal(await increment(scenario, third), 2)
   assert.equal(statusOf(first).nodes.find(({ id }) => id === third.host)?.state, 'serving')
 })
 
 test('a copy that started during a partition takes over, and the original stops with the reason', async () => {
-  const story = await beginUnchecked(4)
-  const { network } = story.cluster
-  const [first, second, third, spare = assert.fail()] = story.nodes
+  const scenario = await beginUnchecked(4)
+  const { network } = scenario.cluster
+  const [first, second, third, spare = assert.fail()] = scenario.nodes
   spare.crash('close', false)
-  await story.cluster.run(2_000)
+  await scenario.cluster.run(2_000)
   spare.restoreDisk(third.copyDisk())
   spare.changes = { nodeId: makeNodeId(third.host) }
   network.partition([[spare.host], [first.host, second.host, third.host]])
   spare.start(UNCHECKED)
-  await story.cluster.run(2_000)
+  await scenario.cluster.run(2_000)
   network.heal()
-  assert.match(await failureOf(story, third), /^invalidConfiguration: node n3 is already running at n4:7400/)
-  assert.equal(await increment(story, spare), 2)
+  assert.match(
+    await failureOf(scenario, third),
+    /^invalidConfiguration: node n3 is already running at n4:7400/,
+  )
+  assert.equal(await increment(scenario, spare), 2)
 })
 
 test('all nodes restored from copies of one moment serve that moment', async () => {
-  const story = await beginUnchecked()
-  const copies = story.nodes.map((node) => node.copyDisk())
-  await increment(story, story.nodes[0], 20)
-  for (const node of story.nodes) await restart(story, node)
-  for (const node of story.nodes) node.crash('close', false)
-  for (const [at, node] of story.nodes.entries()) {
+  const scenario = await beginUnchecked()
+  const copies = scenario.nodes.map((node) => node.copyDisk())
+  await increment(scenario, scenario.nodes[0], 20)
+  for (const node of scenario.nodes) await restart(scenario, node)
+  for (const node of scenario.nodes) node.crash('close', false)
+  for (const [at, node] of scenario.nodes.entries()) {
     node.restoreDisk(copies[at] ?? assert.fail())
     node.start(UNCHECKED)
   }
-  await untilWhole(story)
-  assert.equal(await increment(story, story.nodes[0]), 2)
+  await untilRecovered(scenario)
+  assert.equal(await increment(scenario, scenario.nodes[0]), 2)
 })

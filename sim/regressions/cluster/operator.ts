@@ -6,7 +6,7 @@ import { createSimClock } from '../../../sim/world/clock.ts'
 import { driveUntilSettled } from '../../../sim/world/drive.ts'
 
 /** Sends `HOLDFAST.PLACEMENT` to the first node, and returns the reply as JSON. */
-export async function order(cluster: SimCluster, words: readonly string[]): Promise<string> {
+export async function sendPlacement(cluster: SimCluster, words: readonly string[]): Promise<string> {
   const client = new RedisClient(
     cluster.network.attach(`operator-${cluster.scheduler.nowMs}`, createSimClock(cluster.scheduler)),
   )

@@ -1,15 +1,15 @@
 /** `/readyz` and `cluster can-stop` on simulated clusters (docs/operations/restarts.md). */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { connectStoryClient, leaderOf } from '../../../sim/cluster/redis-story.ts'
+import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
+import { connectScenarioClient, leaderOf } from '../../../sim/cluster/scenario-client.ts'
 import type { SimClusterOptions } from '../../../sim/cluster/sim-cluster.ts'
 import { PEER_PORT, type SimNode } from '../../../sim/cluster/sim-node.ts'
-import { beginStory, type Story } from '../../../sim/cluster/story.ts'
 import { makeNodeId } from '../../../src/base/ids.ts'
 import { findStopBlockers } from '../../../src/server/diagnosis/stop-blockers.ts'
 import { findNotReady } from '../../../src/server/http/http-routes.ts'
 import type { NodeStatus } from '../../../src/server/monitoring/node-status.ts'
-import { order } from './operator.ts'
+import { sendPlacement } from './operator.ts'
 
 const TIMEOUT_MS = 60_000
 const SHORT_LOG = { groupOptions: { logBytesMax: 2_000, logKeepBytes: 500 } }
@@ -18,20 +18,20 @@ const isReady = ({ running }: SimNode): boolean =>
   running !== null && findNotReady(running.status()).length === 0
 const raftOf = (node: SimNode, gid: number) => node.replicas.find(({ group }) => group === gid)?.raft
 
-async function startReady(options: SimClusterOptions): Promise<Story> {
-  const story = await beginStory(options)
-  await story.cluster.runUntil('all are ready', () => story.cluster.nodes.every(isReady), TIMEOUT_MS)
-  return story
+async function startReady(options: SimClusterOptions): Promise<Scenario> {
+  const scenario = await startScenario(options)
+  await scenario.cluster.runUntil('all are ready', () => scenario.cluster.nodes.every(isReady), TIMEOUT_MS)
+  return scenario
 }
 
-async function write(story: Story, node: SimNode, count: number): Promise<void> {
-  const client = await connectStoryClient(story, node)
+async function write(scenario: Scenario, node: SimNode, count: number): Promise<void> {
+  const client = await connectScenarioClient(scenario, node)
   for (let key = 0; key < count; key++)
     assert.equal(await client.call(`SET key${key} ${'v'.repeat(500)}`), 'OK')
 }
 
 /** The same for this release and for one that reports no readiness. */
-async function blockersOf({ cluster }: Story, { host }: SimNode): Promise<readonly string[]> {
+async function blockersOf({ cluster }: Scenario, { host }: SimNode): Promise<readonly string[]> {
   const round = (): NodeStatus[] => cluster.nodes.flatMap(({ running }) => running?.status() ?? [])
   const before = round()
   await cluster.run(250)
@@ -43,7 +43,7 @@ async function blockersOf({ cluster }: Story, { host }: SimNode): Promise<readon
 }
 
 /** The first three hold the replicas. */
-function inJoinOrder({ cluster }: Story): [SimNode, SimNode, SimNode, SimNode] {
+function inJoinOrder({ cluster }: Scenario): [SimNode, SimNode, SimNode, SimNode] {
   const idOf = (node: SimNode): number => raftOf(node, 0)?.id ?? assert.fail()
   return cluster.nodes.toSorted((left, right) => idOf(left) - idOf(right)) as [
     SimNode,
@@ -53,22 +53,22 @@ function inJoinOrder({ cluster }: Story): [SimNode, SimNode, SimNode, SimNode] {
   ]
 }
 
-function wipe({ cluster }: Story, node: SimNode): void {
+function wipe({ cluster }: Scenario, node: SimNode): void {
   node.crash('reset', false)
   node.wipe(cluster.nodes.filter((other) => other !== node).map(({ host }) => ({ host, port: PEER_PORT })))
 }
 
-function throttle({ cluster }: Story, node: SimNode): void {
+function throttle({ cluster }: Scenario, node: SimNode): void {
   for (const { host } of cluster.nodes) cluster.network.setLink(host, node.host, { bytesPerMs: 20 })
 }
 
 test('nodes are wiped in turn, each when the previous one is ready, and no write fails', async () => {
-  const story = await startReady({ seed: 'wiped', nodes: 3, node: { ...SHORT_LOG, dataGroups: 2 } })
-  const { cluster } = story
-  await write(story, leaderOf(story), 40)
+  const scenario = await startReady({ seed: 'wiped', nodes: 3, node: { ...SHORT_LOG, dataGroups: 2 } })
+  const { cluster } = scenario
+  await write(scenario, leaderOf(scenario), 40)
   for (const node of cluster.nodes) {
-    wipe(story, node)
-    await write(story, cluster.nodes.find((other) => other !== node) as SimNode, 1)
+    wipe(scenario, node)
+    await write(scenario, cluster.nodes.find((other) => other !== node) as SimNode, 1)
     node.start()
     await cluster.runUntil('it is ready', () => isReady(node), TIMEOUT_MS)
     for (const gid of [0, 1, 2]) {
@@ -80,25 +80,25 @@ test('nodes are wiped in turn, each when the previous one is ready, and no write
 })
 
 test('a node that waits for a snapshot is not ready, and no other node can be stopped', async () => {
-  const story = await startReady({ seed: 'lagging', nodes: 3, node: SHORT_LOG })
-  const leader = leaderOf(story)
-  const [node, other] = story.cluster.nodes.filter((one) => one !== leader) as [SimNode, SimNode]
-  assert.deepEqual(await blockersOf(story, other), [])
+  const scenario = await startReady({ seed: 'lagging', nodes: 3, node: SHORT_LOG })
+  const leader = leaderOf(scenario)
+  const [node, other] = scenario.cluster.nodes.filter((one) => one !== leader) as [SimNode, SimNode]
+  assert.deepEqual(await blockersOf(scenario, other), [])
   node.crash('reset', false)
-  await write(story, leader, 100)
+  await write(scenario, leader, 100)
   assert.deepEqual(
-    await blockersOf(story, other),
+    await blockersOf(scenario, other),
     [0, 1].map((gid) => `${gid}: ${node.host} does not respond`),
   )
-  assert.deepEqual(await blockersOf(story, node), [])
+  assert.deepEqual(await blockersOf(scenario, node), [])
   const commit = raftOf(leader, 1)?.commit ?? assert.fail()
-  throttle(story, node)
+  throttle(scenario, node)
   node.start()
-  await story.cluster.run(1_000)
-  assert.match((await blockersOf(story, other)).join(), new RegExp(`1: ${node.host}`))
-  await story.cluster.runUntil('it is ready', () => isReady(node), TIMEOUT_MS)
+  await scenario.cluster.run(1_000)
+  assert.match((await blockersOf(scenario, other)).join(), new RegExp(`1: ${node.host}`))
+  await scenario.cluster.runUntil('it is ready', () => isReady(node), TIMEOUT_MS)
   assert((raftOf(node, 1)?.appliedIndex ?? 0) >= commit)
-  assert.deepEqual(await blockersOf(story, other), [])
+  assert.deepEqual(await blockersOf(scenario, other), [])
 })
 
 test('a wiped node under load receives one snapshot, then the entries that were written meanwhile', async () => {
@@ -112,14 +112,14 @@ test('a wiped node under load receives one snapshot, then the entries that were 
   const onLine = (line: string): void => {
     if (/sending a snapshot.*group\W+1\b/.test(line)) snapshots += 1
   }
-  const story = await startReady({ seed: 'backlog', nodes: 3, node: { groupOptions }, onLine })
-  const { cluster } = story
-  const leader = leaderOf(story)
+  const scenario = await startReady({ seed: 'backlog', nodes: 3, node: { groupOptions }, onLine })
+  const { cluster } = scenario
+  const leader = leaderOf(scenario)
   const node = cluster.nodes.find((one) => one !== leader) as SimNode
-  await write(story, leader, 150)
-  const client = await connectStoryClient(story, leader)
-  wipe(story, node)
-  throttle(story, node)
+  await write(scenario, leader, 150)
+  const client = await connectScenarioClient(scenario, leader)
+  wipe(scenario, node)
+  throttle(scenario, node)
   snapshots = 0
   node.start()
   for (let step = 0; !isReady(node); step++) {
@@ -131,12 +131,12 @@ test('a wiped node under load receives one snapshot, then the entries that were 
 })
 
 test('readiness holds under writes with a slow follower and through a leader change', async () => {
-  const story = await startReady({ seed: 'steady', nodes: 3 })
-  const { cluster } = story
-  const leader = leaderOf(story)
+  const scenario = await startReady({ seed: 'steady', nodes: 3 })
+  const { cluster } = scenario
+  const leader = leaderOf(scenario)
   const [slow, other] = cluster.nodes.filter((one) => one !== leader) as [SimNode, SimNode]
   slow.disk.setFaults(({ operation }) => (operation === 'datasync' ? { kind: 'delay', delayMs: 700 } : null))
-  const client = await connectStoryClient(story, other)
+  const client = await connectScenarioClient(scenario, other)
   for (let step = 0; step < 200; step++) {
     if (step === 100) leader.running?.stop().catch(assert.ifError)
     void client.send('INCR counter')
@@ -146,9 +146,9 @@ test('readiness holds under writes with a slow follower and through a leader cha
 })
 
 test('without a control quorum, nodes that serve keys stay ready, also after a restart', async () => {
-  const story = await startReady({ seed: 'control', nodes: 4 })
-  const { cluster } = story
-  const [first, second, , fourth] = inJoinOrder(story)
+  const scenario = await startReady({ seed: 'control', nodes: 4 })
+  const { cluster } = scenario
+  const [first, second, , fourth] = inJoinOrder(scenario)
   // The control replicas drop every message, and the data replicas are unaffected.
   for (const node of cluster.nodes) Object.assign(raftOf(node, 0) ?? assert.fail(), { step: () => {} })
   for (let step = 0; step < 80; step++) {
@@ -156,12 +156,12 @@ test('without a control quorum, nodes that serve keys stay ready, also after a r
     assert(cluster.nodes.every(isReady), `step ${step}`)
   }
   assert(cluster.nodes.every((node) => raftOf(node, 0)?.leader === null))
-  for (const node of cluster.nodes) await write(story, node, 1)
-  assert.deepEqual(await blockersOf(story, first), ['0: it has no leader'])
+  for (const node of cluster.nodes) await write(scenario, node, 1)
+  assert.deepEqual(await blockersOf(scenario, first), ['0: it has no leader'])
   second.crash('close', false)
   second.start()
   await cluster.runUntil('it is ready', () => isReady(second), TIMEOUT_MS)
-  await write(story, second, 1)
+  await write(scenario, second, 1)
   // The fourth node holds no data replica, so only its connections show that it is isolated.
   for (const node of [first, fourth])
     cluster.network.partition([
@@ -176,31 +176,31 @@ test('without a control quorum, nodes that serve keys stay ready, also after a r
 })
 
 test('a node that receives a replica stays ready, and its group keeps its other nodes from stopping', async () => {
-  const story = await startReady({ seed: 'incoming', nodes: 4, node: SHORT_LOG })
-  const { cluster } = story
-  const [first, , dead, spare] = inJoinOrder(story)
-  await write(story, first, 100)
+  const scenario = await startReady({ seed: 'incoming', nodes: 4, node: SHORT_LOG })
+  const { cluster } = scenario
+  const [first, , dead, spare] = inJoinOrder(scenario)
+  await write(scenario, first, 100)
   dead.crash('reset', false)
   await cluster.run(1_000)
-  throttle(story, spare)
-  await order(cluster, ['REMOVENODE', dead.host])
+  throttle(scenario, spare)
+  await sendPlacement(cluster, ['REMOVENODE', dead.host])
   const isIncoming = (): boolean => spare.running?.status().unreadyReplicas?.[0]?.isIncoming === true
   await cluster.runUntil('the replica is assigned', isIncoming, TIMEOUT_MS)
-  assert.match((await blockersOf(story, first)).join(), /1: /)
+  assert.match((await blockersOf(scenario, first)).join(), /1: /)
   const isFilled = (): boolean => {
     assert(isReady(spare))
     return !isIncoming()
   }
   await cluster.runUntil('the replica votes', isFilled, TIMEOUT_MS)
   await cluster.run(2_000)
-  assert.deepEqual(await blockersOf(story, first), [])
+  assert.deepEqual(await blockersOf(scenario, first), [])
 })
 
 test('a node of a cluster of one or two is ready, and cannot be stopped', async () => {
   for (const nodes of [1, 2]) {
-    const story = await startReady({ seed: 'small', nodes })
+    const scenario = await startReady({ seed: 'small', nodes })
     assert.match(
-      (await blockersOf(story, leaderOf(story))).join(),
+      (await blockersOf(scenario, leaderOf(scenario))).join(),
       new RegExp(`1: it has ${nodes} of the 3 voters`),
     )
   }

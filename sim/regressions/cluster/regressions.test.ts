@@ -7,9 +7,9 @@
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { startScenario } from '../../../sim/cluster/scenario.ts'
 import { createSimCluster, formCluster, type SimCluster } from '../../../sim/cluster/sim-cluster.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { beginStory } from '../../../sim/cluster/story.ts'
 import { missingAt, NumberedWriter } from '../../../sim/workloads/numbered-writer.ts'
 import {
   createRequest,
@@ -90,7 +90,7 @@ test('a node that starts with corrupt engines serves once they are replaced, on 
   const numbers = await write(cluster, 20)
   const victim = cluster.nodes.find((node) => node !== leaderOf(cluster)) as SimNode
   await cluster.run(5_000)
-  victim.rotEngines(1)
+  victim.corruptEngines(1)
   victim.crash('reset', true)
   victim.start()
   // Delay the replacement until long after the node has announced itself to its peers.
@@ -102,9 +102,9 @@ test('a node that starts with corrupt engines serves once they are replaced, on 
 })
 
 test('only the first read through a node waits for its lagging replica', async () => {
-  const story = await beginStory({ seed: 'far behind', nodes: 3, node: { groupOptions: NO_CACHE } })
-  const { cluster } = story
-  const client = new CollectionClient(story)
+  const scenario = await startScenario({ seed: 'far behind', nodes: 3, node: { groupOptions: NO_CACHE } })
+  const { cluster } = scenario
+  const client = new CollectionClient(scenario)
   const leader = leaderOf(cluster).running as RunningNode
   const slow = cluster.nodes.find(({ replicas }) => replicas.every(({ raft }) => raft.role !== 'leader'))
   assert(slow !== undefined)
@@ -122,9 +122,9 @@ test('only the first read through a node waits for its lagging replica', async (
 })
 
 test("a node with a stale catalog writes to and reads from the name's current collection", async () => {
-  const story = await beginStory({ seed: 'swapped names', nodes: 3 })
-  const { cluster, settle } = story
-  const client = new CollectionClient(story)
+  const scenario = await startScenario({ seed: 'swapped names', nodes: 3 })
+  const { cluster, settle } = scenario
+  const client = new CollectionClient(scenario)
   const leader = leaderOf(cluster).running as RunningNode
   const away = cluster.nodes.find(({ replicas }) => replicas.every(({ raft }) => raft.role !== 'leader'))
   assert(away !== undefined)

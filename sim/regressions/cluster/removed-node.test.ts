@@ -8,9 +8,9 @@ import { createSimCluster, formCluster, type SimCluster } from '../../../sim/clu
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 import { toStorageError } from '../../../src/base/errors/errors.ts'
 import { CONTROL_GROUP } from '../../../src/base/ids.ts'
-import { order } from './operator.ts'
+import { sendPlacement } from './operator.ts'
 
-const PATIENCE_MS = 30_000
+const TIMEOUT_MS = 30_000
 const CALLS = 40
 
 /** Changes the catalog until the control group's log has been compacted. */
@@ -18,17 +18,17 @@ async function cutControlLog(cluster: SimCluster, victim: SimNode): Promise<void
   const isCut = (): boolean =>
     (victim.replicas.find(({ group }) => group === CONTROL_GROUP)?.raft.status().firstIndex ?? 0) > 1
   for (let call = 0; call < CALLS && !isCut(); call++) {
-    await order(cluster, ['ADDGROUP'])
+    await sendPlacement(cluster, ['ADDGROUP'])
     await cluster.run(1_000)
   }
   assert(isCut())
 }
 
 async function remove(cluster: SimCluster, victim: SimNode): Promise<void> {
-  await order(cluster, ['REMOVENODE', victim.host])
+  await sendPlacement(cluster, ['REMOVENODE', victim.host])
   const others = cluster.nodes.filter((node) => node !== victim)
   const knows = (): boolean => others.every(({ running }) => running?.status().nodes.length === others.length)
-  await cluster.runUntil('the node is removed', knows, PATIENCE_MS)
+  await cluster.runUntil('the node is removed', knows, TIMEOUT_MS)
 }
 
 for (const losesEngines of [false, true]) {
@@ -43,7 +43,7 @@ for (const losesEngines of [false, true]) {
     if (losesEngines) victim.loseEngines()
     victim.start()
     const failure = (): unknown => victim.startFailure ?? victim.failure
-    await cluster.runUntil('it learns of it', () => failure() !== null, PATIENCE_MS)
+    await cluster.runUntil('the node learns of its removal', () => failure() !== null, TIMEOUT_MS)
     assert.equal(toStorageError(failure()).name, 'joinRefused')
   })
 }
@@ -64,6 +64,6 @@ test('a node that was removed while it was cut off learns of it without a restar
   await cluster.run(1_000)
   assert.equal(victim.failure, null)
   cluster.network.heal()
-  await cluster.runUntil('it learns of it', () => victim.failure !== null, PATIENCE_MS)
+  await cluster.runUntil('the node learns of its removal', () => victim.failure !== null, TIMEOUT_MS)
   assert.equal(toStorageError(victim.failure).name, 'joinRefused')
 })

@@ -1,7 +1,7 @@
 /** A strong search requests its shard's sequence number during its catalog read. These tests change the cluster between the two. */
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
-import { beginStory, type Story } from '../../../sim/cluster/story.ts'
+import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import {
   createRequest,
   fieldSchema,
@@ -16,10 +16,10 @@ import { CollectionCatalog } from '../../../src/server/vector/collections/collec
 import { ShardReader } from '../../../src/server/vector/collections/shard-reader.ts'
 import { DataType } from '../../../src/vector/schema.ts'
 import { CollectionClient } from '../../../test/support/vector/collection-client.ts'
-import { order } from './operator.ts'
+import { sendPlacement } from './operator.ts'
 
 type Reply = Parameters<typeof readSearchReply>[0]
-type World = Story & {
+type World = Scenario & {
   readonly gateway: RunningNode
   /** Calls a method on another node. */
   readonly call: (method: string, request: object) => Promise<unknown>
@@ -33,9 +33,9 @@ type Outcome = {
 }
 
 async function createWorld(seed: string): Promise<World> {
-  const story = await beginStory({ seed, nodes: 3 })
-  const [other, gateway] = story.cluster.nodes.map(({ running }) => running) as [RunningNode, RunningNode]
-  const client = new CollectionClient(story)
+  const scenario = await startScenario({ seed, nodes: 3 })
+  const [other, gateway] = scenario.cluster.nodes.map(({ running }) => running) as [RunningNode, RunningNode]
+  const client = new CollectionClient(scenario)
   const call: World['call'] = (method, request) => client.call(other, method, request)
   const create: World['create'] = async (name, key) => {
     await call('CreateCollection', createRequest(name, { shardCount: 1, isKeyed: false, isAutoId: false }))
@@ -43,7 +43,7 @@ async function createWorld(seed: string): Promise<World> {
     await call('Insert', writeRequest(name, '', [[key, key]]))
   }
   await create('rows', 1)
-  return { ...story, gateway, call, create }
+  return { ...scenario, gateway, call, create }
 }
 
 /** Holds the search's catalog read until its shard has answered and `change` has finished. `awaited`: the sequences it waited for. */
@@ -126,13 +126,13 @@ test('a search that sees a new field also sees the writes before the schema chan
 test('an early sequence number stays valid when its shard moves to another group', async (t) => {
   const world = await createWorld('moved shard')
   const { cluster } = world
-  await order(cluster, ['ADDGROUP'])
+  await sendPlacement(cluster, ['ADDGROUP'])
   await cluster.run(2_000)
   const { keys, awaited } = await searchAcross(t, world, 'rows', async (shard) => {
     const slot = slotOf(shard)
-    await order(cluster, ['MOVE', String(slot), String(slot), '2'])
+    await sendPlacement(cluster, ['MOVE', String(slot), String(slot), '2'])
     await cluster.run(3_000)
-    const { groups, moves } = JSON.parse(JSON.parse(await order(cluster, ['SHOW'])).text)
+    const { groups, moves } = JSON.parse(JSON.parse(await sendPlacement(cluster, ['SHOW'])).text)
     assert.deepEqual([groups[1].slots, moves], [[[slot, slot]], []])
   })
   assert.deepEqual({ keys, awaited }, { keys: [1], awaited: [2] })

@@ -2,9 +2,9 @@
 import { test } from 'node:test'
 import { createSimCluster, formCluster } from '../../../sim/cluster/sim-cluster.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { order } from './operator.ts'
+import { sendPlacement } from './operator.ts'
 
-const PATIENCE_MS = 30_000
+const TIMEOUT_MS = 30_000
 
 test('a voter gives its vote to a node that joined while it was away (seed 617499)', async () => {
   const cluster = createSimCluster({ seed: 'unknown voter', nodes: 4 })
@@ -12,11 +12,11 @@ test('a voter gives its vote to a node that joined while it was away (seed 61749
   await formCluster({ ...cluster, nodes: [founder, leaver, absent] })
   absent.crash('reset', true)
   newcomer.start()
-  await cluster.runUntil('the newcomer has joined', () => newcomer.running !== null, PATIENCE_MS)
-  await order(cluster, ['REMOVENODE', leaver.host])
+  await cluster.runUntil('the new node has joined', () => newcomer.running !== null, TIMEOUT_MS)
+  await sendPlacement(cluster, ['REMOVENODE', leaver.host])
   const hasTakenOver = (): boolean =>
     newcomer.running?.status().nodes.every(({ id }) => id !== leaver.host) === true
-  await cluster.runUntil('it has taken the place of another', hasTakenOver, PATIENCE_MS)
+  await cluster.runUntil('it has replaced another voter', hasTakenOver, TIMEOUT_MS)
   leaver.crash('reset', true)
   founder.crash('reset', true)
 

@@ -5,8 +5,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { ClientReply } from '../../../sim/cluster/redis-client.ts'
+import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { beginStory, type Story } from '../../../sim/cluster/story.ts'
 import { CONTROL_GROUP } from '../../../src/base/ids.ts'
 
 const HOUR_MS = 3_600_000
@@ -17,40 +17,40 @@ function leadsKeys({ replicas }: SimNode): boolean {
   return replicas.some(({ group, raft }) => group !== CONTROL_GROUP && raft.role === 'leader')
 }
 
-async function ask(story: Story, node: SimNode, ...words: readonly string[]): Promise<ClientReply> {
-  const client = await story.client(node)
-  const reply = await story.settle(words.join(' '), client.call(...words))
+async function ask(scenario: Scenario, node: SimNode, ...words: readonly string[]): Promise<ClientReply> {
+  const client = await scenario.client(node)
+  const reply = await scenario.settle(words.join(' '), client.call(...words))
   client.close()
   return reply
 }
 
 /** Two of the nodes have no replica of the data group, and so write through sessions. */
-async function begin(): Promise<{ story: Story; leader: SimNode }> {
-  const story = await beginStory({ seed: 'wrong clock', nodes: 5 })
-  const leader = story.cluster.nodes.find(leadsKeys) ?? assert.fail()
-  assert.deepEqual(await ask(story, leader, 'SET', 'lasting', 'there', 'EX', '3600'), OK)
-  return { story, leader }
+async function begin(): Promise<{ scenario: Scenario; leader: SimNode }> {
+  const scenario = await startScenario({ seed: 'wrong clock', nodes: 5 })
+  const leader = scenario.cluster.nodes.find(leadsKeys) ?? assert.fail()
+  assert.deepEqual(await ask(scenario, leader, 'SET', 'lasting', 'there', 'EX', '3600'), OK)
+  return { scenario, leader }
 }
 
-async function assertTimeIsRight(story: Story): Promise<void> {
-  for (const node of story.cluster.nodes) {
-    assert.deepEqual(await ask(story, node, 'SET', 'brief', 'there', 'EX', '2'), OK, node.host)
-    assert.deepEqual(await ask(story, node, 'GET', 'lasting'), { kind: 'bulk', text: 'there' }, node.host)
-    assert.deepEqual(await ask(story, node, 'GET', 'brief'), { kind: 'bulk', text: 'there' }, node.host)
-    await story.cluster.run(3_000)
-    assert.deepEqual(await ask(story, node, 'GET', 'brief'), { kind: 'nil' }, node.host)
+async function assertTimeIsRight(scenario: Scenario): Promise<void> {
+  for (const node of scenario.cluster.nodes) {
+    assert.deepEqual(await ask(scenario, node, 'SET', 'brief', 'there', 'EX', '2'), OK, node.host)
+    assert.deepEqual(await ask(scenario, node, 'GET', 'lasting'), { kind: 'bulk', text: 'there' }, node.host)
+    assert.deepEqual(await ask(scenario, node, 'GET', 'brief'), { kind: 'bulk', text: 'there' }, node.host)
+    await scenario.cluster.run(3_000)
+    assert.deepEqual(await ask(scenario, node, 'GET', 'brief'), { kind: 'nil' }, node.host)
   }
 }
 
 test('the clock of the leader jumps by a year, and back', async () => {
   for (const byMs of [YEAR_MS, -YEAR_MS]) {
-    const { story, leader } = await begin()
+    const { scenario, leader } = await begin()
     leader.clock?.jump(byMs)
-    await assertTimeIsRight(story)
+    await assertTimeIsRight(scenario)
     leader.clock?.jump(-byMs)
-    await assertTimeIsRight(story)
-    assert(leadsKeys(leader), 'it has led all the time')
-    const told = story.cluster.log.lines.filter(({ message }) => message.includes('clock skew'))
+    await assertTimeIsRight(scenario)
+    assert(leadsKeys(leader), 'it was the leader throughout')
+    const told = scenario.cluster.log.lines.filter(({ message }) => message.includes('clock skew'))
     assert.deepEqual(
       told.map(({ node, level }) => `${node} ${level}`),
       [`${leader.host} warning`, `${leader.host} info`],
@@ -59,8 +59,8 @@ test('the clock of the leader jumps by a year, and back', async () => {
 })
 
 test('a node starts with a clock that is a year ahead, and leads', async () => {
-  const { story, leader } = await begin()
-  const { cluster } = story
+  const { scenario, leader } = await begin()
+  const { cluster } = scenario
   for (const node of cluster.nodes) {
     node.crash('nothing', true)
     if (node !== leader) node.changes = { electionTimeoutMs: 1_000 }
@@ -69,22 +69,22 @@ test('a node starts with a clock that is a year ahead, and leads', async () => {
   leader.clock?.jump(YEAR_MS)
   const allServe = (): boolean => cluster.nodes.every(({ running }) => running !== null)
   await cluster.runUntil('it leads', () => leadsKeys(leader) && allServe(), 10_000)
-  await assertTimeIsRight(story)
+  await assertTimeIsRight(scenario)
 })
 
 test('when all clocks jump ahead, as after a suspend, a key written then gets its full TTL', async () => {
-  const { story, leader } = await begin()
-  for (const { clock } of story.cluster.nodes) clock?.jump(8 * HOUR_MS)
-  assert.deepEqual(await ask(story, leader, 'SET', 'lasting', 'there', 'EX', '3600'), OK)
-  await assertTimeIsRight(story)
+  const { scenario, leader } = await begin()
+  for (const { clock } of scenario.cluster.nodes) clock?.jump(8 * HOUR_MS)
+  assert.deepEqual(await ask(scenario, leader, 'SET', 'lasting', 'there', 'EX', '3600'), OK)
+  await assertTimeIsRight(scenario)
 })
 
 test('a node that starts two hours ahead can still write through a session', async () => {
-  const { story } = await begin()
-  const gateway = story.cluster.nodes.find(({ replicas }) => replicas.length === 1) ?? assert.fail()
+  const { scenario } = await begin()
+  const gateway = scenario.cluster.nodes.find(({ replicas }) => replicas.length === 1) ?? assert.fail()
   gateway.crash('reset', false)
   gateway.start()
   gateway.clock?.jump(2 * HOUR_MS)
-  await story.cluster.run(2_000)
-  assert.deepEqual(await ask(story, gateway, 'SET', 'first', 'there'), OK)
+  await scenario.cluster.run(2_000)
+  assert.deepEqual(await ask(scenario, gateway, 'SET', 'first', 'there'), OK)
 })

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimDisk } from '../../../sim/disk/disk.ts'
-import { append, openLogOn } from '../../../sim/log/log-damage.ts'
-import { SILENT_LOGGER, STILL_CLOCK } from '../../../sim/log/log-workload.ts'
+import { append, openLogOn } from '../../../sim/log/log-corruption.ts'
+import { SILENT_LOGGER, STOPPED_CLOCK } from '../../../sim/log/log-workload.ts'
 import { segmentsOf, usedBytes } from '../../../sim/log/segment-files.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import { makeGroupId, makeReplicaId } from '../../base/ids.ts'
@@ -64,7 +64,7 @@ async function afterSecondLoss(older: LogRecord[], lost: LogRecord[], entries: r
     termAt: (index: number) => entries[index - 1]?.term ?? null,
     written: (): WrittenState => ({ base: START, membership: VOTERS, entries, hardState }),
   }
-  const world = { clock: STILL_CLOCK, logger: SILENT_LOGGER, log }
+  const world = { clock: STOPPED_CLOCK, logger: SILENT_LOGGER, log }
   const persister = new Persister(group, log, (error) => assert.fail(error))
   const repair = new LogRepair(group, raft as unknown as Raft, persister, world)
   /** Lets the replica finish its repair, and returns what the next start recovers. */

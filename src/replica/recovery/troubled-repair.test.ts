@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimDisk } from '../../../sim/disk/disk.ts'
-import { append as appendRecords, openLogOn } from '../../../sim/log/log-damage.ts'
+import { append as appendRecords, openLogOn } from '../../../sim/log/log-corruption.ts'
 import { lastUsedSegment, segmentsOf, usedBytes } from '../../../sim/log/segment-files.ts'
 import { createSimClock } from '../../../sim/world/clock.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'

@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
-import { connectStoryClient } from '../../../sim/cluster/redis-story.ts'
+import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
+import { connectScenarioClient } from '../../../sim/cluster/scenario-client.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { beginStory, type Story } from '../../../sim/cluster/story.ts'
 import type { RunningNode } from '../node-options.ts'
 
-async function checkLogins(story: Story, node: SimNode): Promise<void> {
-  const { call } = await connectStoryClient(story, node)
+async function checkLogins(story: Scenario, node: SimNode): Promise<void> {
+  const { call } = await connectScenarioClient(story, node)
   const milvusCode = async (token: string): Promise<number | undefined> => {
     const headers = new Map([['authorization', Buffer.from(token).toString('base64')]])
     const reply = (node.running as RunningNode).milvus.call('GetVersion', {}, (name) => headers.get(name))
@@ -29,17 +29,17 @@ async function checkLogins(story: Story, node: SimNode): Promise<void> {
 }
 
 test('the password works at cluster version 2, where users cannot be created', async () => {
-  const story = await beginStory({ seed: 'password', nodes: 1, node: { holdClusterVersion: 2 } })
+  const story = await startScenario({ seed: 'password', nodes: 1, node: { holdClusterVersion: 2 } })
   const node = story.cluster.nodes[0] as SimNode
   await checkLogins(story, node)
-  const { call } = await connectStoryClient(story, node)
+  const { call } = await connectScenarioClient(story, node)
   assert.match(String(await call('AUTH app secret')), /^WRONGPASS/)
   assert.match(String(await call('AUTH secret', 'ACL SETUSER app on')), /cluster version 3/)
   assert.deepEqual(await call('ACL USERS'), ['default', 'root'])
 })
 
 test('the password works on a node that is cut off from the control group', async () => {
-  const story = await beginStory({ seed: 'password', nodes: 3 })
+  const story = await startScenario({ seed: 'password', nodes: 3 })
   const { cluster } = story
   cluster.network.partition(cluster.nodes.map(({ host }) => [host]))
   await cluster.run(15_000)

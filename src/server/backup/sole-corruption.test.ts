@@ -1,9 +1,9 @@
 /** Which corruption stops a node for `restore-on-corruption`, in a simulated cluster. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { startScenario } from '../../../sim/cluster/scenario.ts'
 import { createSimCluster } from '../../../sim/cluster/sim-cluster.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { beginStory } from '../../../sim/cluster/story.ts'
 import { segmentsOf } from '../../../sim/log/segment-files.ts'
 import { isSoleMember } from './sole-corruption.ts'
 
@@ -16,7 +16,7 @@ function corruptWal({ disk }: SimNode, text: string): void {
 }
 
 test('a single node with a corrupt WAL stops', async () => {
-  const { cluster, client, settle } = await beginStory({ seed: 1, nodes: 1, node: NODE })
+  const { cluster, client, settle } = await startScenario({ seed: 1, nodes: 1, node: NODE })
   const [node] = cluster.nodes as [SimNode]
   const connection = await client(node)
   for (const value of ['to corrupt', 'later', 'last']) await settle('SET', connection.call('SET', 'k', value))

@@ -126,7 +126,7 @@ test('four groups on three nodes spread onto five, and heal when one is lost for
     await expectBalance(cluster, cluster.nodes)
     await stop()
   })
-  assert.doesNotMatch(cluster.log.story(10_000), /corrupt/)
+  assert.doesNotMatch(cluster.log.timeline(10_000), /corrupt/)
 })
 
 test('a replica that returns starts above its old term and does not vote while it is empty', async () => {
@@ -146,7 +146,7 @@ test('a replica that returns starts above its old term and does not vote while i
   former.crash('close', true)
   former.start()
   await expectBalance(cluster, [n1, n2, n3])
-  assert.doesNotMatch(cluster.log.story(10_000), /corrupt/)
+  assert.doesNotMatch(cluster.log.timeline(10_000), /corrupt/)
 })
 
 test('paused balancing moves nothing, and says so on every node', async () => {

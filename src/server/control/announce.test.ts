@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { beginStory } from '../../../sim/cluster/story.ts'
+import { startScenario } from '../../../sim/cluster/scenario.ts'
 
 test('a shutdown that interrupts the announcement of addresses logs no warning', async () => {
-  const { cluster, settle } = await beginStory({
+  const { cluster, settle } = await startScenario({
     seed: 1,
     nodes: 1,
     diskLatencyMs: (_random, operation) => (operation === 'datasync' ? 30 : 0),

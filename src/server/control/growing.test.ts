@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { ClientReply, RedisClient } from '../../../sim/cluster/redis-client.ts'
+import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { beginStory, type Story } from '../../../sim/cluster/story.ts'
 
 const KEYS = ['foo', 'bar', 'baz', 'qux', 'quux']
 
-type Growing = Story & {
+type Growing = Scenario & {
   /** Runs HOLDFAST.PLACEMENT, which must succeed. */
   ask(client: RedisClient, ...words: readonly (string | number)[]): Promise<Placement>
   /** Waits until no placement change or move is pending. */
@@ -24,7 +24,7 @@ type Placement = {
 }
 
 async function tell(seed: number, nodes: number, dataGroups: number): Promise<Growing> {
-  const story = await beginStory({ seed, nodes, node: { dataGroups } })
+  const story = await startScenario({ seed, nodes, node: { dataGroups } })
   const ask: Growing['ask'] = async (client, ...words) => {
     const reply = await story.settle(words.join(' '), client.call('HOLDFAST.PLACEMENT', ...words.map(String)))
     assert.ok(reply.kind === 'bulk', JSON.stringify(reply))

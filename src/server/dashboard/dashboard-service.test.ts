@@ -1,8 +1,8 @@
 /** The dashboard's state on a simulated cluster. test/integration/dashboard covers the page. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { beginStory, type Story } from '../../../sim/cluster/story.ts'
 import { STATUS } from '../../../test/support/node-status.ts'
 import { makeNodeId } from '../../base/ids.ts'
 import { pointBetween } from '../../dashboard/history.ts'
@@ -12,8 +12,8 @@ import type { NodeSummary } from '../monitoring/node-status.ts'
 import { clusterViews } from './cluster-views.ts'
 import { type ReportOutcome, trafficOf } from './node-reports.ts'
 
-async function begin(): Promise<Story & { state(): Promise<DashboardState> }> {
-  const story = await beginStory({ seed: 3, nodes: 3, node: { dataGroups: 2 } })
+async function begin(): Promise<Scenario & { state(): Promise<DashboardState> }> {
+  const story = await startScenario({ seed: 3, nodes: 3, node: { dataGroups: 2 } })
   const dashboard = story.cluster.nodes[0]?.running?.dashboard ?? assert.fail()
   return { ...story, state: () => story.settle('the state', dashboard.state()) }
 }

@@ -1,14 +1,14 @@
 /** Each fault is injected into a simulated cluster; the doctor's checks and the alerts must find it, and then clear. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { beginStory, type Story } from '../../../sim/cluster/story.ts'
 import { STATUS } from '../../../test/support/node-status.ts'
 import { createMeasurements } from '../monitoring/measurements.ts'
 import type { NodeStatus } from '../monitoring/node-status.ts'
 import { examinePerformance, PERFORMANCE_LIMITS } from './examine-performance.ts'
 
-const statusesOf = ({ cluster }: Story): readonly NodeStatus[] =>
+const statusesOf = ({ cluster }: Scenario): readonly NodeStatus[] =>
   cluster.nodes.flatMap((node) => node.running?.status() ?? [])
 
 const findings = (statuses: readonly NodeStatus[]): string =>
@@ -16,14 +16,14 @@ const findings = (statuses: readonly NodeStatus[]): string =>
     .map(({ severity, about, what }) => `${severity} ${about}: ${what}`)
     .join('\n')
 
-const fires = (story: Story, alert: string): boolean =>
+const fires = (story: Scenario, alert: string): boolean =>
   statusesOf(story).some(({ alerts }) => alerts.some(({ name }) => name === alert))
 
 /** Fewer heartbeats make a simulated minute cheap. */
 const TIMING = { heartbeatMs: 200, electionTimeoutMs: 1_000 }
 
 test('a slow link is reported from both ends, and no other link', async () => {
-  const story = await beginStory({ seed: 1, nodes: 3, node: TIMING })
+  const story = await startScenario({ seed: 1, nodes: 3, node: TIMING })
   await story.cluster.run(9_000)
   assert.equal(findings(statusesOf(story)), '')
   story.cluster.network.setLink('n1', 'n3', { minLatencyMs: 80, maxLatencyMs: 81 })
@@ -38,7 +38,7 @@ test('a slow link is reported from both ends, and no other link', async () => {
 })
 
 test('commits that wait for stalled disks are reported and raise an alert; an idle group does not', async () => {
-  const story = await beginStory({ seed: 1, nodes: 3, node: TIMING })
+  const story = await startScenario({ seed: 1, nodes: 3, node: TIMING })
   const { nodes } = story.cluster
   await story.cluster.run(25_000)
   assert.deepEqual([findings(statusesOf(story)), fires(story, 'HoldfastCommitStalled')], ['', false])
@@ -58,7 +58,11 @@ test('commits that wait for stalled disks are reported and raise an alert; an id
 
 test('a move whose target cannot apply it is reported and raises an alert at the configured threshold', async () => {
   const alertThresholds = new Map([['HoldfastSlotMoveStuck', 20_000]])
-  const story = await beginStory({ seed: 1, nodes: 1, node: { ...TIMING, dataGroups: 2, alertThresholds } })
+  const story = await startScenario({
+    seed: 1,
+    nodes: 1,
+    node: { ...TIMING, dataGroups: 2, alertThresholds },
+  })
   const [node] = story.cluster.nodes as [SimNode]
   const client = await story.client(node)
   await story.settle('MOVE', client.call('HOLDFAST.PLACEMENT', 'MOVE', '0', '99', '2'))

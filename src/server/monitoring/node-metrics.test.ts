@@ -1,13 +1,13 @@
 /** The metrics that an operator watches in an outage follow the state of a simulated node. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { startScenario } from '../../../sim/cluster/scenario.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { beginStory } from '../../../sim/cluster/story.ts'
 import { renderMetrics } from './metrics-text.ts'
 
 test('the commit index and the snapshot size grow with the data', async () => {
   const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }
-  const story = await beginStory({ seed: 1, nodes: 1, node, capacityBytes: () => 2 ** 30 })
+  const story = await startScenario({ seed: 1, nodes: 1, node, capacityBytes: () => 2 ** 30 })
   const [only] = story.cluster.nodes as [SimNode]
   const read = (name: string): number => {
     const text = renderMetrics(only.running?.metrics() ?? [])

@@ -5,21 +5,21 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { ClientReply, RedisClient } from '../../../sim/cluster/redis-client.ts'
+import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { beginStory, type Story } from '../../../sim/cluster/story.ts'
 import { companionRangesOfSlots } from '../../kv/record-keys.ts'
 import { slotOf } from '../../kv/slot.ts'
 
 const KEY = 'bar'
 const SLOT = slotOf(KEY)
 
-type MoveScenario = Story & {
+type MoveScenario = Scenario & {
   /** Moves the slots and waits until all nodes know it. */
   move(client: RedisClient, first: number, last: number, to: number): Promise<void>
 }
 
 async function beginScenario(nodes: number): Promise<MoveScenario> {
-  const scenario = await beginStory({ seed: 17, nodes, node: { dataGroups: 2 } })
+  const scenario = await startScenario({ seed: 17, nodes, node: { dataGroups: 2 } })
   const { cluster, settle } = scenario
   return {
     ...scenario,

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { ClientReply } from '../../../sim/cluster/redis-client.ts'
+import { startScenario } from '../../../sim/cluster/scenario.ts'
 import { PEER_PORT, type SimNode, type SimProgram } from '../../../sim/cluster/sim-node.ts'
-import { beginStory } from '../../../sim/cluster/story.ts'
 import { lastUsedSegment } from '../../../sim/log/segment-files.ts'
 import { drawClusterId, readIdentity, writeIdentity } from '../../storage/identity.ts'
 import { openSharedLog } from '../../storage/log/open-shared-log.ts'
@@ -20,7 +20,7 @@ function statusOf({ running }: SimNode): NodeStatus | undefined {
 }
 
 test('the survivor of three nodes forms a new cluster with its data, which empty nodes join', async () => {
-  const story = await beginStory({
+  const story = await startScenario({
     seed: 41,
     nodes: 3,
     node: { dataGroups: 2, logSegmentBytes: SEGMENT_BYTES },
@@ -82,7 +82,7 @@ test('the survivor of three nodes forms a new cluster with its data, which empty
 })
 
 test('a directory without a member, or with a lost WAL, is refused and left unchanged', async () => {
-  const story = await beginStory({ seed: 42, nodes: 1 })
+  const story = await startScenario({ seed: 42, nodes: 1 })
   const [node] = story.cluster.nodes as [SimNode]
   node.crash('nothing', true)
   for (const path of node.disk.paths()) if (path.endsWith('.segment')) node.disk.loseFile(path)
@@ -108,7 +108,7 @@ test('a directory without a member, or with a lost WAL, is refused and left unch
 })
 
 test('a repaired but unsettled WAL loss blocks recovery only if it may hide a group', async () => {
-  const { cluster } = await beginStory({ seed: 44, nodes: 3, node: { logSegmentBytes: SEGMENT_BYTES } })
+  const { cluster } = await startScenario({ seed: 44, nodes: 3, node: { logSegmentBytes: SEGMENT_BYTES } })
   const [node] = cluster.nodes as [SimNode]
   for (const one of cluster.nodes) one.crash('nothing', false)
   node.start(async (world, options) => {
@@ -136,7 +136,7 @@ test('a repaired but unsettled WAL loss blocks recovery only if it may hide a gr
 })
 
 test('a node without a data replica is refused, and an interrupted recovery blocks startup', async () => {
-  const story = await beginStory({ seed: 43, nodes: 4, node: { logSegmentBytes: SEGMENT_BYTES } })
+  const story = await startScenario({ seed: 43, nodes: 4, node: { logSegmentBytes: SEGMENT_BYTES } })
   const { cluster } = story
   for (const node of cluster.nodes) node.crash('nothing', true)
   const recover =

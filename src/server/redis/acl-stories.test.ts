@@ -1,22 +1,22 @@
 /** Redis ACL on whole nodes in the simulated world: scripts through a follower, revocation, and escalation attempts. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { connectStoryClient, leaderOf, type StoryClient } from '../../../sim/cluster/redis-story.ts'
+import { startScenario } from '../../../sim/cluster/scenario.ts'
+import { connectScenarioClient, leaderOf, type ScenarioClient } from '../../../sim/cluster/scenario-client.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { beginStory } from '../../../sim/cluster/story.ts'
 
 const LOST = '(connection lost)'
 const NO_KEY = 'NOPERM No permissions to access a key'
 
 /** The admin uses the data leader, and `login` another node if there is one. */
 async function begin(nodes: number, rules: string) {
-  const story = await beginStory({ seed: 'acl', nodes })
+  const story = await startScenario({ seed: 'acl', nodes })
   const leader = leaderOf(story)
   const gateway = story.cluster.nodes.find((node) => node !== leader) ?? leader
-  const admin = await connectStoryClient(story, leader)
+  const admin = await connectScenarioClient(story, leader)
   assert.equal(await admin.call(`ACL SETUSER app on >secret ${rules}`), 'OK')
-  const login = async (node: SimNode = gateway): Promise<StoryClient> => {
-    const client = await connectStoryClient(story, node)
+  const login = async (node: SimNode = gateway): Promise<ScenarioClient> => {
+    const client = await connectScenarioClient(story, node)
     assert.equal(await client.call('AUTH app secret', 'ACL WHOAMI'), 'app')
     return client
   }

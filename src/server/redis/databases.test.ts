@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { connectStoryClient } from '../../../sim/cluster/redis-story.ts'
+import { startScenario } from '../../../sim/cluster/scenario.ts'
+import { connectScenarioClient } from '../../../sim/cluster/scenario-client.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { beginStory } from '../../../sim/cluster/story.ts'
 
 async function begin(nodes: number, node = {}) {
-  const story = await beginStory({ seed: 'databases', nodes, node })
-  const connect = () => connectStoryClient(story, story.cluster.nodes.at(-1) as SimNode)
+  const story = await startScenario({ seed: 'databases', nodes, node })
+  const connect = () => connectScenarioClient(story, story.cluster.nodes.at(-1) as SimNode)
   return { story, one: await connect(), other: await connect() }
 }
 

@@ -2,17 +2,17 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { ClientReply } from '../../../sim/cluster/redis-client.ts'
-import { leaderOf } from '../../../sim/cluster/redis-story.ts'
-import { beginStory, type Story } from '../../../sim/cluster/story.ts'
+import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
+import { leaderOf } from '../../../sim/cluster/scenario-client.ts'
 import { DEFAULT_GROUP_OPTIONS } from '../../replica/group-options.ts'
 
 const TIMEOUT_MS = 10_000
 const INCR = ['INCR', 'n']
 const EVAL = ['EVAL', "return redis.call('incr', KEYS[1])", '1', 'n']
 
-function beginSlowStory(nodes: number): Promise<Story> {
+function beginSlowStory(nodes: number): Promise<Scenario> {
   const proposer = { ...DEFAULT_GROUP_OPTIONS.proposer, entryCommandsMax: 16 }
-  return beginStory({
+  return startScenario({
     seed: 1,
     nodes,
     node: { groupOptions: { proposer, maxUncommittedBytes: 64 } },
@@ -49,7 +49,7 @@ for (const role of ['leader', 'follower', 'node without a replica']) {
 }
 
 test('only a window of pipelined scripts runs before the write of another client', async () => {
-  const story = await beginStory({ seed: 2, nodes: 3 })
+  const story = await startScenario({ seed: 2, nodes: 3 })
   const [bulk, ordinary] = [await story.client(leaderOf(story)), await story.client(leaderOf(story))]
   const replies = Array.from({ length: 2_000 }, () => bulk.call(...EVAL))
   await story.settle('the first scripts', replies[200] ?? assert.fail())
@@ -73,7 +73,7 @@ test('writes queued behind many clients on other nodes do not time out while the
 })
 
 test('without a quorum, a long pipeline fails within two timeouts', async () => {
-  const story = await beginStory({ seed: 3, nodes: 3 })
+  const story = await startScenario({ seed: 3, nodes: 3 })
   const leader = leaderOf(story)
   const client = await story.client(leader)
   for (const node of story.cluster.nodes) if (node !== leader) node.crash('reset', false)

@@ -1,13 +1,13 @@
 /** Large commands in a simulated cluster. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { connectStoryClient, leaderOf } from '../../../sim/cluster/redis-story.ts'
-import { beginStory } from '../../../sim/cluster/story.ts'
+import { startScenario } from '../../../sim/cluster/scenario.ts'
+import { connectScenarioClient, leaderOf } from '../../../sim/cluster/scenario-client.ts'
 
 test('every replica applies a large command alike, also after a restart', async () => {
-  const story = await beginStory({ seed: 'parts', nodes: 3 })
+  const story = await startScenario({ seed: 'parts', nodes: 3 })
   const leader = leaderOf(story)
-  const { call } = await connectStoryClient(story, leader)
+  const { call } = await connectScenarioClient(story, leader)
   const members = Array.from({ length: 3_000 }, (_, at) => `${at} m${at}`)
   assert.equal(await call(`ZADD z ${members.join(' ')}`), members.length)
   leader.crash('close', true)
@@ -15,7 +15,7 @@ test('every replica applies a large command alike, also after a restart', async 
   // Long enough for the replicas to compare their state hashes.
   await story.cluster.run(5_000)
   for (const node of story.cluster.nodes)
-    assert.equal(await (await connectStoryClient(story, node)).call('ZSCORE z m2999'), '2999')
+    assert.equal(await (await connectScenarioClient(story, node)).call('ZSCORE z m2999'), '2999')
 })
 
 test('a transaction above 16,384 commands is refused until the cluster version allows it', async () => {
@@ -23,8 +23,8 @@ test('a transaction above 16,384 commands is refused until the cluster version a
     [3, null],
     [null, '20000'],
   ] as const) {
-    const story = await beginStory({ seed: 'large', nodes: 1, node: { holdClusterVersion } })
-    const { call } = await connectStoryClient(story, leaderOf(story))
+    const story = await startScenario({ seed: 'large', nodes: 1, node: { holdClusterVersion } })
+    const { call } = await connectScenarioClient(story, leaderOf(story))
     const reply = await call('MULTI', ...Array.from({ length: 20_000 }, () => 'INCR n'), 'EXEC')
     if (expected === null) assert.match(reply as string, /requires cluster version 4/)
     assert.equal(await call('GET n'), expected)
@@ -33,11 +33,11 @@ test('a transaction above 16,384 commands is refused until the cluster version a
 
 test('a command that takes longer than the request timeout fails no client', async () => {
   let engineMs = 0
-  const story = await beginStory({ seed: 'slow', nodes: 1, engineLatencyMs: () => engineMs })
+  const story = await startScenario({ seed: 'slow', nodes: 1, engineLatencyMs: () => engineMs })
   const { scheduler } = story.cluster
   const [bulk, other] = [
-    await connectStoryClient(story, leaderOf(story)),
-    await connectStoryClient(story, leaderOf(story)),
+    await connectScenarioClient(story, leaderOf(story)),
+    await connectScenarioClient(story, leaderOf(story)),
   ]
   engineMs = 120
   const startMs = scheduler.nowMs
@@ -48,10 +48,10 @@ test('a command that takes longer than the request timeout fails no client', asy
 })
 
 test('a large HSETEX notifies subscribers once', async () => {
-  const story = await beginStory({ seed: 'events', nodes: 1, node: { notifyKeyspaceEvents: 'Kh' } })
+  const story = await startScenario({ seed: 'events', nodes: 1, node: { notifyKeyspaceEvents: 'Kh' } })
   const [writer, listener] = [
-    await connectStoryClient(story, leaderOf(story)),
-    await connectStoryClient(story, leaderOf(story)),
+    await connectScenarioClient(story, leaderOf(story)),
+    await connectScenarioClient(story, leaderOf(story)),
   ]
   await listener.call('SUBSCRIBE __keyspace@0__:h')
   await writer.call(

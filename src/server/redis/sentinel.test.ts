@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { connectStoryClient, leaderOf } from '../../../sim/cluster/redis-story.ts'
+import { startScenario } from '../../../sim/cluster/scenario.ts'
+import { connectScenarioClient, leaderOf } from '../../../sim/cluster/scenario-client.ts'
 import { REDIS_PORT, type SimNode } from '../../../sim/cluster/sim-node.ts'
-import { beginStory } from '../../../sim/cluster/story.ts'
 
 test('sentinels name the leader, announce its successor, and refuse without a majority', async () => {
-  const story = await beginStory({ seed: 'sentinel', nodes: 3, node: { sentinelName: 'main' } })
+  const story = await startScenario({ seed: 'sentinel', nodes: 3, node: { sentinelName: 'main' } })
   const old = leaderOf(story)
   const [sentinel, third] = story.cluster.nodes.filter((node) => node !== old) as [SimNode, SimNode]
-  const connect = () => connectStoryClient(story, sentinel)
+  const connect = () => connectScenarioClient(story, sentinel)
   const [client, listener, application] = [await connect(), await connect(), await connect()]
   const ask = () => client.call('SENTINEL GET-MASTER-ADDR-BY-NAME main')
   assert.deepEqual(await ask(), [old.host, String(REDIS_PORT)])
@@ -38,8 +38,8 @@ test('sentinels name the leader, announce its successor, and refuse without a ma
 })
 
 test('a standalone node reports no cluster', async () => {
-  const story = await beginStory({ seed: 'standalone', nodes: 1, node: { redisMode: 'standalone' } })
-  const { call } = await connectStoryClient(story, leaderOf(story))
+  const story = await startScenario({ seed: 'standalone', nodes: 1, node: { redisMode: 'standalone' } })
+  const { call } = await connectScenarioClient(story, leaderOf(story))
   assert.match((await call('INFO')) as string, /redis_mode:standalone\r[\s\S]*cluster_enabled:0\r/)
   assert(((await call('HELLO')) as string[]).includes('standalone'))
   for (const subcommand of ['SLOTS', 'SHARDS', 'INFO', 'KEYSLOT k', 'COUNTKEYSINSLOT 1'])
@@ -47,9 +47,12 @@ test('a standalone node reports no cluster', async () => {
 })
 
 test('PUBLISH refuses only the messages that would redirect a Sentinel client', async () => {
-  const story = await beginStory({ seed: 'forged', nodes: 2, node: { sentinelName: 'main' } })
+  const story = await startScenario({ seed: 'forged', nodes: 2, node: { sentinelName: 'main' } })
   const [first, second] = story.cluster.nodes as [SimNode, SimNode]
-  const [client, listener] = [await connectStoryClient(story, first), await connectStoryClient(story, second)]
+  const [client, listener] = [
+    await connectScenarioClient(story, first),
+    await connectScenarioClient(story, second),
+  ]
   await listener.call('SUBSCRIBE +switch-master', 'SUBSCRIBE +sentinel', 'SUBSCRIBE +reboot')
   for (const [channel, payload, isForged] of [
     ['+switch-master', 'main old 1 new 2', true],
@@ -82,7 +85,7 @@ test('PUBLISH refuses only the messages that would redirect a Sentinel client', 
 })
 
 test('sentinels do not name a node of an older release, even if it is the leader', async () => {
-  const story = await beginStory({ seed: 'mixed', nodes: 3, node: { holdClusterVersion: 3 } })
+  const story = await startScenario({ seed: 'mixed', nodes: 3, node: { holdClusterVersion: 3 } })
   const [old, ...upgraded] = story.cluster.nodes as [SimNode, SimNode, SimNode]
   old.crash('reset', false)
   old.release = 3
@@ -97,7 +100,7 @@ test('sentinels do not name a node of an older release, even if it is the leader
     await story.cluster.run(2_000)
   }
   for (const node of upgraded) {
-    const { call } = await connectStoryClient(story, node)
+    const { call } = await connectScenarioClient(story, node)
     assert.deepEqual(await call('SENTINEL GET-MASTER-ADDR-BY-NAME mymaster'), [
       upgraded[0].host,
       String(REDIS_PORT),

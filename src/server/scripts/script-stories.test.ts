@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { ClientReply } from '../../../sim/cluster/redis-client.ts'
-import { connectStoryClient } from '../../../sim/cluster/redis-story.ts'
+import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
+import { connectScenarioClient } from '../../../sim/cluster/scenario-client.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { beginStory, type Story } from '../../../sim/cluster/story.ts'
 import { SCRIPT_SLOT } from '../../kv/script/script-names.ts'
 import { slotOf } from '../../kv/slot.ts'
 import { DEFAULT_GROUP_OPTIONS } from '../../replica/group-options.ts'
@@ -21,24 +21,27 @@ const groupAt = (node: SimNode) => node.running?.status().groups.find(({ gid }) 
 
 const hasReplica = (node: SimNode): boolean => node.replicas.some(({ group }) => group === 1)
 
-function rolesOf({ cluster }: Story): { leader: SimNode; follower: SimNode } {
+function rolesOf({ cluster }: Scenario): { leader: SimNode; follower: SimNode } {
   const find = (role: string): SimNode =>
     cluster.nodes.find((node) => node.isUp && hasReplica(node) && groupAt(node).local?.role === role) ??
     assert.fail(`no ${role}`)
   return { leader: find('leader'), follower: find('follower') }
 }
 
-async function caller(story: Story, node: SimNode): Promise<(...args: string[]) => Promise<ClientReply>> {
+async function caller(story: Scenario, node: SimNode): Promise<(...args: string[]) => Promise<ClientReply>> {
   const client = await story.client(node)
   return (...args) => story.settle(args.join(' '), client.call(...args))
 }
 
 test('PUBLISH in a script or transaction counts the subscribers of all nodes', async () => {
-  const story = await beginStory({ seed: 2, nodes: 3 })
+  const story = await startScenario({ seed: 2, nodes: 3 })
   const { leader, follower } = rolesOf(story)
   const other = story.cluster.nodes.find((node) => node !== leader && node !== follower) as SimNode
   const call = await caller(story, follower)
-  const [local, remote] = [await connectStoryClient(story, leader), await connectStoryClient(story, other)]
+  const [local, remote] = [
+    await connectScenarioClient(story, leader),
+    await connectScenarioClient(story, other),
+  ]
   const expectReceivers = async (name: string, count: number): Promise<void> => {
     assert.deepEqual(await call('EVAL', `return redis.call('${name}', 'news', 'x')`, '0'), integer(count))
     await call('MULTI')
@@ -60,7 +63,7 @@ test('PUBLISH in a script or transaction counts the subscribers of all nodes', a
 })
 
 test('concurrent scripts on one key share log entries, and each sees the writes before it', async () => {
-  const story = await beginStory({ seed: 1, nodes: 4 })
+  const story = await startScenario({ seed: 1, nodes: 4 })
   const { leader } = rolesOf(story)
   const clients = []
   for (const node of story.cluster.nodes) clients.push(await story.client(node))
@@ -82,7 +85,7 @@ test('concurrent scripts on one key share log entries, and each sees the writes 
 
 test('the limits of pipelined entries do not split a batch of scripts', async () => {
   const proposer = { ...DEFAULT_GROUP_OPTIONS.proposer, entryCommandsMax: 1 }
-  const story = await beginStory({ seed: 7, nodes: 3, node: { groupOptions: { proposer } } })
+  const story = await startScenario({ seed: 7, nodes: 3, node: { groupOptions: { proposer } } })
   const { leader } = rolesOf(story)
   const client = await story.client(leader)
   const before = groupAt(leader).commit
@@ -103,7 +106,7 @@ test('a batch that stops at a maintenance command takes all commands before the 
 
 test('scripts in flight during a leader crash apply once, and the script cache survives', async () => {
   for (const delayMs of [0, 2]) {
-    const story = await beginStory({ seed: 2 + delayMs, nodes: 4 })
+    const story = await startScenario({ seed: 2 + delayMs, nodes: 4 })
     const { leader, follower } = rolesOf(story)
     const gateway = story.cluster.nodes.find((node) => !hasReplica(node)) ?? assert.fail()
     const sha = textOf(await (await caller(story, leader))('SCRIPT', 'LOAD', INCREMENT))
@@ -119,7 +122,7 @@ test('scripts in flight during a leader crash apply once, and the script cache s
 })
 
 test('a runaway script fails without effects or an election, while reads continue', async () => {
-  const story = await beginStory({ seed: 3, nodes: 3 })
+  const story = await startScenario({ seed: 3, nodes: 3 })
   const { leader, follower } = rolesOf(story)
   const { term } = groupAt(leader)
   const [call, client] = [await caller(story, leader), await story.client(follower)]
@@ -141,7 +144,7 @@ test('a runaway script fails without effects or an election, while reads continu
 })
 
 test('a script that exceeds the write limit of cluster version 3 changes nothing', async () => {
-  const story = await beginStory({ seed: 4, nodes: 1, node: { holdClusterVersion: 3 } })
+  const story = await startScenario({ seed: 4, nodes: 1, node: { holdClusterVersion: 3 } })
   const client = await story.client(story.cluster.nodes[0] as SimNode)
   const script = ['EVAL', "for n = 1, 500 do redis.call('incr', 'n') end", '0']
   const commands = [['MULTI'], ...Array.from({ length: 33 }, () => script), ['EXEC'], ['GET', 'n']]
@@ -151,7 +154,7 @@ test('a script that exceeds the write limit of cluster version 3 changes nothing
 })
 
 test('with several groups, scripts and functions are shared and undeclared keys must be local', async () => {
-  const story = await beginStory({ seed: 5, nodes: 3, node: { dataGroups: 2 } })
+  const story = await startScenario({ seed: 5, nodes: 3, node: { dataGroups: 2 } })
   const [first, second] = [
     await caller(story, rolesOf(story).leader),
     await caller(story, rolesOf(story).follower),
@@ -173,7 +176,7 @@ test('with several groups, scripts and functions are shared and undeclared keys 
 })
 
 test('scripts and functions keep running while their keys and the script slot move', async () => {
-  const story = await beginStory({ seed: 6, nodes: 3, node: { dataGroups: 2 } })
+  const story = await startScenario({ seed: 6, nodes: 3, node: { dataGroups: 2 } })
   const { cluster } = story
   const call = await caller(story, rolesOf(story).follower)
   const sha = textOf(await call('SCRIPT', 'LOAD', "return redis.call('incr', KEYS[1] .. ':undeclared')"))

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { ClientReply } from '../../../sim/cluster/redis-client.ts'
+import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { beginStory, type Story } from '../../../sim/cluster/story.ts'
 import { CLUSTER_VERSION_MAX as NEWEST } from '../../base/format-versions.ts'
 import { kvCommands } from '../../kv/command-table.ts'
 import type { NodeOptions } from '../node-options.ts'
@@ -16,13 +16,13 @@ const LARGE_VALUE = 'x'.repeat(2_000)
 
 type Nodes = readonly [SimNode, SimNode, SimNode]
 
-async function begin(nodes: number, node: Partial<NodeOptions> = {}): Promise<readonly [Story, ...Nodes]> {
-  const story = await beginStory({ seed: 'upgrade', nodes, node })
+async function begin(nodes: number, node: Partial<NodeOptions> = {}): Promise<readonly [Scenario, ...Nodes]> {
+  const story = await startScenario({ seed: 'upgrade', nodes, node })
   return [story, ...(story.cluster.nodes as Nodes)]
 }
 
 async function restart(
-  story: Story,
+  story: Scenario,
   node: SimNode,
   changes: Partial<NodeOptions>,
   release: number | null = null,
@@ -35,13 +35,13 @@ async function restart(
 }
 
 /** The reply to the last command. */
-async function call(story: Story, node: SimNode, ...commands: readonly string[]): Promise<ClientReply> {
+async function call(story: Scenario, node: SimNode, ...commands: readonly string[]): Promise<ClientReply> {
   const client = await story.client(node)
   const replies = Promise.all(commands.map((command) => client.call(...command.split(' '))))
   return (await story.settle('replies', replies)).at(-1) as ClientReply
 }
 
-async function settledVersions({ cluster }: Story): Promise<readonly (number | undefined)[]> {
+async function settledVersions({ cluster }: Scenario): Promise<readonly (number | undefined)[]> {
   await cluster.run(2_000)
   return cluster.nodes.map(({ running }) => running?.status().upgrade?.clusterVersion)
 }

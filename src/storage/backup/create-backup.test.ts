@@ -34,7 +34,7 @@ describe('a chain of backups', () => {
           if (workload.random.chance(0.05)) workload.clear()
           else workload.edit(workload.random.pick([0, 0.02, 0.1]), workload.random.below(4))
         }
-        const found = await workload.assertAllWhole()
+        const found = await workload.assertAllIntact()
         assert.deepEqual(
           found.map(({ name }) => name),
           made,
@@ -92,7 +92,7 @@ async function crashOnce(before: number, request: Partial<BackupRequest>, crash:
   const workload = await prepare(before, request)
   const good = (await workload.backups()).at(-1)
   assert.equal(await workload.backupAndCrash(crash, request), false, 'the backup finished before the crash')
-  const left = await workload.assertAllWhole()
+  const left = await workload.assertAllIntact()
   if (good !== undefined)
     assert(
       left.some(({ madeMs }) => madeMs >= good.madeMs),
@@ -129,7 +129,7 @@ describe('a flipped bit', () => {
         await assert.rejects(workload.assertHolds(manifest), named('backupDamaged'))
       workload.bucket.flipBit(object, offset, at % 8)
     }
-    await workload.assertAllWhole()
+    await workload.assertAllIntact()
   })
 
   test('during a backup fails it, and the next backup is full and independent', async () => {
@@ -153,7 +153,7 @@ describe('a flipped bit', () => {
     )
     const { manifest } = await workload.backup()
     assert.equal(manifest.fullMs, manifest.madeMs, 'the backup is full')
-    assert.equal((await workload.assertAllWhole()).length, 2)
+    assert.equal((await workload.assertAllIntact()).length, 2)
     assert.deepEqual(await workload.garbage(), [])
   })
 })
@@ -168,7 +168,7 @@ test('no run is removed while a manifest is unreadable', async () => {
   const { problem, removed } = await workload.backup({ isFull: true, keepMs: 10 * 3_600_000 })
   assert.deepEqual([problem, removed], [null, []])
   workload.bucket.flipBit(object, 30, 1)
-  assert.equal((await workload.assertAllWhole()).length, 2)
+  assert.equal((await workload.assertAllIntact()).length, 2)
   // Once the backup expires, it is removed together with its runs.
   workload.bucket.flipBit(object, 30, 1)
   const { removed: expired } = await workload.backup({ keepMs: 90 * 60_000 })
@@ -192,7 +192,7 @@ describe('a backup is rejected', () => {
       (await workload.backups()).map(({ name }) => name),
       [manifest.name],
     )
-    await workload.assertAllWhole()
+    await workload.assertAllIntact()
   })
 
   test('while another node holds the lease, and succeeds once that lease expires', async () => {
@@ -201,7 +201,7 @@ describe('a backup is rejected', () => {
     assert.equal(await workload.backupAndCrash({ at: 30, takesEffect: true, losesPower: false }), false)
     await assert.rejects(workload.backup({ holder: 'another' }, 60_000), named('backupInProgress'))
     await workload.backup({ holder: 'another' })
-    await workload.assertAllWhole()
+    await workload.assertAllIntact()
     assert.deepEqual(await workload.garbage(), [])
   })
 })
@@ -225,7 +225,7 @@ test('a backup resumed after a crash writes only the missing chunks', async () =
     pieces - puts > written.length / 2,
     `${puts} of ${pieces} chunks were written, ${written.length} already existed`,
   )
-  await workload.assertAllWhole()
+  await workload.assertAllIntact()
   assert.deepEqual(await workload.garbage(), [])
 })
 
@@ -249,7 +249,7 @@ test('a stalled node that lost its lease cannot harm the backup of the new holde
     // The stalled node's chunks may have been garbage collected.
     assert(['backupInProgress', 'backupDamaged', 'made'].includes(outcome), outcome)
     await workload.assertHolds(manifest)
-    await workload.assertAllWhole()
+    await workload.assertAllIntact()
     await workload.backup({ holder: 'another' })
     assert.deepEqual(await workload.garbage(), [])
   }
@@ -271,7 +271,7 @@ test('corruption in any key file makes the next backup full, never incorrect', a
     const { manifest } = await workload.backup()
     assert.equal(manifest.fullMs, manifest.madeMs, present)
   }
-  await workload.assertAllWhole()
+  await workload.assertAllIntact()
 })
 
 test('two clusters that share a location do not remove the backups of each other', async () => {
@@ -281,7 +281,7 @@ test('two clusters that share a location do not remove the backups of each other
   const first = (await workload.backups()).map(({ name }) => name)
   for (let round = 0; round < 5; round++)
     await workload.backup({ clusterId: 'another', isFull: true, keepMs: 1 })
-  const left = await workload.assertAllWhole()
+  const left = await workload.assertAllIntact()
   assert.deepEqual(
     left.filter(({ clusterId }) => clusterId !== 'another').map(({ name }) => name),
     first,
@@ -327,11 +327,11 @@ test('under random store and disk faults, every existing backup is correct and l
       })
       workload.bucket.setFaults(null)
       workload.disk.setFaults(null)
-      assert((await workload.assertAllWhole()).length > 0)
+      assert((await workload.assertAllIntact()).length > 0)
       workload.edit(0.1, 2)
     }
     assert.equal((await workload.backup()).problem, null)
-    await workload.assertAllWhole()
+    await workload.assertAllIntact()
     assert.deepEqual(await workload.garbage(), [])
   }
   assert(failures > 10, `only ${failures} failures`)
@@ -352,10 +352,10 @@ for (const errno of ['ENOSPC', 'EDQUOT', 'EIO', 'EROFS', 'EMFILE'] as const) {
     workload.bucket.setFaults(() => ({ kind: 'error', error: name }))
     await assert.rejects(workload.backup(), { name })
     workload.bucket.setFaults(null)
-    assert.equal((await workload.assertAllWhole()).length, 2)
+    assert.equal((await workload.assertAllIntact()).length, 2)
     workload.edit(0.1, 1)
     assert.equal((await workload.backup()).problem, null)
-    assert.equal((await workload.assertAllWhole()).length, 3)
+    assert.equal((await workload.assertAllIntact()).length, 3)
   })
 }
 

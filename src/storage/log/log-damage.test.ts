@@ -6,7 +6,13 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import type { SimDisk } from '../../../sim/disk/disk.ts'
 import { createSimDisk } from '../../../sim/disk/disk.ts'
-import { append, buildLog, DAMAGE_SEGMENT_BYTES, openLogOn, spoil } from '../../../sim/log/log-damage.ts'
+import {
+  append,
+  buildLog,
+  CORRUPTION_SEGMENT_BYTES,
+  corruptAndCheck,
+  openLogOn,
+} from '../../../sim/log/log-corruption.ts'
 import { lastUsedSegment, segmentsOf, usedBytes } from '../../../sim/log/segment-files.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import type { GroupId } from '../../base/ids.ts'
@@ -32,7 +38,7 @@ describe('a flipped bit', () => {
           const stride = offset % SECTOR_BYTES < 48 ? 7 : 83
           if (!IS_FULL_SWEEP && (offset + seed) % stride !== 0) continue
           const bit = (offset * 7) % 8
-          const { damaged } = await spoil(
+          const { damaged } = await corruptAndCheck(
             built,
             `seed ${seed}: bit ${bit} of ${offset} in ${path}`,
             (copy) => {
@@ -56,7 +62,7 @@ describe('a bad sector', () => {
         const used = usedBytes(built.sim, path)
         for (let sector = 0; sector * SECTOR_BYTES < used; sector++) {
           const what = `seed ${seed}: sector ${sector} of ${path} zeroed`
-          await spoil(built, what, (copy) => copy.zeroSector(path, sector))
+          await corruptAndCheck(built, what, (copy) => copy.zeroSector(path, sector))
         }
       }
     }
@@ -67,7 +73,9 @@ describe('a bad sector', () => {
     for (const path of segmentsOf(built.sim)) {
       const used = usedBytes(built.sim, path)
       for (let sector = 0; sector * SECTOR_BYTES < used; sector++) {
-        await spoil(built, `sector ${sector} of ${path} unreadable`, (copy) => copy.breakSector(path, sector))
+        await corruptAndCheck(built, `sector ${sector} of ${path} unreadable`, (copy) =>
+          copy.breakSector(path, sector),
+        )
       }
     }
   })
@@ -112,10 +120,12 @@ describe('a missing file', () => {
       const paths = segmentsOf(built.sim)
       assert(paths.length >= 4)
       for (const path of paths.slice(0, -1)) {
-        const noticed = await spoil(built, `seed ${seed}: ${path} lost`, (copy) => copy.loseFile(path))
+        const noticed = await corruptAndCheck(built, `seed ${seed}: ${path} lost`, (copy) =>
+          copy.loseFile(path),
+        )
         assert(noticed.losses > 0, `the loss of ${path} was not reported`)
       }
-      const unused = await spoil(built, 'the prepared segment lost', (copy) =>
+      const unused = await corruptAndCheck(built, 'the prepared segment lost', (copy) =>
         copy.loseFile(paths.at(-1) as string),
       )
       assert.deepEqual(unused, { damaged: 0, losses: 0 })
@@ -125,7 +135,7 @@ describe('a missing file', () => {
 
 test('a segment that could not be read back receives no more appends (seed 549306)', async () => {
   const sim = createSimDisk({ random: createSimRandom('unreadable') })
-  const log = await openLogOn(sim, DAMAGE_SEGMENT_BYTES)
+  const log = await openLogOn(sim, CORRUPTION_SEGMENT_BYTES)
   await append(log, entries(1 as GroupId, 1, 1, 10))
   const [whole = assert.fail()] = await log.readBack()
   for (const sector of [0, 1]) sim.zeroSector(segmentsOf(sim)[0] as string, sector)
@@ -134,7 +144,7 @@ test('a segment that could not be read back receives no more appends (seed 54930
   await log.collectGarbage()
   assert(sim.paths().includes('log/evidence/0000000001.segment'))
   sim.crash()
-  const [found] = (await openLogOn(sim, DAMAGE_SEGMENT_BYTES)).takeRecovered()
+  const [found] = (await openLogOn(sim, CORRUPTION_SEGMENT_BYTES)).takeRecovered()
   assert.deepEqual([found?.damage, found?.entries], [null, whole.entries])
 })
 
@@ -142,7 +152,7 @@ describe('deleting the active segment of a running WAL', () => {
   const GROUP = 1 as GroupId
   const running = async (): Promise<{ sim: SimDisk; log: SharedLog; whole: RecoveredGroup }> => {
     const sim = createSimDisk({ random: createSimRandom('removed') })
-    const log = await openLogOn(sim, DAMAGE_SEGMENT_BYTES)
+    const log = await openLogOn(sim, CORRUPTION_SEGMENT_BYTES)
     log.takeRecovered()
     for (let index = 1; index <= 20; index++) await append(log, entries(GROUP, index, 1, 1_000))
     const [whole] = await log.readBack()
@@ -160,7 +170,7 @@ describe('deleting the active segment of a running WAL', () => {
     assert.deepEqual(groups, [GROUP])
     await append(log, [{ kind: 'whole', ...whole }])
     sim.kill()
-    const [found] = (await openLogOn(sim, DAMAGE_SEGMENT_BYTES)).takeRecovered()
+    const [found] = (await openLogOn(sim, CORRUPTION_SEGMENT_BYTES)).takeRecovered()
     assert.deepEqual([found?.damage, found?.entries.length], [null, 20])
   })
 
@@ -187,13 +197,13 @@ describe('deleting the active segment of a running WAL', () => {
       { kind: 'repaired', group: GROUP },
     ])
     sim.kill()
-    const [found] = (await openLogOn(sim, DAMAGE_SEGMENT_BYTES)).takeRecovered()
+    const [found] = (await openLogOn(sim, CORRUPTION_SEGMENT_BYTES)).takeRecovered()
     assert.deepEqual([found?.damage, found?.entries.length], [null, 20])
   })
 })
 
 test('the loss of the segment named by a seal is detected, even if all later segments are lost too', async () => {
-  const { sim, put } = await simpleLog(DAMAGE_SEGMENT_BYTES)
+  const { sim, put } = await simpleLog(CORRUPTION_SEGMENT_BYTES)
   for (let index = 1; index <= 3; index++) await put(entries(1, index, 1, 1000))
   for (let turn = 0; turn < 3; turn++) await new Promise(setImmediate)
   sim.kill()
@@ -303,7 +313,7 @@ describe('repair', () => {
   })
 
   test('garbage collection waits for the repair, then keeps the corrupt segment as evidence', async () => {
-    const { sim, put } = await simpleLog(DAMAGE_SEGMENT_BYTES)
+    const { sim, put } = await simpleLog(CORRUPTION_SEGMENT_BYTES)
     for (let index = 1; index <= 12; index++) await put(entries(1, index, 1, 600))
     sim.kill()
     const path = segmentsOf(sim)[0] as string
@@ -324,7 +334,7 @@ describe('repair', () => {
   })
 
   test('a repaired unreadable sector blocks neither garbage collection nor a reopen', async () => {
-    const { sim, put } = await simpleLog(DAMAGE_SEGMENT_BYTES)
+    const { sim, put } = await simpleLog(CORRUPTION_SEGMENT_BYTES)
     for (let index = 1; index <= 12; index++) await put(entries(1, index, 1, 20))
     sim.kill()
     const path = segmentsOf(sim)[0] as string
@@ -355,7 +365,7 @@ describe('repair', () => {
   })
 
   test('an unreadable segment header loses no data, and blocks neither a reopen nor garbage collection', async () => {
-    const { sim, put } = await simpleLog(DAMAGE_SEGMENT_BYTES)
+    const { sim, put } = await simpleLog(CORRUPTION_SEGMENT_BYTES)
     for (let index = 1; index <= 12; index++) await put(entries(1, index, 1, 20))
     sim.kill()
     const path = segmentsOf(sim)[0] as string
@@ -376,16 +386,16 @@ describe('repair', () => {
   })
 
   test('unreadable sectors without live data need no repair, and block neither a reopen nor garbage collection', async () => {
-    const { sim, put } = await simpleLog(DAMAGE_SEGMENT_BYTES)
+    const { sim, put } = await simpleLog(CORRUPTION_SEGMENT_BYTES)
     for (let index = 1; index <= 6; index++) await put(entries(1, index, 1, 20))
     sim.kill()
     const path = lastUsedSegment(sim)
-    let log = await openLogOn(sim, DAMAGE_SEGMENT_BYTES)
+    let log = await openLogOn(sim, CORRUPTION_SEGMENT_BYTES)
     assert.equal(log.takeRecovered()[0]?.entries.length, 6)
     sim.kill()
     // The first process's last frame is obsolete: its records were copied to the next segment.
     sim.breakSector(path, Math.floor((usedBytes(sim, path) - 1) / SECTOR_BYTES))
-    log = await openLogOn(sim, DAMAGE_SEGMENT_BYTES)
+    log = await openLogOn(sim, CORRUPTION_SEGMENT_BYTES)
     assert.deepEqual([log.takeRecovered()[0]?.damage, log.losses], [null, []])
     for (let index = 7; index <= 12; index++) await append(log, entries(1, index, 1, 20))
 
@@ -414,10 +424,10 @@ describe('repair', () => {
 
   test('a running process retries failed reads, and reports corruption only if they keep failing', async () => {
     for (const heals of [true, false]) {
-      const { sim, put } = await simpleLog(DAMAGE_SEGMENT_BYTES)
+      const { sim, put } = await simpleLog(CORRUPTION_SEGMENT_BYTES)
       for (let index = 1; index <= 12; index++) await put(entries(1, index, 1, 20))
       sim.kill()
-      const log = await openLogOn(sim, DAMAGE_SEGMENT_BYTES)
+      const log = await openLogOn(sim, CORRUPTION_SEGMENT_BYTES)
       assert.equal(log.takeRecovered()[0]?.entries.length, 12)
       const [path] = segmentsOf(sim)
       let writes = false
@@ -527,7 +537,7 @@ function entries(group: number, index: number, term: number, length: number): Lo
   return [{ kind: 'entries', group: group as GroupId, entries: [entry] }]
 }
 
-async function simpleLog(segmentBytes: number = 16 * DAMAGE_SEGMENT_BYTES): Promise<{
+async function simpleLog(segmentBytes: number = 16 * CORRUPTION_SEGMENT_BYTES): Promise<{
   sim: SimDisk
   log: SharedLog
   put: (records: LogRecord[]) => Promise<void>

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimDisk, type SimDisk } from '../../../sim/disk/disk.ts'
-import { append, openLogOn } from '../../../sim/log/log-damage.ts'
+import { append, openLogOn } from '../../../sim/log/log-corruption.ts'
 import { lastUsedSegment, segmentsOf } from '../../../sim/log/segment-files.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import { type GroupId, makeGroupId } from '../../base/ids.ts'

@@ -8,11 +8,11 @@ import { createSimDisk, type SimDisk, type SimDiskCall, type SimDiskFault } from
 import {
   append,
   buildLog,
-  DAMAGE_SEGMENT_BYTES,
-  judge,
+  CORRUPTION_SEGMENT_BYTES,
+  checkRecovery,
+  corruptAndCheck,
   openLogOn,
-  spoil,
-} from '../../../sim/log/log-damage.ts'
+} from '../../../sim/log/log-corruption.ts'
 import { segmentsOf } from '../../../sim/log/segment-files.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import { StorageError } from '../../base/errors/errors.ts'
@@ -21,7 +21,7 @@ import type { LogIndex, Term } from '../../base/log-entry.ts'
 import { SECTOR_BYTES } from './log-format.ts'
 import type { LogRecord } from './shared-log.ts'
 
-const SECTORS = DAMAGE_SEGMENT_BYTES / SECTOR_BYTES
+const SECTORS = CORRUPTION_SEGMENT_BYTES / SECTOR_BYTES
 /** Sector shifts within the segment and into the zeros beyond its end. */
 const SHIFTS = [-2, -1, ...Array.from({ length: SECTORS + 1 }, (_, at) => at + 1), 64]
 /** Larger than one read window. */
@@ -37,7 +37,7 @@ describe('a misdirected read', () => {
       assert(reads > 10)
       for (let number = 1; number <= reads; number++) {
         for (const shift of SHIFTS) {
-          const found = await spoil(built, `read ${number} is ${shift} sectors off`, (copy) => {
+          const found = await corruptAndCheck(built, `read ${number} is ${shift} sectors off`, (copy) => {
             misreadOnce(copy, number, shift)
           })
           assert.deepEqual(found, { damaged: 0, losses: 0 }, `read ${number}, shift ${shift}`)
@@ -81,7 +81,7 @@ describe('a misdirected read', () => {
           try {
             const log = await openLogOn(copy)
             const found = log.takeRecovered()
-            if (judge(built, log, found) > 0) reported++
+            if (checkRecovery(built, log, found) > 0) reported++
           } catch (error) {
             if (!(error instanceof StorageError))
               throw new Error(`${path}, ${shift}, ${from}`, { cause: error })

@@ -7,12 +7,12 @@ import { runLogScrub } from '../../../sim/log/log-scrub.ts'
 const SEEDS = 16 * Number(process.env['LOG_SEEDS'] ?? 1)
 
 test('corruption in a running WAL is detected and repaired from memory, and crashes during the repair lose nothing', async () => {
-  const total = { found: 0, harmless: 0, crashedAmid: 0 }
+  const total = { found: 0, harmless: 0, crashedDuringRepair: 0 }
   for (let seed = 1; seed <= SEEDS; seed++) {
-    const { found, harmless, crashedAmid } = await runLogScrub(seed, 20)
+    const { found, harmless, crashedDuringRepair: crashedAmid } = await runLogScrub(seed, 20)
     total.found += found
     total.harmless += harmless
-    total.crashedAmid += crashedAmid
+    total.crashedDuringRepair += crashedAmid
   }
-  assert(total.found > total.harmless && total.crashedAmid > 0, JSON.stringify(total))
+  assert(total.found > total.harmless && total.crashedDuringRepair > 0, JSON.stringify(total))
 })

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimDisk, type SimDisk } from '../../../sim/disk/disk.ts'
-import { append, openLogOn } from '../../../sim/log/log-damage.ts'
+import { append, openLogOn } from '../../../sim/log/log-corruption.ts'
 import { applyToModel, entryText, type LogModel, randomRecords } from '../../../sim/log/log-workload.ts'
 import { segmentsOf, usedBytes } from '../../../sim/log/segment-files.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'

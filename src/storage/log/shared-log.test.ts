@@ -3,8 +3,8 @@ import { Buffer } from 'node:buffer'
 import { describe, test } from 'node:test'
 import type { SimDisk, SimDiskCall, SimDiskFault } from '../../../sim/disk/disk.ts'
 import { createSimDisk } from '../../../sim/disk/disk.ts'
-import { append as appendAll } from '../../../sim/log/log-damage.ts'
-import { SILENT_LOGGER, STILL_CLOCK } from '../../../sim/log/log-workload.ts'
+import { append as appendAll } from '../../../sim/log/log-corruption.ts'
+import { SILENT_LOGGER, STOPPED_CLOCK } from '../../../sim/log/log-workload.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { Entry, LogIndex, Term } from '../../base/log-entry.ts'
@@ -24,7 +24,7 @@ function fixture(segmentBytes: number = 64 * 1024): Fixture {
   const open = (): Promise<SharedLog> =>
     openSharedLog({
       disk: sim.disk(),
-      clock: STILL_CLOCK,
+      clock: STOPPED_CLOCK,
       logger: SILENT_LOGGER,
       random: createSimRandom(`log ${sim.calls}`),
       segmentBytes,
@@ -244,7 +244,7 @@ describe('failure', () => {
       copy.crash()
       const options = {
         disk: copy.disk(),
-        clock: STILL_CLOCK,
+        clock: STOPPED_CLOCK,
         logger: SILENT_LOGGER,
         random: createSimRandom(1),
       }

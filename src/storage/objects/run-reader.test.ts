@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { STILL_COMPRESSION } from '../../../sim/backup/still-compression.ts'
+import { SYNC_COMPRESSION } from '../../../sim/backup/sync-compression.ts'
 import { createSimObjectStore } from '../../../sim/object-store/object-store.ts'
 import { readRun } from './run-reader.ts'
 import { RunWriter } from './run-writer.ts'
 
 test('a run is read from any key, also where values are split across chunks', async () => {
   const bucket = createSimObjectStore()
-  const source = { store: bucket.connect(), codec: { compression: STILL_COMPRESSION, key: null } }
+  const source = { store: bucket.connect(), codec: { compression: SYNC_COMPRESSION, key: null } }
   const records = Array.from({ length: 20 }, (_, at) => ({
     key: String(10 + 2 * at),
     value: 'v'.repeat(at % 3 === 0 ? 100 + at : at),

@@ -26,13 +26,13 @@ async function keepBackups(url: string): Promise<void> {
       assert.equal(removed.length, round === 2 ? 1 : 0)
       workload.edit(0.1, 3)
     }
-    assert.equal((await workload.assertAllWhole()).length, 3)
+    assert.equal((await workload.assertAllIntact()).length, 3)
     const attempts = await Promise.allSettled(
       ['one', 'another'].map((holder) => workload.backup({ holder }, 1)),
     )
     const refused = attempts.filter(({ status }) => status === 'rejected') as readonly PromiseRejectedResult[]
     assert(refused.length <= 1 && refused.every(({ reason }) => isBusy(reason)), String(refused[0]?.reason))
-    await workload.assertAllWhole()
+    await workload.assertAllIntact()
     assert.equal(await removeGarbage(store, async () => undefined), 0)
   } finally {
     await store.close()

@@ -5,8 +5,8 @@
  * Raft messages, control commands and whole snapshots are not sent: a node trusts what well-formed ones say.
  */
 import assert from 'node:assert/strict'
+import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import { PEER_PORT } from '../../../sim/cluster/sim-node.ts'
-import { beginStory, type Story } from '../../../sim/cluster/story.ts'
 import { createSimClock } from '../../../sim/world/clock.ts'
 import type { SimRandom } from '../../../sim/world/random.ts'
 import type { ByteReader } from '../../../src/base/byte-reader.ts'
@@ -149,11 +149,11 @@ function seal(frame: ByteString): Uint8Array {
   )
 }
 
-type Peer = { readonly story: Story; readonly network: Network; cases: number }
+type Peer = { readonly story: Scenario; readonly network: Network; cases: number }
 let peer: Peer | null = null
 
 async function startNode(): Promise<Peer> {
-  const story = await beginStory({ seed: 1, nodes: 1, remembersFrames: false })
+  const story = await startScenario({ seed: 1, nodes: 1, remembersFrames: false })
   const { network, scheduler } = story.cluster
   return { story, network: network.attach('sender', createSimClock(scheduler)), cases: 0 }
 }

@@ -1,7 +1,7 @@
 /** Calls of Milvus' service inside the process, as a client would make them: a collection with a key, a number and a vector. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import type { Story } from '../../../sim/cluster/story.ts'
+import type { Scenario } from '../../../sim/cluster/scenario.ts'
 import { packLongs, packNumbers, unpackLongs } from '../../../src/milvus/packed.ts'
 import type { RunningNode } from '../../../src/server/node-options.ts'
 import { DataType } from '../../../src/vector/schema.ts'
@@ -24,9 +24,9 @@ const FIELD = {
 }
 
 export class CollectionClient {
-  readonly #settle: Story['settle']
+  readonly #settle: Scenario['settle']
 
-  constructor({ settle }: Pick<Story, 'settle'>) {
+  constructor({ settle }: Pick<Scenario, 'settle'>) {
     this.#settle = settle
   }
 

@@ -1,20 +1,20 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { connectStoryClient, leaderOf, type PlainReply } from '../../../../sim/cluster/redis-story.ts'
+import { startScenario } from '../../../../sim/cluster/scenario.ts'
+import { connectScenarioClient, leaderOf, type PlainReply } from '../../../../sim/cluster/scenario-client.ts'
 import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
-import { beginStory } from '../../../../sim/cluster/story.ts'
 
 /** Well below the interval at which a gateway checks the keys by itself. */
 const PROMPT_MS = 100
 
 async function begin(nodes: number) {
-  const story = await beginStory({ seed: 'blocking', nodes })
+  const story = await startScenario({ seed: 'blocking', nodes })
   const leader = leaderOf(story)
   const others = story.cluster.nodes.filter((node) => node !== leader)
-  const { call } = await connectStoryClient(story, others[0] ?? leader)
+  const { call } = await connectScenarioClient(story, others[0] ?? leader)
   /** Blocks a new client; `replies` fills when it is answered. */
   const block = async (node: SimNode, ...lines: string[]) => {
-    const client = await connectStoryClient(story, node)
+    const client = await connectScenarioClient(story, node)
     const replies: PlainReply[] = []
     for (const line of lines) void client.send(line).then((reply) => replies.push(reply))
     await story.cluster.run(30)
@@ -124,7 +124,7 @@ test('a blocked client is served before a later pop on its node', async () => {
     ['BLPOP q 0', 'LPOP q; RPUSH q a; LPOP q; SET k v; GET k', ['q', 'a'], 'v'],
   ]
   for (const node of [leader, others[0] as SimNode]) {
-    const { call } = await connectStoryClient(story, node)
+    const { call } = await connectScenarioClient(story, node)
     for (const [wait, pipeline, served, popped] of cases) {
       const { replies } = await block(node, wait)
       assert.deepEqual(await call(...pipeline.split('; ')), popped, pipeline)
@@ -142,7 +142,7 @@ test('a blocked client is served before a later pop on its node', async () => {
 test('several blocked clients keep their order ahead of a later pop', async () => {
   const { story, leader, block } = await begin(1)
   const waiters = [await block(leader, 'BLPOP q 0'), await block(leader, 'BLPOP q 0')]
-  const { call } = await connectStoryClient(story, leader)
+  const { call } = await connectScenarioClient(story, leader)
   assert.equal(await call('RPUSH q a b c', 'LPOP q'), 'c')
   assert.deepEqual(
     waiters.map(({ replies }) => replies),
@@ -171,7 +171,7 @@ test('a graceful shutdown under load loses no element', async () => {
     const jobs = Array.from({ length: 400 }, (_, at) => String(at))
     await call(`RPUSH q ${jobs.join(' ')}`)
     const workers = []
-    while (workers.length < 8) workers.push(await connectStoryClient(story, node))
+    while (workers.length < 8) workers.push(await connectScenarioClient(story, node))
     const received: PlainReply[] = []
     const working = workers.map(async ({ send }) => {
       for (let reply = await send('BRPOP q 0'); Array.isArray(reply); reply = await send('BRPOP q 0'))

@@ -1,9 +1,9 @@
 /** Workers that block on a list while its slot moves between groups. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { connectStoryClient, leaderOf, type PlainReply } from '../../../../sim/cluster/redis-story.ts'
+import { startScenario } from '../../../../sim/cluster/scenario.ts'
+import { connectScenarioClient, leaderOf, type PlainReply } from '../../../../sim/cluster/scenario-client.ts'
 import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
-import { beginStory } from '../../../../sim/cluster/story.ts'
 import { slotOf } from '../../../kv/slot.ts'
 
 /** In the first of two groups. */
@@ -11,11 +11,11 @@ const QUEUE = 'b'
 const SLOT = slotOf(QUEUE)
 
 async function begin(seed: number) {
-  const story = await beginStory({ seed, nodes: 3, node: { dataGroups: 2 } })
-  const { call } = await connectStoryClient(story, leaderOf(story))
+  const story = await startScenario({ seed, nodes: 3, node: { dataGroups: 2 } })
+  const { call } = await connectScenarioClient(story, leaderOf(story))
   const received: PlainReply[] = []
   const startWorker = async (node: SimNode): Promise<void> => {
-    const { send } = await connectStoryClient(story, node)
+    const { send } = await connectScenarioClient(story, node)
     const work = async (): Promise<void> => {
       for (let reply: PlainReply = []; Array.isArray(reply); ) {
         reply = await send(`BLPOP ${QUEUE} 0`)

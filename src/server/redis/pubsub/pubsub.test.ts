@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { connectStoryClient, leaderOf } from '../../../../sim/cluster/redis-story.ts'
+import { startScenario } from '../../../../sim/cluster/scenario.ts'
+import { connectScenarioClient, leaderOf } from '../../../../sim/cluster/scenario-client.ts'
 import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
-import { beginStory } from '../../../../sim/cluster/story.ts'
 import {
   connectStubbed,
   createStubServer,
@@ -11,11 +11,11 @@ import { REDIS_COMMANDS } from '../../../redis/redis-commands.ts'
 
 /** Four nodes, so one has no replica of the data group. */
 async function begin() {
-  const story = await beginStory({ seed: 'pubsub', nodes: 4 })
+  const story = await startScenario({ seed: 'pubsub', nodes: 4 })
   const { nodes } = story.cluster
   const outsider = nodes.find(({ replicas }) => replicas.every(({ group }) => group !== 1)) as SimNode
   const follower = nodes.find((node) => node !== outsider && node !== leaderOf(story)) as SimNode
-  return { story, outsider, follower, connect: (node: SimNode) => connectStoryClient(story, node) }
+  return { story, outsider, follower, connect: (node: SimNode) => connectScenarioClient(story, node) }
 }
 
 test('a message reaches plain, pattern and shard subscribers on other nodes, in order', async () => {

@@ -1,9 +1,9 @@
 /** Client tracking on a simulated cluster: each way in which a change can reach a node, or fail to. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { connectStoryClient, leaderOf } from '../../../../sim/cluster/redis-story.ts'
+import { type Scenario, startScenario } from '../../../../sim/cluster/scenario.ts'
+import { connectScenarioClient, leaderOf } from '../../../../sim/cluster/scenario-client.ts'
 import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
-import { beginStory, type Story } from '../../../../sim/cluster/story.ts'
 import { slotOf } from '../../../kv/slot.ts'
 import { CHANGE_PROOFS } from '../../../redis/tracking/own-writes.ts'
 import { GatewayPeers } from '../gateway-peers.ts'
@@ -11,8 +11,11 @@ import { GatewayPeers } from '../gateway-peers.ts'
 const ALL = '(all)'
 
 /** `take` lets time pass and returns the keys invalidated since its last call. */
-async function connectTracking(story: Story, node: SimNode, options = '') {
-  const [client, subscriber] = [await connectStoryClient(story, node), await connectStoryClient(story, node)]
+async function connectTracking(story: Scenario, node: SimNode, options = '') {
+  const [client, subscriber] = [
+    await connectScenarioClient(story, node),
+    await connectScenarioClient(story, node),
+  ]
   const id = (await subscriber.call('CLIENT ID')) as number
   await subscriber.call('SUBSCRIBE __redis__:invalidate')
   assert.equal(await client.call(`CLIENT TRACKING ON REDIRECT ${id} ${options}`.trim()), 'OK')
@@ -26,12 +29,12 @@ async function connectTracking(story: Story, node: SimNode, options = '') {
 
 /** Four nodes, so one has no replica of the data group. */
 async function begin() {
-  const story = await beginStory({ seed: 'tracking', nodes: 4 })
+  const story = await startScenario({ seed: 'tracking', nodes: 4 })
   const { nodes } = story.cluster
   const outsider = nodes.find(({ replicas }) => replicas.every(({ group }) => group !== 1)) as SimNode
   const leader = leaderOf(story)
   const follower = nodes.find((node) => node !== outsider && node !== leader) as SimNode
-  return { story, outsider, follower, leader, writer: await connectStoryClient(story, leader) }
+  return { story, outsider, follower, leader, writer: await connectScenarioClient(story, leader) }
 }
 
 test('writes, expiry and flushes invalidate on every kind of node, and nothing else does', async () => {
@@ -76,7 +79,7 @@ test('a partitioned node invalidates everything within three seconds, and then r
 test('a node without a replica misses no change when its source crashes', async () => {
   const { story, outsider } = await begin()
   const { call, take } = await connectTracking(story, outsider)
-  const writer = await connectStoryClient(story, outsider)
+  const writer = await connectScenarioClient(story, outsider)
   for (const node of story.cluster.nodes.filter((each) => each !== outsider)) {
     await call('GET key')
     node.crash('reset', false)
@@ -97,9 +100,9 @@ test('a gateway that falls behind the journal invalidates everything', async () 
 })
 
 test('a slot move invalidates everything, and the new group is followed', async () => {
-  const story = await beginStory({ seed: 'tracking', nodes: 3, node: { dataGroups: 2 } })
+  const story = await startScenario({ seed: 'tracking', nodes: 3, node: { dataGroups: 2 } })
   const { call, take } = await connectTracking(story, story.cluster.nodes[0] as SimNode)
-  const writer = await connectStoryClient(story, story.cluster.nodes[1] as SimNode)
+  const writer = await connectScenarioClient(story, story.cluster.nodes[1] as SimNode)
   await writer.call('SET b 1', 'HOLDFAST.PLACEMENT ADDGROUP')
   await take(10_000)
   await call('GET b')
@@ -134,11 +137,11 @@ test("NOLOOP hides a client's own writes and never another client's", async () =
 
 test('a Raft snapshot invalidates the keys whose changes it skips', async () => {
   const groupOptions = { logBytesMax: 2_000, logKeepBytes: 500, checkIntervalMs: 20 }
-  const story = await beginStory({ seed: 'tracking', nodes: 3, node: { groupOptions } })
+  const story = await startScenario({ seed: 'tracking', nodes: 3, node: { groupOptions } })
   const { network, nodes } = story.cluster
   const leader = leaderOf(story)
   const follower = nodes.find((node) => node !== leader) as SimNode
-  const writer = await connectStoryClient(story, leader)
+  const writer = await connectScenarioClient(story, leader)
   const { call, take } = await connectTracking(story, follower)
   const raftOf = ({ replicas }: SimNode) => replicas.find(({ group }) => group === 1)?.raft ?? assert.fail()
   await call('MGET key unchanged')

@@ -1,7 +1,7 @@
 /** Released collections and expiring rows, on simulated clusters in which one node has no replica of the shard. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { beginStory } from '../../../../sim/cluster/story.ts'
+import { startScenario } from '../../../../sim/cluster/scenario.ts'
 import {
   createRequest,
   expiryRequest,
@@ -15,7 +15,7 @@ import type { RunningNode } from '../../node-options.ts'
 const ROWS = ofCollection('rows')
 
 async function begin(seed: number) {
-  const story = await beginStory({ seed, nodes: 4 })
+  const story = await startScenario({ seed, nodes: 4 })
   const nodes = story.cluster.nodes.flatMap(({ running }) => running ?? [])
   const client = new CollectionClient(story)
   const counts = async (): Promise<readonly number[]> => {

@@ -1,7 +1,7 @@
 /** During a rolling upgrade, requests that earlier releases served keep working, and newer features are rejected. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { beginStory } from '../../../../sim/cluster/story.ts'
+import { startScenario } from '../../../../sim/cluster/scenario.ts'
 import {
   createRequest,
   itemsRequest,
@@ -24,7 +24,7 @@ const altered = (values: Readonly<Record<string, string>>): object => ({
 })
 
 test('at cluster version 2, field hints are dropped and version 3 features are rejected', async () => {
-  const story = await beginStory({ seed: 23, nodes: 1, node: { holdClusterVersion: 2 } })
+  const story = await startScenario({ seed: 23, nodes: 1, node: { holdClusterVersion: 2 } })
   const client = new CollectionClient(story)
   const call = (method: string, request: object) =>
     client.call(story.cluster.nodes[0]?.running as RunningNode, method, request)
@@ -55,7 +55,7 @@ test('at cluster version 2, field hints are dropped and version 3 features are r
 })
 
 test('at cluster version 3, a JSON field has one index, and a delete in a partition needs loaded rows', async () => {
-  const story = await beginStory({ seed: 24, nodes: 1, node: { holdClusterVersion: 3 } })
+  const story = await startScenario({ seed: 24, nodes: 1, node: { holdClusterVersion: 3 } })
   const client = new CollectionClient(story)
   const call = (method: string, request: object) =>
     client.call(story.cluster.nodes[0]?.running as RunningNode, method, request)

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { startScenario } from '../../../../../sim/cluster/scenario.ts'
 import type { SimNode } from '../../../../../sim/cluster/sim-node.ts'
-import { beginStory } from '../../../../../sim/cluster/story.ts'
 import { createSimClock, WALL_START_MS } from '../../../../../sim/world/clock.ts'
 import { createSimLog } from '../../../../../sim/world/logger.ts'
 import { createScheduler } from '../../../../../sim/world/scheduler.ts'
@@ -19,7 +19,7 @@ async function countPieces(node: SimNode): Promise<number> {
 }
 
 test('single-row writes are merged into few records, and all nodes agree, also after a restart', async () => {
-  const story = await beginStory({ seed: 7, nodes: 3 })
+  const story = await startScenario({ seed: 7, nodes: 3 })
   const { cluster } = story
   const client = new CollectionClient(story)
   const running = (): readonly RunningNode[] => cluster.nodes.flatMap(({ running: node }) => node ?? [])
@@ -54,7 +54,7 @@ test('single-row writes are merged into few records, and all nodes agree, also a
 })
 
 test('expired rows vanish on every node, are compacted away, and stay gone after a restart', async () => {
-  const story = await beginStory({ seed: 8, nodes: 3 })
+  const story = await startScenario({ seed: 8, nodes: 3 })
   const { cluster } = story
   const client = new CollectionClient(story)
   const running = (): readonly RunningNode[] => cluster.nodes.flatMap(({ running: node }) => node ?? [])
@@ -121,7 +121,7 @@ test("rows expire by the cluster's current TTL, not by the TTL in the local cata
 
 test('stopping a node during the pause after a merge leaves no timer behind', async () => {
   let syncMs = 0
-  const story = await beginStory({
+  const story = await startScenario({
     seed: 9,
     nodes: 1,
     diskLatencyMs: (_random, operation) => (operation === 'datasync' ? syncMs : 0),
@@ -144,7 +144,7 @@ test('stopping a node during the pause after a merge leaves no timer behind', as
 test('releasing and reloading a collection during a merge loses no row (seed 550089)', async () => {
   let syncMs = 0
   let engineMs = 0
-  const story = await beginStory({
+  const story = await startScenario({
     seed: 10,
     nodes: 1,
     diskLatencyMs: (_random, operation) => (operation === 'datasync' ? syncMs : 0),

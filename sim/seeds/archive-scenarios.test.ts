@@ -16,11 +16,11 @@ import { listBackups } from '../../src/storage/backup/backup-objects.ts'
 import { manifestsOf } from '../../src/storage/backup/retention.ts'
 import { createMemoryEngineStore } from '../../src/storage/memory-engine.ts'
 import type { RunSource } from '../../src/storage/objects/run-reader.ts'
-import { STILL_COMPRESSION } from '../backup/still-compression.ts'
-import { connectStoryClient, leaderOf, type PlainReply } from '../cluster/redis-story.ts'
+import { SYNC_COMPRESSION } from '../backup/sync-compression.ts'
+import { startScenario, startScenarioOn } from '../cluster/scenario.ts'
+import { connectScenarioClient, leaderOf, type PlainReply } from '../cluster/scenario-client.ts'
 import { createSimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
-import { beginStory, beginStoryOn } from '../cluster/story.ts'
 import { createSimObjectStore } from '../object-store/object-store.ts'
 import type { RaftChecker } from '../raft/raft-checker.ts'
 import { createSimClock } from '../world/clock.ts'
@@ -58,7 +58,7 @@ async function begin({
     key: null,
     archive: archiving,
   } as const
-  const story = await beginStory({
+  const scenario = await startScenario({
     seed: 'archive',
     nodes,
     bucket,
@@ -66,8 +66,8 @@ async function begin({
     ...(capacityBytes === undefined ? {} : { capacityBytes: () => capacityBytes }),
     node: { ...NODE, dataGroups, backup },
   })
-  const { cluster } = story
-  const source = { store: bucket.connect(), codec: { compression: STILL_COMPRESSION, key: null } }
+  const { cluster } = scenario
+  const source = { store: bucket.connect(), codec: { compression: SYNC_COMPRESSION, key: null } }
   const clock = createSimClock(cluster.scheduler)
   const statuses = () => cluster.nodes.flatMap(({ running }) => running?.status().backup?.archive ?? [])
   const status = (): ArchiveStatus | undefined => statuses().find(({ isArchiver }) => isArchiver)
@@ -83,9 +83,9 @@ async function begin({
   const archive = new Archive(source, clusterId)
   const backups = async () => manifestsOf(await listBackups(source.store), clusterId)
   const call = async (...lines: readonly string[]): Promise<PlainReply> =>
-    (await connectStoryClient(story, cluster.nodes.find(({ running }) => running !== null) as SimNode)).call(
-      ...lines,
-    )
+    (
+      await connectScenarioClient(scenario, cluster.nodes.find(({ running }) => running !== null) as SimNode)
+    ).call(...lines)
   /** Restores a new node to `atMs`, and returns its reply to the command. */
   const restored = async (atMs: number, line: string): Promise<PlainReply> => {
     return askRestored(
@@ -99,7 +99,7 @@ async function begin({
       await call(...Array(10).fill(`SET pad ${'x'.repeat(200)}`), ...Array(10).fill('INCR n'))
   }
   const periods = async () => listPeriods(archive, await backups())
-  const world = { story, cluster, bucket, source, clock, archive }
+  const world = { scenario, cluster, bucket, source, clock, archive }
   return { ...world, status, untilCovered, call, restored, increment, periods }
 }
 
@@ -108,7 +108,7 @@ async function askRestored(
   { manifest, replay }: RestorePlan,
   line: string,
 ): Promise<PlainReply> {
-  const next = await beginStoryOn(
+  const next = await startScenarioOn(
     createSimCluster({ seed: 'restored', nodes: 1 }),
     async (world, options) => {
       const request = {
@@ -122,7 +122,7 @@ async function askRestored(
       return startNode(world, options)
     },
   )
-  return (await connectStoryClient(next, next.cluster.nodes[0] as SimNode)).call(line)
+  return (await connectScenarioClient(next, next.cluster.nodes[0] as SimNode)).call(line)
 }
 
 const LATEST = Number.POSITIVE_INFINITY
@@ -153,17 +153,18 @@ test('history lists a FLUSHALL of three groups once, and the moment before it ha
 })
 
 test('followers hold their logs through a store outage and a restart, so a new archiver leaves no gap', async () => {
-  const { story, cluster, bucket, clock, increment, restored, status, periods, untilCovered } = await begin({
-    nodes: 3,
-    roundBytes: 4 * KIB,
-  })
+  const { scenario, cluster, bucket, clock, increment, restored, status, periods, untilCovered } =
+    await begin({
+      nodes: 3,
+      roundBytes: 4 * KIB,
+    })
   bucket.setFaults(OUTAGE)
   await increment(50)
   await cluster.run(5)
   const middleMs = clock.wallMs()
   await cluster.run(3_000)
   assert((status()?.lagMs ?? 0) >= 3_000)
-  const archiver = leaderOf(story, CONTROL_GROUP)
+  const archiver = leaderOf(scenario, CONTROL_GROUP)
   for (const node of cluster.nodes.filter((one) => one !== archiver)) {
     node.crash('reset', false)
     node.start()
@@ -171,7 +172,7 @@ test('followers hold their logs through a store outage and a restart, so a new a
   }
   await increment(50)
   await cluster.run(3_000)
-  leaderOf(story, CONTROL_GROUP).crash('reset', true)
+  leaderOf(scenario, CONTROL_GROUP).crash('reset', true)
   bucket.setFaults(null)
   await untilCovered()
   assert.equal((await periods()).length, 1)
@@ -185,7 +186,7 @@ test('followers hold their logs through a store outage and a restart, so a new a
 test('beyond the limit of held entries, writes continue, the gap is reported, and a standby crosses it', async () => {
   const world = await begin({ heldBytesMax: 8 * KIB })
   const {
-    story,
+    scenario,
     cluster,
     bucket,
     source,
@@ -201,7 +202,7 @@ test('beyond the limit of held entries, writes continue, the gap is reported, an
   await untilCovered()
   const state = new RestoredState({ engines: createMemoryEngineStore(), clock }, source, () => undefined)
   const standby = new Standby(source, archive.clusterId, state)
-  await story.settle('the standby loads', standby.catchUp())
+  await scenario.settle('the standby loads', standby.catchUp())
   bucket.setFaults(OUTAGE)
   await increment(200)
   await cluster.run(2_000)
@@ -212,7 +213,7 @@ test('beyond the limit of held entries, writes continue, the gap is reported, an
   assert.equal((await periods()).length, 2)
   assert.equal(await restored(gapMs, 'GET n'), '10')
   assert.equal(await restored(LATEST, 'GET n'), '210')
-  await story.settle('the standby catches up', standby.catchUp())
+  await scenario.settle('the standby catches up', standby.catchUp())
   assert((standby.reachedMs ?? 0) > gapMs)
 })
 
@@ -239,14 +240,14 @@ test('a nearly full disk releases the held entries, and writes continue', async 
 })
 
 test('the loss of the newest object is reported as a gap, busy or idle, and a standby crosses it', async () => {
-  const { story, cluster, bucket, source, clock, archive, call, restored, status, untilCovered } =
+  const { scenario, cluster, bucket, source, clock, archive, call, restored, status, untilCovered } =
     await begin()
   const state = new RestoredState({ engines: createMemoryEngineStore(), clock }, source, () => undefined)
   const standby = new Standby(source, archive.clusterId, state)
   for (const [earlier, isIdle] of [false, true].entries()) {
     await call('INCR n')
     await cluster.run(12_000)
-    await story.settle('the standby catches up', standby.catchUp())
+    await scenario.settle('the standby catches up', standby.catchUp())
     bucket.lose(archiveObject(archive.clusterId, (await archive.bounds())?.last ?? 0))
     const lostMs = clock.wallMs()
     if (isIdle) await cluster.run(61_000)
@@ -255,7 +256,7 @@ test('the loss of the newest object is reported as a gap, busy or idle, and a st
     assert.equal(status()?.gaps, earlier + 1)
     assert.equal(status()?.gap?.reason, 'the newest archive object was lost')
     assert.equal(await restored(LATEST, 'GET n'), String(earlier + 2))
-    await story.settle('the standby crosses the gap', standby.catchUp())
+    await scenario.settle('the standby crosses the gap', standby.catchUp())
     assert((standby.reachedMs ?? 0) >= lostMs)
   }
 })
@@ -273,7 +274,7 @@ test('a gap is reported although the reply to the next upload is lost', async ()
 })
 
 test('the other nodes report the lag if the control leader does not archive', async () => {
-  const { story, cluster, call } = await begin({ nodes: 3 })
+  const { scenario, cluster, call } = await begin({ nodes: 3 })
   const restart = async (node: SimNode): Promise<void> => {
     node.crash('reset', false)
     node.start()
@@ -282,7 +283,7 @@ test('the other nodes report the lag if the control leader does not archive', as
   const [unconfigured, other] = cluster.nodes as [SimNode, SimNode]
   unconfigured.changes = { backup: NO_SCHEDULE }
   await restart(unconfigured)
-  while (leaderOf(story, CONTROL_GROUP) !== unconfigured) await restart(leaderOf(story, CONTROL_GROUP))
+  while (leaderOf(scenario, CONTROL_GROUP) !== unconfigured) await restart(leaderOf(scenario, CONTROL_GROUP))
   await call('SET k v')
   await cluster.run(10_000)
   assert((other.running?.status().backup?.archive?.lagMs ?? 0) >= 8_000)

@@ -5,23 +5,23 @@ import { RedisClient } from './redis-client.ts'
 import { createSimCluster, formCluster, type SimCluster, type SimClusterOptions } from './sim-cluster.ts'
 import { REDIS_PORT, type SimNode, type SimProgram } from './sim-node.ts'
 
-export type Story = {
+export type Scenario = {
   readonly cluster: SimCluster
   readonly client: (to: SimNode) => Promise<RedisClient>
   /** Lets time pass until the promise settles. */
   readonly settle: <Value>(what: string, promise: Promise<Value>, limitMs?: number) => Promise<Value>
 }
 
-export function beginStory(options: SimClusterOptions): Promise<Story> {
-  return beginStoryOn(createSimCluster(options))
+export function startScenario(options: SimClusterOptions): Promise<Scenario> {
+  return startScenarioOn(createSimCluster(options))
 }
 
-export async function beginStoryOn(cluster: SimCluster, program?: SimProgram): Promise<Story> {
+export async function startScenarioOn(cluster: SimCluster, program?: SimProgram): Promise<Scenario> {
   await formCluster(cluster, program)
   // Let the last membership change reach the followers.
   await cluster.run(500)
   let clients = 0
-  const settle: Story['settle'] = async (what, promise, limitMs = 30_000) => {
+  const settle: Scenario['settle'] = async (what, promise, limitMs = 30_000) => {
     let isSettled = false
     const settled = promise.finally(() => {
       isSettled = true

@@ -11,7 +11,7 @@ import { restoreNode } from '../../src/server/backup/restore-node.ts'
 import { startNode } from '../../src/server/node.ts'
 import { listBackups } from '../../src/storage/backup/backup-objects.ts'
 import type { Manifest } from '../../src/storage/backup/manifest.ts'
-import { STILL_COMPRESSION } from '../backup/still-compression.ts'
+import { SYNC_COMPRESSION } from '../backup/sync-compression.ts'
 import { type ClientReply, RedisClient } from '../cluster/redis-client.ts'
 import { NEWEST_RELEASE } from '../cluster/releases.ts'
 import { createSimCluster, formCluster, type SimCluster } from '../cluster/sim-cluster.ts'
@@ -28,7 +28,7 @@ import { driveUntilSettled } from '../world/drive.ts'
 const SEGMENT_BYTES = 16 * 1024
 const SERVING_MS = 20_000
 const BACKUP_MS = 60_000
-const CODEC = { compression: STILL_COMPRESSION, key: null }
+const CODEC = { compression: SYNC_COMPRESSION, key: null }
 /** The number of crash points per restore. `BACKUP_CRASHES=all` tests every one. */
 const CRASHES = process.env['BACKUP_CRASHES'] === 'all' ? Number.POSITIVE_INFINITY : 40
 
@@ -63,10 +63,10 @@ async function begin(cluster: SimCluster, node: SimNode): Promise<void> {
 
 async function backUp(cluster: SimCluster, node: SimNode): Promise<void> {
   await begin(cluster, node)
-  await untilMade(cluster, node)
+  await untilBackedUp(cluster, node)
 }
 
-async function untilMade(cluster: SimCluster, node: SimNode): Promise<void> {
+async function untilBackedUp(cluster: SimCluster, node: SimNode): Promise<void> {
   const status = () => node.running?.status().backup
   await cluster.runUntil('the backup ends', () => status()?.running === null, BACKUP_MS)
   assert.equal(status()?.failure, null, JSON.stringify(status()?.failure))
@@ -74,7 +74,7 @@ async function untilMade(cluster: SimCluster, node: SimNode): Promise<void> {
 
 async function manifests(cluster: SimCluster, bucket: SimObjectStore): Promise<readonly Manifest[]> {
   const backups = await driveUntilSettled(cluster.scheduler, () => listBackups(bucket.connect()))
-  return backups.map(({ manifest }) => manifest ?? assert.fail('a manifest is damaged'))
+  return backups.map(({ manifest }) => manifest ?? assert.fail('a manifest is corrupt'))
 }
 
 function restoring(bucket: SimObjectStore, manifest: Manifest): SimProgram {
@@ -96,7 +96,11 @@ function machines(bucket: SimObjectStore, seed: string, nodes: number): SimClust
 }
 
 /** A cluster of `nodes` hosts, whose first node is restored from the backup. */
-async function madeOf(bucket: SimObjectStore, manifest: Manifest, nodes: number): Promise<SimCluster> {
+async function restoredCluster(
+  bucket: SimObjectStore,
+  manifest: Manifest,
+  nodes: number,
+): Promise<SimCluster> {
   const next = machines(bucket, `restored on ${nodes}`, nodes)
   nodeAt(next, 0).start(restoring(bucket, manifest))
   await next.runUntil('the restored node serves', () => serves(nodeAt(next, 0)), SERVING_MS)
@@ -121,10 +125,10 @@ test('a restored cluster has every write acknowledged before the backup, and acc
   const made = await manifests(old, bucket)
   assert.equal(made.length, 3)
   const [first, second, third] = made
-  assert(second?.fullMs === first?.madeMs, 'the second one adds to the first')
+  assert(second?.fullMs === first?.madeMs, 'the second backup is incremental')
   assert(third !== undefined && third.fullMs === third.madeMs, 'another node begins anew')
 
-  const next = await madeOf(bucket, third, 3)
+  const next = await restoredCluster(bucket, third, 3)
   for (const node of next.nodes.slice(1)) node.start()
   const isFormed = (): boolean =>
     next.nodes.every((node) => serves(node) && node.running?.status().groups.length === 2) &&
@@ -148,7 +152,7 @@ test('a backup holds whole atomic commits', async () => {
   const { committed } = documents.oracle
   await backUp(old, nodeAt(old, 0))
   assert(documents.oracle.committed > committed, 'commits continued during the backup')
-  const next = await madeOf(bucket, (await manifests(old, bucket))[0] ?? assert.fail(), 1)
+  const next = await restoredCluster(bucket, (await manifests(old, bucket))[0] ?? assert.fail(), 1)
   const { milvus } = nodeAt(next, 0).running ?? assert.fail()
   const [keys, found] = await driveUntilSettled(
     next.scheduler,
@@ -194,7 +198,7 @@ test('a backup during a slot move includes the target group, but no group still 
     ask(cluster, node, 'HOLDFAST.PLACEMENT', ...words)
   const isQuiet = (): boolean => node.running?.status().changes.length === 0
   await placement('ADDGROUP')
-  await cluster.runUntil('the group is there', isQuiet, SERVING_MS)
+  await cluster.runUntil('the group exists', isQuiet, SERVING_MS)
   await placement('REBALANCE')
   await begin(cluster, node)
   // The backup waits while slots move. Keep them moving until another group exists and receives some.
@@ -202,7 +206,7 @@ test('a backup during a slot move includes the target group, but no group still 
   for (let slot = 0; !isQuiet(); slot++) await placement('MOVE', String(slot), String(slot), '2')
   await placement('REBALANCE')
   await placement('ADDGROUP')
-  await untilMade(cluster, node)
+  await untilBackedUp(cluster, node)
   for (const manifest of await manifests(cluster, bucket)) await assertHolds(bucket, manifest, numbers)
 })
 
@@ -212,7 +216,7 @@ async function assertHolds(
   manifest: Manifest,
   numbers: readonly number[],
 ): Promise<void> {
-  const next = await madeOf(bucket, manifest, 1)
+  const next = await restoredCluster(bucket, manifest, 1)
   assert.deepEqual(await driveUntilSettled(next.scheduler, () => missingAt(next, 'n1', numbers)), [])
   await next.run(2_000)
   assert.deepEqual(nodeAt(next, 0).running?.status().changes, [])

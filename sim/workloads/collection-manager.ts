@@ -9,7 +9,7 @@ import { CollectionWorkload } from './collection-workload.ts'
 import { RowHistory } from './row-history.ts'
 import { ofCollection } from './row-messages.ts'
 
-const LOOK_MS = 1_000
+const POLL_INTERVAL_MS = 1_000
 const RELOAD_SHARE = 0.05
 const DROP_SHARE = 0.03
 
@@ -25,14 +25,14 @@ export type UsedCollection = {
   isOver: boolean
 }
 
-export type KeeperWorld = AdminWorld & { readonly nowMs: () => number }
+export type ManagerWorld = AdminWorld & { readonly nowMs: () => number }
 
-export class CollectionKeeper extends CollectionWorkload<KeeperWorld> {
+export class CollectionManager extends CollectionWorkload<ManagerWorld> {
   readonly #unknownWritesMax: number
   readonly collections: UsedCollection[] = []
   readonly done: Promise<void>
 
-  constructor(world: KeeperWorld, unknownWritesMax: number, random: SimRandom) {
+  constructor(world: ManagerWorld, unknownWritesMax: number, random: SimRandom) {
     super(world, 'rows', random)
     this.#unknownWritesMax = unknownWritesMax
     this.done = this.#run()
@@ -51,7 +51,7 @@ export class CollectionKeeper extends CollectionWorkload<KeeperWorld> {
       else if (this.random.chance(DROP_SHARE) || current.history.unknownWrites > this.#unknownWritesMax)
         await this.#drop(current)
       else if (this.random.chance(RELOAD_SHARE)) await this.#reload(current)
-      await sleep(this.world.clock, this.random.next() * LOOK_MS)
+      await sleep(this.world.clock, this.random.next() * POLL_INTERVAL_MS)
     }
   }
 

@@ -1,4 +1,4 @@
-/** Failures and deadlines of snapshots and restores. Every story ends with the check that nothing is left behind. */
+/** Failures and deadlines of snapshots and restores. Every scenario ends with the check that nothing is left behind. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
@@ -17,14 +17,14 @@ import {
   type SnapshotWorld,
 } from './snapshot-world.ts'
 
-type Scene = SnapshotWorld & { readonly node: SimNode; readonly api: SnapshotApi }
+type Fixture = SnapshotWorld & { readonly node: SimNode; readonly api: SnapshotApi }
 
 const TARGET = { database: 'default', collection: 'target' }
 const TIMEOUT_MS = 20_000
 const MIB = 1024 * 1024
 const KEEP_MS = 30_000
 
-function story(name: string, run: (scene: Scene) => Promise<void>): void {
+function scenario(name: string, run: (fixture: Fixture) => Promise<void>): void {
   test(name, async () => {
     const world = await createSnapshotWorld(name, 1, { restoreTimeoutMs: TIMEOUT_MS, keepDroppedMs: KEEP_MS })
     const node = world.cluster.nodes[0] as SimNode
@@ -39,119 +39,119 @@ function story(name: string, run: (scene: Scene) => Promise<void>): void {
   })
 }
 
-async function committed({ user, api }: Scene): Promise<ModelSnapshot> {
+async function committed({ user, api }: Fixture): Promise<ModelSnapshot> {
   const snapshot = await user.snapshot()
   await user.until(async () => ((await api.describe(snapshot.ref)).state === 'COMMITTED' ? true : null))
   return snapshot
 }
 
-function start({ api }: Scene, { ref }: ModelSnapshot): Promise<number> {
+function start({ api }: Fixture, { ref }: ModelSnapshot): Promise<number> {
   return api.restore({ kind: 'snapshot', ...ref }, TARGET)
 }
 
-async function failure({ user, api }: Scene, id: number): Promise<RestoreInfo> {
+async function failure({ user, api }: Fixture, id: number): Promise<RestoreInfo> {
   const job = await user.until(() => api.job(id).then((info) => (hasEnded(info) ? info : null)))
   assert.equal(job.state, 'Failed')
   return job
 }
 
-async function restoresExactly(scene: Scene, snapshot: ModelSnapshot): Promise<void> {
-  const { state, reason } = await scene.user.checkRestore(await start(scene, snapshot), snapshot)
+async function restoresExactly(fixture: Fixture, snapshot: ModelSnapshot): Promise<void> {
+  const { state, reason } = await fixture.user.checkRestore(await start(fixture, snapshot), snapshot)
   assert.equal(state, 'Completed', reason)
 }
 
 /** The first segment of each shard is copied; later ones never arrive. */
-function stallLaterSegments({ bucket }: Scene): void {
+function stallLaterSegments({ bucket }: Fixture): void {
   bucket.setFaults(({ name }) => (/runs\/\w+1\//.test(name) ? { kind: 'stall' } : null))
 }
 
-story('any one corrupt or missing object fails the restore and is named', async (scene) => {
-  const { bucket } = scene
-  const snapshot = await committed(scene)
+scenario('any one corrupt or missing object fails the restore and is named', async (fixture) => {
+  const { bucket } = fixture
+  const snapshot = await committed(fixture)
   const store = bucket.connect()
   assert(bucket.names().length > 10)
   for (const name of bucket.names()) {
     const bytes = await store.get(name)
-    for (const harm of [() => bucket.flipBit(name, 20, 0), () => bucket.lose(name)]) {
-      harm()
-      const { reason } = await failure(scene, await start(scene, snapshot))
+    for (const context of [() => bucket.flipBit(name, 20, 0), () => bucket.lose(name)]) {
+      context()
+      const { reason } = await failure(fixture, await start(fixture, snapshot))
       assert.match(reason, new RegExp(`^6021 snapshotCorrupt: .*${name.split('/').at(-1)}`))
     }
     await store.put(name, bytes)
   }
-  assert(leaderMetric(scene, 'holdfast_restore_recent_failures') > 0)
-  await restoresExactly(scene, snapshot)
-  assert.equal(leaderMetric(scene, 'holdfast_restore_recent_failures'), 0)
+  assert(leaderMetric(fixture, 'holdfast_restore_recent_failures') > 0)
+  await restoresExactly(fixture, snapshot)
+  assert.equal(leaderMetric(fixture, 'holdfast_restore_recent_failures'), 0)
 })
 
-story('an unreachable store fails restores with its error, and loses no snapshot', async (scene) => {
-  const { bucket, user, api, clock } = scene
-  const exported = await committed(scene)
+scenario('an unreachable store fails restores with its error, and loses no snapshot', async (fixture) => {
+  const { bucket, user, api, clock } = fixture
+  const exported = await committed(fixture)
   bucket.setFaults(() => ({ kind: 'error', error: 'connectionRefused' }))
   const pending = await user.snapshot()
   await user.deleteSome()
   await user.compact()
-  assert.match((await failure(scene, await start(scene, exported))).reason, /^3003 connectionRefused/)
+  assert.match((await failure(fixture, await start(fixture, exported))).reason, /^3003 connectionRefused/)
   assert.match(
-    (await failure(scene, await start(scene, pending))).reason,
+    (await failure(fixture, await start(fixture, pending))).reason,
     /^timed out after 20 s.*connectionRefused/,
   )
   assert.match((await api.describe(pending.ref)).problem, /connectionRefused/)
-  assert(leaderMetric(scene, 'holdfast_snapshot_store_failures') > 0)
+  assert(leaderMetric(fixture, 'holdfast_snapshot_store_failures') > 0)
   bucket.setFaults(null)
   await sleep(clock, 60_000)
-  await restoresExactly(scene, pending)
-  assert.equal(leaderMetric(scene, 'holdfast_snapshot_store_failures'), 0)
+  await restoresExactly(fixture, pending)
+  assert.equal(leaderMetric(fixture, 'holdfast_snapshot_store_failures'), 0)
 })
 
-story('an export that fills the store removes its objects before it tries again', async (scene) => {
-  const { bucket, user, api } = scene
+scenario('an export that fills the store removes its objects before it tries again', async (fixture) => {
+  const { bucket, user, api } = fixture
   bucket.setFaults(({ operation }) =>
     operation === 'put' && bucket.names().length >= 4 ? { kind: 'error', error: 'diskFull' } : null,
   )
   const snapshot = await user.snapshot()
   await user.until(async () => /diskFull/.exec((await api.describe(snapshot.ref)).problem))
   await user.until(async () => (bucket.names().length === 0 ? true : null))
-  assert.match((await failure(scene, await start(scene, snapshot))).reason, /^timed out.*diskFull/)
+  assert.match((await failure(fixture, await start(fixture, snapshot))).reason, /^timed out.*diskFull/)
   bucket.setFaults(null)
-  await sleep(scene.clock, 60_000)
-  await restoresExactly(scene, snapshot)
+  await sleep(fixture.clock, 60_000)
+  await restoresExactly(fixture, snapshot)
 })
 
-story('a restore waits beyond its timeout for a retried export that is advancing', async (scene) => {
-  const { bucket, user, api, clock } = scene
+scenario('a restore waits beyond its timeout for a retried export that is advancing', async (fixture) => {
+  const { bucket, user, api, clock } = fixture
   bucket.setFaults(() => ({ kind: 'error', error: 'connectionRefused' }))
   const snapshot = await user.snapshot()
   await user.until(async () => /connectionRefused/.exec((await api.describe(snapshot.ref)).problem))
   bucket.setFaults(({ operation }) => (operation === 'put' ? { kind: 'delay', delayMs: 4_000 } : null))
   const startedMs = clock.monotonicMs()
-  await restoresExactly(scene, snapshot)
+  await restoresExactly(fixture, snapshot)
   assert(clock.monotonicMs() - startedMs > TIMEOUT_MS)
 })
 
-story('a restore times out on an export that stalls without an error', async (scene) => {
-  const { bucket, user } = scene
+scenario('a restore times out on an export that stalls without an error', async (fixture) => {
+  const { bucket, user } = fixture
   bucket.setFaults(({ operation }) => (operation === 'put' ? { kind: 'stall' } : null))
   const snapshot = await user.snapshot()
-  assert.match((await failure(scene, await start(scene, snapshot))).reason, /^timed out.*not advancing/)
+  assert.match((await failure(fixture, await start(fixture, snapshot))).reason, /^timed out.*not advancing/)
   bucket.setFaults(null)
   bucket.releaseStalls()
-  await restoresExactly(scene, snapshot)
+  await restoresExactly(fixture, snapshot)
 })
 
-story('a restore waits beyond its timeout behind other exports that are advancing', async (scene) => {
-  const { bucket, user, clock } = scene
+scenario('a restore waits beyond its timeout behind other exports that are advancing', async (fixture) => {
+  const { bucket, user, clock } = fixture
   bucket.setFaults(({ operation }) => (operation === 'put' ? { kind: 'delay', delayMs: 4_000 } : null))
   const [, , queued] = [await user.snapshot(), await user.snapshot(), await user.snapshot()]
-  const id = await start(scene, queued)
+  const id = await start(fixture, queued)
   await sleep(clock, TIMEOUT_MS + 2_000)
-  assert.partialDeepStrictEqual(await scene.api.describe(queued.ref), { state: 'PENDING', progress: 0 })
+  assert.partialDeepStrictEqual(await fixture.api.describe(queued.ref), { state: 'PENDING', progress: 0 })
   assert.equal((await user.checkRestore(id, queued)).state, 'Completed')
 })
 
-story('a snapshot whose manifest is gone is listed as missing, and cannot be pinned', async (scene) => {
-  const { bucket, api, clock } = scene
-  const { ref } = await committed(scene)
+scenario('a snapshot whose manifest is gone is listed as missing, and cannot be pinned', async (fixture) => {
+  const { bucket, api, clock } = fixture
+  const { ref } = await committed(fixture)
   const manifest = bucket.names()[0] as string
   const bytes = await bucket.connect().get(manifest)
   const states = async (): Promise<string> => (await api.list(null)).map(({ state }) => state).join()
@@ -168,11 +168,11 @@ story('a snapshot whose manifest is gone is listed as missing, and cannot be pin
   assert.equal(await states(), 'COMMITTED')
 })
 
-story('a disk that fills during a restore fails it', async (scene) => {
-  const { node, clock, bucket } = scene
-  const snapshot = await committed(scene)
-  stallLaterSegments(scene)
-  const id = await start(scene, snapshot)
+scenario('a disk that fills during a restore fails it', async (fixture) => {
+  const { node, clock, bucket } = fixture
+  const snapshot = await committed(fixture)
+  stallLaterSegments(fixture)
+  const id = await start(fixture, snapshot)
   await sleep(clock, 500)
   node.disk.setCapacity(20 * MIB)
   const filler = await node.disk.disk().open('filler', 'create')
@@ -181,75 +181,81 @@ story('a disk that fills during a restore fails it', async (scene) => {
   await sleep(clock, 6_000)
   bucket.setFaults(null)
   bucket.releaseStalls()
-  const { reason, tasks } = await failure(scene, id)
+  const { reason, tasks } = await failure(fixture, id)
   assert.match(reason, /^2002 diskFull/)
   assert(tasks.Completed > 0 && tasks.Failed > 0)
 })
 
-story('a running job hides its target, holds its snapshot, and ends by cancel or timeout', async (scene) => {
-  const { api, clock, user } = scene
-  const snapshot = await committed(scene)
-  stallLaterSegments(scene)
-  const id = await start(scene, snapshot)
-  await sleep(clock, 5_000)
-  assert.partialDeepStrictEqual(await api.job(id), {
-    state: 'InProgress',
-    tasks: { InProgress: 2, Completed: 2 },
-  })
-  assert.partialDeepStrictEqual(await user.admin.insist('HasCollection', ofCollection('target')), {
-    value: false,
-  })
-  assert(leaderMetric(scene, 'holdfast_restore_stalled_seconds') > 4)
-  await assert.rejects(api.drop(snapshot.ref), /active pins exist \(restore job/)
-  await assert.rejects(start(scene, snapshot), /target already exists in database default: restore job/)
-  assert.equal((await api.cancel(id)).reason, 'cancelled by request')
-  assert.equal(leaderMetric(scene, 'holdfast_restore_recent_failures'), 0)
-  assert.match((await failure(scene, await start(scene, snapshot))).reason, /^timed out/)
-})
+scenario(
+  'a running job hides its target, holds its snapshot, and ends by cancel or timeout',
+  async (fixture) => {
+    const { api, clock, user } = fixture
+    const snapshot = await committed(fixture)
+    stallLaterSegments(fixture)
+    const id = await start(fixture, snapshot)
+    await sleep(clock, 5_000)
+    assert.partialDeepStrictEqual(await api.job(id), {
+      state: 'InProgress',
+      tasks: { InProgress: 2, Completed: 2 },
+    })
+    assert.partialDeepStrictEqual(await user.admin.insist('HasCollection', ofCollection('target')), {
+      value: false,
+    })
+    assert(leaderMetric(fixture, 'holdfast_restore_stalled_seconds') > 4)
+    await assert.rejects(api.drop(snapshot.ref), /active pins exist \(restore job/)
+    await assert.rejects(start(fixture, snapshot), /target already exists in database default: restore job/)
+    assert.equal((await api.cancel(id)).reason, 'cancelled by request')
+    assert.equal(leaderMetric(fixture, 'holdfast_restore_recent_failures'), 0)
+    assert.match((await failure(fixture, await start(fixture, snapshot))).reason, /^timed out/)
+  },
+)
 
-story('a collection that takes the name during a restore keeps it', async (scene) => {
-  const { bucket, user } = scene
-  const snapshot = await committed(scene)
-  stallLaterSegments(scene)
-  const id = await start(scene, snapshot)
+scenario('a collection that takes the name during a restore keeps it', async (fixture) => {
+  const { bucket, user } = fixture
+  const snapshot = await committed(fixture)
+  stallLaterSegments(fixture)
+  const id = await start(fixture, snapshot)
   await user.admin.insist(
     'CreateCollection',
     createRequest('target', { shardCount: 1, isKeyed: false, isAutoId: false }),
   )
   bucket.setFaults(null)
   bucket.releaseStalls()
-  assert.match((await failure(scene, id)).reason, /target already exists in database default/)
+  assert.match((await failure(fixture, id)).reason, /target already exists in database default/)
   await user.checkRows('target', new Map())
 })
 
-story('garbage collection fails closed, has a dry run, and leaves foreign objects alone', async (scene) => {
-  const { bucket, api } = scene
-  await committed(scene)
-  const store = bucket.connect()
-  const manifest = bucket.names()[0] as string
-  const orphan = manifest.replace(/1$/, '9')
-  const foreign = ['backups/b', 'runs/a/b', 'snapshots/other/1/manifest-00000001', `${manifest}.copy`]
-  for (const name of [orphan, ...foreign]) await store.put(name, Buffer.from('x'))
-  const all = bucket.names()
-  assert.deepEqual((await api.collectGarbage(true)).garbage, ['1/manifest-00000009'])
-  bucket.flipBit(manifest, 20, 0)
-  await assert.rejects(api.collectGarbage(false), {
-    name: 'snapshotCorrupt',
-    message: /^nothing was deleted/,
-  })
-  assert.deepEqual(bucket.names(), all)
-  bucket.flipBit(manifest, 20, 0)
-  await api.collectGarbage(false)
-  assert.deepEqual(
-    bucket.names(),
-    all.filter((name) => name !== orphan),
-  )
-  await store.delete(foreign)
-})
+scenario(
+  'garbage collection fails closed, has a dry run, and leaves foreign objects alone',
+  async (fixture) => {
+    const { bucket, api } = fixture
+    await committed(fixture)
+    const store = bucket.connect()
+    const manifest = bucket.names()[0] as string
+    const orphan = manifest.replace(/1$/, '9')
+    const foreign = ['backups/b', 'runs/a/b', 'snapshots/other/1/manifest-00000001', `${manifest}.copy`]
+    for (const name of [orphan, ...foreign]) await store.put(name, Buffer.from('x'))
+    const all = bucket.names()
+    assert.deepEqual((await api.collectGarbage(true)).garbage, ['1/manifest-00000009'])
+    bucket.flipBit(manifest, 20, 0)
+    await assert.rejects(api.collectGarbage(false), {
+      name: 'snapshotCorrupt',
+      message: /^nothing was deleted/,
+    })
+    assert.deepEqual(bucket.names(), all)
+    bucket.flipBit(manifest, 20, 0)
+    await api.collectGarbage(false)
+    assert.deepEqual(
+      bucket.names(),
+      all.filter((name) => name !== orphan),
+    )
+    await store.delete(foreign)
+  },
+)
 
-story('garbage collection deletes nothing if the store is newer than the cluster', async (scene) => {
-  const { bucket, api } = scene
-  await committed(scene)
+scenario('garbage collection deletes nothing if the store is newer than the cluster', async (fixture) => {
+  const { bucket, api } = fixture
+  await committed(fixture)
   const store = bucket.connect()
   const manifest = bucket.names()[0] as string
   const newer = manifest.replace('/1/', '/2/')
@@ -260,10 +266,10 @@ story('garbage collection deletes nothing if the store is newer than the cluster
   await store.delete([newer])
 })
 
-story(
+scenario(
   'snapshots of a dropped collection are kept under its last name, and longer while pinned',
-  async (scene) => {
-    const { api, user, clock, bucket } = scene
+  async (fixture) => {
+    const { api, user, clock, bucket } = fixture
     const [, pinned] = [await user.snapshot(), await user.snapshot()]
     await api.pin(pinned.ref, (2 * KEEP_MS) / 1_000)
     await user.admin.insist('RenameCollection', renameRequest(user.collection, 'target'))
@@ -275,15 +281,15 @@ story(
       (await api.list(TARGET)).map(({ name }) => name),
       [pinned.ref.name],
     )
-    assert.equal(leaderMetric(scene, 'holdfast_snapshot_active_pins'), 1)
-    await restoresExactly(scene, { ...pinned, ref: { ...pinned.ref, ...TARGET } })
+    assert.equal(leaderMetric(fixture, 'holdfast_snapshot_active_pins'), 1)
+    await restoresExactly(fixture, { ...pinned, ref: { ...pinned.ref, ...TARGET } })
     await sleep(clock, KEEP_MS + 2_000)
     assert.deepEqual([await api.list(null), bucket.names()], [[], []])
   },
 )
 
-story('restored rows expire when the originals would have', async (scene) => {
-  const { user, clock } = scene
+scenario('restored rows expire when the originals would have', async (fixture) => {
+  const { user, clock } = fixture
   await sleep(clock, 20_000)
   await user.insert()
   const properties = [{ key: 'collection.ttl.seconds', value: '30' }]
@@ -292,9 +298,9 @@ story('restored rows expire when the originals would have', async (scene) => {
     properties,
     delete_keys: [],
   })
-  const snapshot = await committed(scene)
+  const snapshot = await committed(fixture)
   await sleep(clock, 8_000)
-  await restoresExactly(scene, snapshot)
+  await restoresExactly(fixture, snapshot)
   await sleep(clock, 4_000)
   await user.checkRows('target', new Map([...snapshot.rows].slice(-4)))
   for (const name of ['target', user.collection])

@@ -2,7 +2,7 @@
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import type { Compression } from '../../src/env/compression.ts'
 
-export const STILL_COMPRESSION: Compression = {
+export const SYNC_COMPRESSION: Compression = {
   compress: async (bytes) => zstdCompressSync(bytes),
   decompress: async (bytes, bytesMax) => zstdDecompressSync(bytes, { maxOutputLength: bytesMax }),
 }

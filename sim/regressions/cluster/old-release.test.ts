@@ -19,7 +19,7 @@ import { startNode } from '../../../src/server/node.ts'
 import { forceNewCluster } from '../../../src/server/quorum-loss/force-new-cluster.ts'
 
 const KEYS = makeGroupId(1)
-const PATIENCE_MS = 30_000
+const TIMEOUT_MS = 30_000
 /** Logs are compacted constantly, and every write is flushed to the engine at once. */
 const SHORT_LOGS = {
   store: { ...DEFAULT_GROUP_OPTIONS.store, flushRecords: 1, cacheBytes: 0 },
@@ -45,7 +45,7 @@ async function write({ cluster, old, written }: Upgrade): Promise<void> {
   const hosts = cluster.nodes.filter((node) => node !== old).map(({ host }) => host)
   const writer = new NumberedWriter(cluster, `writer ${cluster.scheduler.nowMs}`, hosts)
   const count = written.length + 20
-  await cluster.runUntil('writes', () => writer.acknowledged.length >= count, PATIENCE_MS)
+  await cluster.runUntil('writes', () => writer.acknowledged.length >= count, TIMEOUT_MS)
   writer.stop()
   await driveUntilSettled(cluster.scheduler, () => writer.done)
   written.splice(0, written.length, ...writer.acknowledged)
@@ -67,8 +67,8 @@ function restart(node: SimNode, release: number): void {
   node.start()
 }
 
-async function assertEndsAndComesBack({ cluster, old, written }: Upgrade, group: GroupId): Promise<void> {
-  await cluster.runUntil('it ends', () => (old.startFailure ?? old.failure) !== null, PATIENCE_MS)
+async function assertExitsAndRecovers({ cluster, old, written }: Upgrade, group: GroupId): Promise<void> {
+  await cluster.runUntil('the process exits', () => (old.startFailure ?? old.failure) !== null, TIMEOUT_MS)
   const { name, message } = toStorageError(old.startFailure ?? old.failure)
   assert.equal(name, 'newerFormat')
   assert.match(
@@ -85,14 +85,14 @@ test('an old binary exits at the entry that raises the version', async () => {
   restart(upgrade.old, CURRENT)
   await write(upgrade)
   await raise(upgrade, KEYS)
-  await assertEndsAndComesBack(upgrade, KEYS)
+  await assertExitsAndRecovers(upgrade, KEYS)
 })
 
 test('an old binary does not open an engine that a newer one wrote', async () => {
   const upgrade = await begin(SHORT_LOGS)
   await raise(upgrade, KEYS)
   restart(upgrade.old, CURRENT)
-  await assertEndsAndComesBack(upgrade, KEYS)
+  await assertExitsAndRecovers(upgrade, KEYS)
 })
 
 test('an old binary does not install a snapshot of a newer version', async () => {
@@ -100,7 +100,7 @@ test('an old binary does not install a snapshot of a newer version', async () =>
   upgrade.old.crash('reset', false)
   await raise(upgrade, KEYS)
   restart(upgrade.old, CURRENT)
-  await assertEndsAndComesBack(upgrade, KEYS)
+  await assertExitsAndRecovers(upgrade, KEYS)
 })
 
 test('an old binary does not replace a corrupt engine with state of a newer version', async () => {
@@ -109,15 +109,15 @@ test('an old binary does not replace a corrupt engine with state of a newer vers
   restart(old, CURRENT)
   await write(upgrade)
   // The node applies nothing, and cannot open a new engine until the others have raised the version.
-  old.rotEngines(1)
+  old.corruptEngines(1)
   old.failEngine('EIO', new Set(['open']))
   await write(upgrade)
   await raise(upgrade, KEYS)
   assert.equal(old.failure, null)
   old.failEngine(null)
-  await cluster.runUntil('it ends', () => old.failure !== null, PATIENCE_MS)
-  assert(old.hasRottenEngines, 'the damaged engine still has its place')
-  await assertEndsAndComesBack(upgrade, KEYS)
+  await cluster.runUntil('the process exits', () => old.failure !== null, TIMEOUT_MS)
+  assert(old.hasCorruptEngines, 'the corrupt engine is still in place')
+  await assertExitsAndRecovers(upgrade, KEYS)
 })
 
 test("an old binary cannot force a new cluster from a newer version's engine or WAL", async () => {
@@ -133,7 +133,7 @@ test("an old binary cannot force a new cluster from a newer version's engine or 
       await forceNewCluster(world, () => true, options.logSegmentBytes)
       return startNode(world, options)
     })
-    await cluster.runUntil('it refuses', () => old.startFailure !== null, PATIENCE_MS)
+    await cluster.runUntil('it refuses', () => old.startFailure !== null, TIMEOUT_MS)
     assert.match(
       String(old.startFailure),
       new RegExp(`^newerFormat: .*group ${group} uses an unsupported state machine version`),

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Access, Login } from '../../src/auth/access.ts'
 import type { AccessEdit } from '../../src/auth/edits.ts'
+import { startScenario } from '../cluster/scenario.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
-import { beginStory } from '../cluster/story.ts'
 import { AccessClients } from '../workloads/access-clients.ts'
 import { TenantClients } from '../workloads/tenant-clients.ts'
 
@@ -15,7 +15,7 @@ function accessOf(node: SimNode): Access {
 }
 
 test('a revocation reaches a learner, suspends a partitioned node within the lease, and survives its restart', async () => {
-  const { cluster, settle } = await beginStory({ seed: 1, nodes: 4, node: { password: 'node-secret' } })
+  const { cluster, settle } = await startScenario({ seed: 1, nodes: 4, node: { password: 'node-secret' } })
   await cluster.run(3_000)
   const [first, , isolated, learner] = cluster.nodes as [SimNode, SimNode, SimNode, SimNode]
   const change = (edit: AccessEdit): Promise<unknown> => {
@@ -54,7 +54,7 @@ test('a revocation reaches a learner, suspends a partitioned node within the lea
 })
 
 test('the workload of users holds through a long partition and a long pause', async () => {
-  const { cluster, settle } = await beginStory({
+  const { cluster, settle } = await startScenario({
     seed: 2,
     nodes: 3,
     node: { heartbeatMs: 100, electionTimeoutMs: 500 },
@@ -75,7 +75,7 @@ test('the workload of users holds through a long partition and a long pause', as
 })
 
 test('a tenant never sees the next collection of a name, also on a node whose replica lags', async () => {
-  const { cluster, settle } = await beginStory({
+  const { cluster, settle } = await startScenario({
     seed: 3,
     nodes: 3,
     node: { heartbeatMs: 100, electionTimeoutMs: 500 },

@@ -1,13 +1,13 @@
 /**
- * `node sim/judge-main.ts --judge raft|log|rot|scrub|moves|cluster --seeds A..B [--seconds S] [--with EXTRA]`: runs the seeds
- * of one judge until one fails or so much processor time is spent. The last line is the outcome as JSON, for sim/mutants.ts.
+ * `node sim/simulation-main.ts --judge NAME --seeds A..B [--seconds S] [--with EXTRA]` runs the seeds of the named
+ * simulation until one fails or the CPU time limit is reached. The last line is the outcome as JSON, for sim/mutants.ts.
  */
 import { parseArgs } from 'node:util'
 import { numberOption } from '../tools/number-option.ts'
-import { EXTRAS, JUDGE_NAMES, judge } from './judges.ts'
 import { chainOf, type ErrorFacts, isUndecided } from './mutants/verdict.ts'
+import { EXTRAS, runSimulation, SIMULATION_NAMES } from './simulations.ts'
 
-export type JudgeOutcome = {
+export type SimulationOutcome = {
   readonly seeds: number
   /** The last seed of `seeds` is the one that failed. */
   readonly failed: { readonly seed: number; readonly chain: readonly ErrorFacts[] } | null
@@ -23,12 +23,12 @@ async function main(): Promise<number> {
       with: { type: 'string' },
     },
   })
-  const name = JUDGE_NAMES.find((known) => known === values.judge)
+  const name = SIMULATION_NAMES.find((known) => known === values.judge)
   const range = /^(\d+)\.\.(\d+)$/.exec(values.seeds ?? '')
   const extra = EXTRAS.find((known) => known === values.with)
   if (name === undefined || range === null || extra !== values.with) {
     console.error(
-      `node sim/judge-main.ts --judge ${JUDGE_NAMES.join('|')} --seeds A..B [--seconds S] [--with ${EXTRAS.join('|')}]`,
+      `node sim/simulation-main.ts --judge ${SIMULATION_NAMES.join('|')} --seeds A..B [--seconds S] [--with ${EXTRAS.join('|')}]`,
     )
     return 2
   }
@@ -36,8 +36,8 @@ async function main(): Promise<number> {
     values.seconds === undefined
       ? Number.POSITIVE_INFINITY
       : numberOption('--seconds', values.seconds) * 1_000
-  const judgeSeed = (seed: number): Promise<void> => judge(name, seed, extra)
-  const outcome = await run(judgeSeed, Number(range[1]), Number(range[2]), limitMs)
+  const runOne = (seed: number): Promise<void> => runSimulation(name, seed, extra)
+  const outcome = await run(runOne, Number(range[1]), Number(range[2]), limitMs)
   for (const { name: kind, message, stack } of outcome.failed?.chain ?? []) {
     console.log(stack === '' ? `${kind}: ${message}` : stack)
   }
@@ -46,13 +46,13 @@ async function main(): Promise<number> {
 }
 
 async function run(
-  judgeSeed: (seed: number) => Promise<void>,
+  runOne: (seed: number) => Promise<void>,
   from: number,
   to: number,
   limitMs: number,
-): Promise<JudgeOutcome> {
+): Promise<SimulationOutcome> {
   let seeds = 0
-  const outcome = (failed: JudgeOutcome['failed']): JudgeOutcome => ({
+  const outcome = (failed: SimulationOutcome['failed']): SimulationOutcome => ({
     seeds,
     failed,
     cpuMs: cpuMs(),
@@ -60,17 +60,17 @@ async function run(
   for (let seed = from; seed <= to && cpuMs() < limitMs; seed++) {
     seeds += 1
     try {
-      await judgeSeed(seed)
+      await runOne(seed)
     } catch (error) {
       const chain = chainOf(error)
       if (!isUndecided(chain) || seed === to) return outcome({ seed, chain })
-      console.log(`seed ${seed} is undecided, which finds no bug: on to the next`)
+      console.log(`seed ${seed} is undecided, which shows no bug; trying the next`)
     }
   }
   return outcome(null)
 }
 
-/** Of this process: what a run costs, whatever else the machine does. */
+/** The CPU time of this process, which does not depend on the load of the host. */
 function cpuMs(): number {
   const { user, system } = process.cpuUsage()
   return Math.round((user + system) / 1_000)

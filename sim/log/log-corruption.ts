@@ -18,14 +18,14 @@ import {
   randomRecords,
   recoveredModel,
   SILENT_LOGGER,
-  STILL_CLOCK,
+  STOPPED_CLOCK,
 } from './log-workload.ts'
 import { segmentsOf, usedBytes } from './segment-files.ts'
 
-export const DAMAGE_SEGMENT_BYTES = 4096
+export const CORRUPTION_SEGMENT_BYTES = 4096
 const APPENDS_MAX = 20
 /** The corruptions per seed, each applied to its own copy of the WAL. */
-const DAMAGES = 20
+const CORRUPTIONS = 20
 
 export type Built = {
   readonly sim: SimDisk
@@ -38,7 +38,7 @@ export type Built = {
 export async function buildLog(seed: number, appends: number, isClosed: boolean): Promise<Built> {
   const random = createSimRandom(`damage ${seed}`)
   const sim = createSimDisk({ random: random.fork('disk') })
-  const run = new LogRun({ random, sim, segmentBytes: DAMAGE_SEGMENT_BYTES, largestPayload: 3000 })
+  const run = new LogRun({ random, sim, segmentBytes: CORRUPTION_SEGMENT_BYTES, largestPayload: 3000 })
   const written = new Set<string>()
   await run.open()
   for (let at = 0; at < appends; at++) {
@@ -59,11 +59,11 @@ export async function buildLog(seed: number, appends: number, isClosed: boolean)
 
 export async function openLogOn(
   sim: SimDisk,
-  segmentBytes: number = DAMAGE_SEGMENT_BYTES,
+  segmentBytes: number = CORRUPTION_SEGMENT_BYTES,
 ): Promise<SharedLog> {
   return openSharedLog({
     disk: sim.disk(),
-    clock: STILL_CLOCK,
+    clock: STOPPED_CLOCK,
     logger: SILENT_LOGGER,
     random: createSimRandom(`open ${sim.calls}`),
     segmentBytes,
@@ -98,7 +98,7 @@ export function assertSame(
 }
 
 /** Asserts that each group is intact or reported as corrupt, and returns the number reported. */
-export function judge(built: Built, log: SharedLog, found: readonly RecoveredGroup[]): number {
+export function checkRecovery(built: Built, log: SharedLog, found: readonly RecoveredGroup[]): number {
   let damaged = 0
   for (const [group, expected] of built.model) {
     const recovered = found.find((one) => one.group === group)
@@ -127,7 +127,7 @@ export function judge(built: Built, log: SharedLog, found: readonly RecoveredGro
 }
 
 /** Corrupts a copy, opens it and checks the result, then checks that a restart finds the same. */
-export async function spoil(
+export async function corruptAndCheck(
   built: Built,
   what: string,
   act: (copy: SimDisk) => void,
@@ -137,7 +137,7 @@ export async function spoil(
   try {
     const log = await openLogOn(copy)
     const found = log.takeRecovered()
-    const damaged = judge(built, log, found)
+    const damaged = checkRecovery(built, log, found)
     copy.kill()
     const again = await openLogOn(copy)
     const text = (groups: readonly RecoveredGroup[]): string =>
@@ -156,12 +156,12 @@ export async function spoil(
 /**
  * Builds a WAL from the seed and corrupts it in every way at random places. Throws on undetected corruption.
  */
-export async function runLogDamage(seed: number): Promise<void> {
+export async function runLogCorruption(seed: number): Promise<void> {
   const random = createSimRandom(`rot ${seed}`)
   const isClosed = random.chance(0.5)
   const built = await buildLog(seed, random.between(3, APPENDS_MAX), isClosed)
   const paths = segmentsOf(built.sim)
-  for (let at = 0; at < DAMAGES; at++) {
+  for (let at = 0; at < CORRUPTIONS; at++) {
     const path = random.pick(paths)
     const used = usedBytes(built.sim, path)
     const offset = random.below(used)
@@ -173,7 +173,7 @@ export async function runLogDamage(seed: number): Promise<void> {
     )
     const isUnused = path === paths.at(-1)
     if (kind === 'lose' && isUnused) continue
-    const { damaged, losses } = await spoil(
+    const { damaged, losses } = await corruptAndCheck(
       built,
       `seed ${seed}: ${kind} at ${offset} of ${path}`,
       (copy) => {

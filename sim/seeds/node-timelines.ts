@@ -11,20 +11,20 @@ import type { SimNode } from '../cluster/sim-node.ts'
 import type { SimLogLine } from '../world/logger.ts'
 
 const EVENTS_MAX = 60
-const EVENTS_TOLD = 30
+const EVENTS_SHOWN = 30
 
-type StoryEvent = { readonly timeMs: number; readonly text: string }
+type TimelineEvent = { readonly timeMs: number; readonly text: string }
 
 /** The last recorded state of a replica. */
-type Told = Pick<Raft, 'role' | 'term' | 'leader'> & { readonly membership: Membership }
+type ReplicaState = Pick<Raft, 'role' | 'term' | 'leader'> & { readonly membership: Membership }
 
-export class NodeStories {
+export class NodeTimelines {
   readonly #cluster: SimCluster
-  readonly #events = new Map<string, StoryEvent[]>()
+  readonly #events = new Map<string, TimelineEvent[]>()
   /** The start time of each node's current process, or null if it is down. */
   readonly #processes = new Map<SimNode, number | null>()
   /** The replicas of the current processes. */
-  readonly #replicas = new WeakMap<Raft, Told>()
+  readonly #replicas = new WeakMap<Raft, ReplicaState>()
 
   constructor(cluster: SimCluster) {
     this.#cluster = cluster
@@ -38,8 +38,8 @@ export class NodeStories {
     }
   }
 
-  tell(): string {
-    return this.#cluster.nodes.map((node) => this.#tellOf(node)).join('\n')
+  format(): string {
+    return this.#cluster.nodes.map((node) => this.#formatNode(node)).join('\n')
   }
 
   #observeProcess(node: SimNode): void {
@@ -52,14 +52,14 @@ export class NodeStories {
   #observeReplica(node: SimNode, group: GroupId, raft: Raft): void {
     const { role, term, leader } = raft
     const membership = raft.membershipAt(raft.lastIndex)
-    const told = this.#replicas.get(raft)
-    const isNews =
-      told === undefined ||
-      told.role !== role ||
-      told.term !== term ||
-      told.leader !== leader ||
-      told.membership !== membership
-    if (!isNews) return
+    const recorded = this.#replicas.get(raft)
+    const hasChanged =
+      recorded === undefined ||
+      recorded.role !== role ||
+      recorded.term !== term ||
+      recorded.leader !== leader ||
+      recorded.membership !== membership
+    if (!hasChanged) return
     this.#replicas.set(raft, { role, term, leader, membership })
     const { voters, votersOutgoing, learners } = membership
     const members = [voters, votersOutgoing, learners].map((ids) => ids.join()).join('/')
@@ -74,14 +74,14 @@ export class NodeStories {
     this.#events.set(node.host, events)
   }
 
-  #tellOf(node: SimNode): string {
+  #formatNode(node: SimNode): string {
     const { lines } = this.#cluster.log
     const logged = lines
       .filter((line) => line.node === node.host && line.level !== 'debug')
-      .slice(-EVENTS_TOLD)
+      .slice(-EVENTS_SHOWN)
     const events = [...(this.#events.get(node.host) ?? []), ...logged.map(eventOf)]
       .sort((left, right) => left.timeMs - right.timeMs)
-      .slice(-EVENTS_TOLD)
+      .slice(-EVENTS_SHOWN)
     const { latest, pending, timers } = node.calls
     return [
       `-- ${node.host}`,
@@ -92,7 +92,7 @@ export class NodeStories {
   }
 }
 
-function eventOf({ timeMs, level, message, fields }: SimLogLine): StoryEvent {
+function eventOf({ timeMs, level, message, fields }: SimLogLine): TimelineEvent {
   const details = Object.entries(fields).flatMap(([name, value]) =>
     name === 'node' ? [] : [`${name}=${value instanceof Error ? value.message : JSON.stringify(value)}`],
   )

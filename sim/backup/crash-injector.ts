@@ -3,7 +3,7 @@
  * none of them ever settles.
  */
 
-export class Mortality {
+export class CrashInjector {
   calls = 0
   readonly #lastCall: number
   readonly #takesEffect: boolean

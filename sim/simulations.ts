@@ -1,10 +1,10 @@
 /**
- * The random simulations, cheapest first: each takes a seed and throws when a general rule breaks.
- * What concerns consensus alone shows soonest where there is nothing else: thousands of small groups
- * cost as much as a few whole clusters, whose transports and nodes also hide some of it.
+ * The random simulations, cheapest first. Each takes a seed and throws when an invariant is violated.
+ * Consensus bugs show soonest in isolation: thousands of small Raft groups cost as much as a few whole
+ * clusters, whose transports and nodes also mask some of those bugs.
  */
 import { runCommits } from './commits/run-commits.ts'
-import { runLogDamage } from './log/log-damage.ts'
+import { runLogCorruption } from './log/log-corruption.ts'
 import { runLogSeed } from './log/log-schedule.ts'
 import { runLogScrub } from './log/log-scrub.ts'
 import { runMoves } from './moves/run-moves.ts'
@@ -12,7 +12,7 @@ import { runRaftCluster } from './raft/raft-cluster.ts'
 import { runSeed } from './seeds/run-seed.ts'
 import { runSnapshotSeed } from './snapshots/run-snapshots.ts'
 
-export const JUDGE_NAMES = [
+export const SIMULATION_NAMES = [
   'raft',
   'log',
   'rot',
@@ -22,9 +22,9 @@ export const JUDGE_NAMES = [
   'commits',
   'cluster',
 ] as const
-export type JudgeName = (typeof JUDGE_NAMES)[number]
+export type SimulationName = (typeof SIMULATION_NAMES)[number]
 
-/** What only some seeds draw: see `PlanLimits`. */
+/** Features that only some seeds enable: see `PlanLimits`. */
 export const EXTRAS = [
   'balancing',
   'collections',
@@ -41,11 +41,11 @@ export const EXTRAS = [
 export type Extra = (typeof EXTRAS)[number]
 
 const RAFT_STEPS = 4_000
-/** Damages to one log, one after the other. */
+/** The number of successive corruptions of one WAL. */
 const SCRUBS = 20
 
-/** Throws, saying what broke. Clusters have no `Extra` but that one, whatever the seed says. */
-export async function judge(name: JudgeName, seed: number, extra?: Extra): Promise<void> {
+/** Runs one seed, and throws on a violation. Only the given `Extra` is forced on in a cluster. */
+export async function runSimulation(name: SimulationName, seed: number, extra?: Extra): Promise<void> {
   switch (name) {
     case 'raft':
       runRaftCluster(seed, RAFT_STEPS)
@@ -53,7 +53,7 @@ export async function judge(name: JudgeName, seed: number, extra?: Extra): Promi
     case 'log':
       return runLogSeed(seed)
     case 'rot':
-      return runLogDamage(seed)
+      return runLogCorruption(seed)
     case 'scrub':
       await runLogScrub(seed, SCRUBS)
       return

@@ -1,11 +1,11 @@
 /** Redis clients for scenario tests. They take a command line and return plain values. */
 import type { ClientReply, RedisClient } from './redis-client.ts'
+import type { Scenario } from './scenario.ts'
 import type { SimNode } from './sim-node.ts'
-import type { Story } from './story.ts'
 
 export type PlainReply = string | number | null | readonly PlainReply[]
 
-export type StoryClient = {
+export type ScenarioClient = {
   readonly redis: RedisClient
   /** Pub/sub messages so far. */
   readonly messages: PlainReply[]
@@ -15,18 +15,18 @@ export type StoryClient = {
   readonly call: (...lines: readonly string[]) => Promise<PlainReply>
 }
 
-export async function connectStoryClient(story: Story, node: SimNode): Promise<StoryClient> {
-  const redis = await story.client(node)
+export async function connectScenarioClient(scenario: Scenario, node: SimNode): Promise<ScenarioClient> {
+  const redis = await scenario.client(node)
   const messages: PlainReply[] = []
   redis.onMessage = (message) => messages.push(plain(message))
   const send = (line: string): Promise<PlainReply> => redis.call(...line.split(' ')).then(plain)
   const call = async (...lines: readonly string[]): Promise<PlainReply> =>
-    (await story.settle(lines.join('; ').slice(0, 80), Promise.all(lines.map(send)))).at(-1) ?? null
+    (await scenario.settle(lines.join('; ').slice(0, 80), Promise.all(lines.map(send)))).at(-1) ?? null
   return { redis, messages, send, call }
 }
 
 /** The node that leads the data group. */
-export function leaderOf({ cluster }: Story, group = 1): SimNode {
+export function leaderOf({ cluster }: Scenario, group = 1): SimNode {
   const leader = cluster.nodes.find(
     (node) => node.isUp && node.replicas.some((one) => one.group === group && one.raft.role === 'leader'),
   )

@@ -8,13 +8,13 @@ import type { SimRandom } from '../world/random.ts'
 import type { Atlas } from './atlas.ts'
 import type { FaultKind, FaultPlan } from './fault-plan.ts'
 
-/** The facts about a host that decide which failures of its current or next process are expected. */
-export type MachineFacts = {
+/** The state of a host, which decides which failures of its current or next process are expected. */
+export type HostState = {
   isFrozen: boolean
   /** When a stop that is still in progress was requested. */
   stoppingSinceMs: number | null
   /** The current process may fail because of an injected fault. */
-  isExcused: boolean
+  mayFail: boolean
   /**
    * Until this time, a join request from before the wipe may still be applied and displace the new replica.
    * Reset to 0 once a leader has accepted the new one.
@@ -28,11 +28,11 @@ export type MachineFacts = {
   restartAtMs: number | null
 }
 
-export function freshFacts(): MachineFacts {
+export function initialHostState(): HostState {
   return {
     isFrozen: false,
     stoppingSinceMs: null,
-    isExcused: false,
+    mayFail: false,
     mayBeDisplacedUntilMs: 0,
     mayBeRemoved: false,
     isRemoved: false,
@@ -40,13 +40,13 @@ export function freshFacts(): MachineFacts {
   }
 }
 
-export interface Harm {
+export interface FaultContext {
   readonly cluster: SimCluster
   readonly plan: FaultPlan
   readonly random: SimRandom
   readonly atlas: Atlas
   readonly isHealing: boolean
-  factsOf(node: SimNode): MachineFacts
+  stateOf(node: SimNode): HostState
   /** Kills the process, and restarts it after `downMs`. */
   crash(node: SimNode, losesPower: boolean, downMs: number): void
   freeze(node: SimNode, forMs: number): void
@@ -55,12 +55,12 @@ export interface Harm {
   rejoin(node: SimNode): void
   after(delayMs: number, run: () => void): void
   /** Undoes a network or clock fault after `forMs`, unless healing has already undone it. */
-  whileItLasts(forMs: number, undo: () => void): void
+  undoAfter(forMs: number, undo: () => void): void
   durationMs(): number
   downMs(): number
   note(node: SimNode, what: string, fields?: Readonly<Record<string, unknown>>): void
 }
 
 /** Injects one fault. Returns false, and does nothing, if the fault is not possible now. */
-export type Performer = (harm: Harm) => boolean
-export type Performers = Readonly<Partial<Record<FaultKind, Performer>>>
+export type Injector = (context: FaultContext) => boolean
+export type Injectors = Readonly<Partial<Record<FaultKind, Injector>>>

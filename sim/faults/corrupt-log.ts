@@ -22,14 +22,14 @@ import { isUsed, segmentsOf, usedBytes } from '../log/segment-files.ts'
 import type { SimRandom } from '../world/random.ts'
 
 const NEWEST_SECTORS = 4
-const DAMAGES = ['flip', 'flip', 'flip', 'break', 'lose', 'stale', 'cut', 'unname'] as const
+const CORRUPTIONS = ['flip', 'flip', 'flip', 'break', 'lose', 'stale', 'cut', 'unname'] as const
 
-export function damageLog(disk: SimDisk, random: SimRandom): string {
+export function corruptLog(disk: SimDisk, random: SimRandom): string {
   const segments = segmentsOf(disk)
-  if (segments.length === 0) return 'none: there is no log'
-  const kind = random.pick(DAMAGES)
-  const paths = hurtable(kind, disk, segments)
-  if (paths.length === 0) return 'none: all there is is the end'
+  if (segments.length === 0) return 'none: there is no WAL'
+  const kind = random.pick(CORRUPTIONS)
+  const paths = corruptibleSegments(kind, disk, segments)
+  if (paths.length === 0) return 'none: the WAL has only its tail'
   const path = random.pick(paths)
   const used = usedBytes(disk, path)
   switch (kind) {
@@ -49,23 +49,23 @@ export function damageLog(disk: SimDisk, random: SimRandom): string {
     case 'stale': {
       const sector = random.below(Math.ceil(used / SECTOR_BYTES))
       disk.zeroSector(path, sector)
-      return `sector ${sector} of ${path} is as it was before it was written`
+      return `sector ${sector} of ${path} lost its write`
     }
     case 'cut': {
       const sectors = random.below(Math.ceil(used / SECTOR_BYTES))
       disk.cutFile(path, sectors * SECTOR_BYTES)
-      return `${path} ends after ${sectors} sectors`
+      return `${path} truncated to ${sectors} sectors`
     }
     case 'unname': {
       const before = path.replace(/segment$/, 'preparing')
       disk.undoRename(before, path)
-      return `${path} has the name ${before} again`
+      return `${path} renamed back to ${before}`
     }
   }
 }
 
 /** Flips a bit in each of the last few sectors written, near their start, because most of the rest is padding. */
-export function rotNewest(disk: SimDisk, random: SimRandom): string {
+export function corruptTail(disk: SimDisk, random: SimRandom): string {
   const path = segmentsOf(disk).findLast((one) => isUsed(disk, one))
   if (path === undefined) return 'none: nothing was written'
   const sectors = Math.ceil(usedBytes(disk, path) / SECTOR_BYTES)
@@ -78,8 +78,8 @@ export function rotNewest(disk: SimDisk, random: SimRandom): string {
 }
 
 /** The segments in which the store promises to detect this kind of corruption. */
-function hurtable(
-  kind: (typeof DAMAGES)[number],
+function corruptibleSegments(
+  kind: (typeof CORRUPTIONS)[number],
   disk: SimDisk,
   segments: readonly string[],
 ): readonly string[] {
