@@ -9,7 +9,7 @@ import { CONTROL_GROUP } from '../../src/base/ids.ts'
 import { DrillCluster, type DrillNode, LOOPBACK } from '../../src/cli/drill/drill-cluster.ts'
 import { KeyHost } from '../../src/cli/drill/key-host.ts'
 import { VectorHost } from '../../src/cli/drill/vector-host.ts'
-import { connectGrpc } from '../../src/env-node/grpc-client.ts'
+import { connectGrpc } from '../../src/cli/grpc-client.ts'
 import { startEtcd } from '../etcd-server.ts'
 
 export type Operations = { readonly write: () => Promise<unknown>; readonly read: () => Promise<unknown> }

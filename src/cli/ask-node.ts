@@ -5,8 +5,8 @@ import { isErrorName } from '../base/errors/error-catalogue.ts'
 import { storageError } from '../base/errors/errors.ts'
 import { ReplyError, RespConnection } from '../client/resp-connection.ts'
 import { NotRespError } from '../client/resp-parser.ts'
+import { describeFailure, findTlsAdvice, openSocket, type TlsSettings } from '../client/tls-socket.ts'
 import type { Address } from '../env/network.ts'
-import { describeFailure, findTlsAdvice, openSocket, type TlsSettings } from '../env-node/tls-client.ts'
 import { showAddress } from '../runtime/options/value-kinds.ts'
 
 /** Longer than a node's own wait for a leader, so that its error arrives before this timeout. */

@@ -1,7 +1,7 @@
 /** Gives an admin command the address and credentials it needs, discovering a node's other ports from any known one. */
 import { type StorageError, storageError } from '../base/errors/errors.ts'
+import type { TlsSettings } from '../client/tls-socket.ts'
 import type { Address } from '../env/network.ts'
-import type { TlsSettings } from '../env-node/tls-client.ts'
 import { showAddress } from '../runtime/options/value-kinds.ts'
 import type { NodeStatus } from '../server/monitoring/node-status.ts'
 import { askNode, type Login, type NodeTarget, TARGET_HINT } from './ask-node.ts'

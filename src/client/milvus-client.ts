@@ -10,6 +10,7 @@ import { classifyMilvus } from './milvus-errors.ts'
 import { type Arguments, type Method, MilvusHost } from './milvus-host.ts'
 import { DEADLINE_MS_MAX, type FailoverOptions, parseHosts, resolvePolicy } from './policy.ts'
 import { type HostTls, resolveTls } from './tls.ts'
+import { NO_SERVER_NAME } from './tls-socket.ts'
 
 export type MilvusClientOptions = FailoverOptions & {
   /** Passed to each `MilvusClient`, for example `database`. Its address and retry options are ignored. */
@@ -28,8 +29,6 @@ export type FailoverMilvus = Pick<Sdk.MilvusClient, Exclude<NonNullable<MethodNa
 
 const SDK = '@zilliz/milvus2-sdk-node'
 const MILVUS_PORT = 19_530
-/** grpc-js always sends a server name, and Node.js refuses an IP address as one. The host is still what is verified. */
-const NO_SERVER_NAME = 'holdfast.invalid'
 const PER_HOST = /^(_.*|constructor|connect|session|reconnectToPrimary|getTelemetry|closeConnection)$/
 const READ =
   /^(search|hybridSearch|query|count|runAnalyzer|(get|describe|batchDescribe|has|list|show|check|select).*)$/

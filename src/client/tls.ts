@@ -1,7 +1,7 @@
 /** The `tls` option of the failover clients, validated and converted for each host. */
-import { isIP } from 'node:net'
-import { checkServerIdentity, createSecureContext, type SecureContext } from 'node:tls'
+import { type checkServerIdentity, createSecureContext, type SecureContext } from 'node:tls'
 import type { TlsOptions } from './policy.ts'
+import { tlsOptions } from './tls-socket.ts'
 
 export type HostTls = {
   readonly secureContext: SecureContext
@@ -24,15 +24,7 @@ export function resolveTls(option: boolean | TlsOptions | undefined): ((host: st
     cert: pemText('cert', cert),
     key: pemText('key', key),
   })
-  return (host) => {
-    const name = serverName ?? host
-    return {
-      secureContext,
-      // Server Name Indication cannot carry an IP address.
-      ...(isIP(name) === 0 ? { servername: name } : {}),
-      checkServerIdentity: (_host, certificate) => checkServerIdentity(name, certificate),
-    }
-  }
+  return (host) => ({ ...tlsOptions(host, { serverName: serverName ?? host }), secureContext })
 }
 
 /** Node.js ignores a CA that it cannot parse, such as a file name. */

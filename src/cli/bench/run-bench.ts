@@ -4,7 +4,7 @@
  *
  * Error replies are counted and the first is shown, because they make the measured rate meaningless.
  */
-import type { TlsSettings } from '../../env-node/tls-client.ts'
+import type { TlsSettings } from '../../client/tls-socket.ts'
 import type { Login } from '../ask-node.ts'
 import { type Cell, renderColumns } from '../columns.ts'
 import type { CommandContext } from '../command-context.ts'

@@ -4,7 +4,7 @@ import type { CallOperation } from '../../api/operations/table.ts'
 import { bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
 import { ReplyError, RespConnection } from '../../client/resp-connection.ts'
 import type { RespReply } from '../../client/resp-parser.ts'
-import { openSocket } from '../../env-node/tls-client.ts'
+import { openSocket } from '../../client/tls-socket.ts'
 import { callWords, decodeOutcome, encodeCall } from '../../library/remote/call-frames.ts'
 import { authCommandOf, type NodeTarget, noAnswer, refusal } from '../ask-node.ts'
 

@@ -7,7 +7,7 @@
 import { toStorageError } from '../../base/errors/errors.ts'
 import { redactText } from '../../base/redaction.ts'
 import { HOLDFAST_VERSION } from '../../base/version.ts'
-import type { TlsSettings } from '../../env-node/tls-client.ts'
+import type { TlsSettings } from '../../client/tls-socket.ts'
 import { type Examined, examine } from '../../server/diagnosis/examine.ts'
 import { askNode, type Login } from '../ask-node.ts'
 import type { CommandContext } from '../command-context.ts'

@@ -1,8 +1,8 @@
 /** Collects the status of every node of a cluster, and probes its client and peer ports. */
 import { connect } from 'node:net'
 import { toStorageError } from '../../base/errors/errors.ts'
+import type { TlsSettings } from '../../client/tls-socket.ts'
 import type { Address } from '../../env/network.ts'
-import type { TlsSettings } from '../../env-node/tls-client.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
 import type { Answer, Examined } from '../../server/diagnosis/examine.ts'
 import type { NodeSummary } from '../../server/monitoring/node-status.ts'

@@ -2,10 +2,10 @@
 import { fileURLToPath } from 'node:url'
 import type { Endpoint } from '../../client/host-pool.ts'
 import type { Address } from '../../env/network.ts'
-import { connectGrpc, type GrpcClient } from '../../env-node/grpc-client.ts'
 import type { FieldDataMessage } from '../../milvus/messages.ts'
 import { packLongs, packNumbers, unpackLongs } from '../../milvus/packed.ts'
 import type { Status } from '../../milvus/status.ts'
+import { connectGrpc, type GrpcClient } from '../grpc-client.ts'
 
 const PROTOCOL = new URL('../../../protocols/milvus.proto', import.meta.url)
 const DIMENSIONS = 64

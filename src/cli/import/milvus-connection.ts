@@ -7,10 +7,10 @@ import { Buffer } from 'node:buffer'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { StorageError } from '../../base/errors/errors.ts'
+import type { TlsSettings } from '../../client/tls-socket.ts'
 import type { Address } from '../../env/network.ts'
-import { connectGrpc, type GrpcClient } from '../../env-node/grpc-client.ts'
-import type { TlsSettings } from '../../env-node/tls-client.ts'
 import type { Status } from '../../milvus/status.ts'
+import { connectGrpc, type GrpcClient } from '../grpc-client.ts'
 
 const SERVICES = {
   milvus: { file: 'milvus.proto', name: 'milvus.proto.milvus.MilvusService' },

@@ -1,5 +1,5 @@
 /** A node reports only its own replicas and Milvus address; its peers supply the rest. */
-import type { TlsSettings } from '../../env-node/tls-client.ts'
+import type { TlsSettings } from '../../client/tls-socket.ts'
 import { newestOfGroups } from '../../server/diagnosis/newest-of-groups.ts'
 import type { NodeStatus } from '../../server/monitoring/node-status.ts'
 import { askStatus } from './fetch-status.ts'

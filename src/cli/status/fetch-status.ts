@@ -1,7 +1,7 @@
 /** Fetches `/status` from a node. */
 
 import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
-import { findTlsAdvice } from '../../env-node/tls-client.ts'
+import { findTlsAdvice } from '../../client/tls-socket.ts'
 import type { NodeStatus } from '../../server/monitoring/node-status.ts'
 import { TARGET_HINT } from '../ask-node.ts'
 import { type HttpTarget, httpGet, urlOf } from './http-get.ts'

@@ -2,8 +2,8 @@
 import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
 import { text } from 'node:stream/consumers'
+import { describeFailure, type TlsSettings, tlsOptions } from '../../client/tls-socket.ts'
 import type { Address } from '../../env/network.ts'
-import { describeFailure, type TlsSettings, tlsOptions } from '../../env-node/tls-client.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
 
 export type HttpTarget = { readonly address: Address; readonly tls?: TlsSettings | undefined }

@@ -13,7 +13,7 @@ import { classifyErrorReply, NotSentError } from '../../client/redis-errors.ts'
 import type { RequestId } from '../../client/request-ids.ts'
 import { ReplyError, RespConnection } from '../../client/resp-connection.ts'
 import { isRespError, type RespReply } from '../../client/resp-parser.ts'
-import { describeFailure } from '../../env-node/tls-client.ts'
+import { describeFailure } from '../../client/tls-socket.ts'
 import { callWords, controlCall, decodeOutcome, type EncodedCall } from './call-frames.ts'
 import type { RemoteSettings } from './connect-options.ts'
 

@@ -7,12 +7,10 @@ import { createSecureContext } from 'node:tls'
 import { Client, credentials, Metadata, type ServiceDefinition } from '@grpc/grpc-js'
 import { loadSync } from '@grpc/proto-loader'
 import { storageError } from '../base/errors/errors.ts'
+import { findTlsAdvice, NO_SERVER_NAME, type TlsSettings, tlsOptions } from '../client/tls-socket.ts'
 import type { Address } from '../env/network.ts'
-import { findTlsAdvice, type TlsSettings, tlsOptions } from './tls-client.ts'
 
 const CALL_MS_MAX = 60_000
-/** grpc-js always sends a server name, and Node.js refuses an IP address as one. The host is still what is verified. */
-const NO_SERVER_NAME = 'holdfast.invalid'
 
 export type GrpcClientOptions = {
   readonly address: Address

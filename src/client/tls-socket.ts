@@ -1,11 +1,6 @@
 /** Outgoing connections to a client port, with or without TLS, and advice for the ways in which TLS fails. */
 import { connect, isIP, type Socket, type TcpNetConnectOpts } from 'node:net'
-import {
-  type ConnectionOptions,
-  checkServerIdentity,
-  connect as connectTls,
-  type SecureContext,
-} from 'node:tls'
+import { checkServerIdentity, connect as connectTls, type SecureContext } from 'node:tls'
 
 /** Without any setting, the server is verified against the default CAs and the host that is dialled. */
 export type TlsSettings = {
@@ -14,6 +9,9 @@ export type TlsSettings = {
   readonly serverName?: string | undefined
   readonly checkServerIdentity?: typeof checkServerIdentity
 }
+
+/** grpc-js always sends a server name, and Node.js refuses an IP address as one. The host is still what is verified. */
+export const NO_SERVER_NAME = 'holdfast.invalid'
 
 /** Matched against error messages, because grpc-js does not keep error codes. */
 const ADVICE: readonly (readonly [RegExp, string])[] = [
@@ -46,7 +44,8 @@ export function openSocket(
 export function tlsOptions(
   host: string,
   { secureContext, serverName = host, checkServerIdentity: check = checkServerIdentity }: TlsSettings,
-): Pick<ConnectionOptions, 'secureContext' | 'servername'> & {
+): Pick<TlsSettings, 'secureContext'> & {
+  servername?: string
   checkServerIdentity: typeof checkServerIdentity
 } {
   return {
