@@ -4,6 +4,8 @@
  */
 import assert from 'node:assert/strict'
 import { createConnection, type Socket } from 'node:net'
+import { isError, parseReply, type WireReply } from '../../compatibility/differential/resp-reply.ts'
+import { encodeRequest } from '../../compatibility/differential/resp-request.ts'
 import type { Endpoint } from './node-process.ts'
 
 export type ReplyValue = string | number | null | readonly ReplyValue[]
@@ -59,9 +61,7 @@ class RespConnection implements TestConnection {
     if (!this.isOpen) return Promise.reject(new ConnectionLost(this.#why))
     return new Promise((resolve, reject) => {
       this.#waiters.push({ resolve, reject })
-      let request = `*${words.length}\r\n`
-      for (const word of words) request += `$${word.length}\r\n${word}\r\n`
-      this.#socket.write(request, 'latin1')
+      this.#socket.write(encodeRequest(words), 'latin1')
     })
   }
 
@@ -77,11 +77,11 @@ class RespConnection implements TestConnection {
     for (;;) {
       const parsed = parseReply(this.#text, at)
       if (parsed === null) break
-      at = parsed.next
+      at = parsed.end
       const waiter = this.#waiters.shift()
       assert(waiter !== undefined, 'received a reply with no request pending')
-      if (parsed.value instanceof ReplyError) waiter.reject(parsed.value)
-      else waiter.resolve(parsed.value)
+      if (isError(parsed.reply)) waiter.reject(toError(parsed.reply))
+      else waiter.resolve(toValue(parsed.reply))
     }
     if (at > 0) this.#text = this.#text.slice(at)
   }
@@ -96,46 +96,15 @@ class RespConnection implements TestConnection {
   }
 }
 
-type Parsed = { readonly value: ReplyValue | ReplyError; readonly next: number }
-
-/** Parses one RESP2 reply. Returns null if it is incomplete. */
-function parseReply(text: string, at: number): Parsed | null {
-  const lineEnd = text.indexOf('\r\n', at)
-  if (lineEnd === -1) return null
-  const line = text.slice(at + 1, lineEnd)
-  const next = lineEnd + 2
-  switch (text[at]) {
-    case '+':
-      return { value: line, next }
-    case '-':
-      return { value: new ReplyError(line), next }
-    case ':':
-      return { value: Number(line), next }
-    case '$':
-      return parseBulk(text, Number(line), next)
-    case '*':
-      return parseArray(text, Number(line), next)
-    default:
-      throw new Error(`not RESP2: ${JSON.stringify(text.slice(at, at + 40))}`)
-  }
+/** Throws on an error nested in an array, and on a RESP3 type. */
+function toValue(reply: WireReply): ReplyValue {
+  assert('+-:$*'.includes(reply.type), `not a RESP2 reply: ${reply.type}`)
+  if ('members' in reply) return reply.members.map(toValue)
+  if (isError(reply)) throw toError(reply)
+  return reply.type === ':' ? Number(reply.text) : reply.text
 }
 
-function parseBulk(text: string, length: number, at: number): Parsed | null {
-  if (length === -1) return { value: null, next: at }
-  const end = at + length
-  return text.length < end + 2 ? null : { value: text.slice(at, end), next: end + 2 }
-}
-
-function parseArray(text: string, count: number, start: number): Parsed | null {
-  if (count === -1) return { value: null, next: start }
-  const values: ReplyValue[] = []
-  let next = start
-  while (values.length < count) {
-    const element = parseReply(text, next)
-    if (element === null) return null
-    if (element.value instanceof ReplyError) throw element.value
-    values.push(element.value)
-    next = element.next
-  }
-  return { value: values, next }
+function toError(reply: WireReply): ReplyError {
+  assert('text' in reply && reply.text !== null)
+  return new ReplyError(reply.text)
 }
