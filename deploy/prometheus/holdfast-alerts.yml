@@ -101,9 +101,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The log archive got a gap within the last hour
-          description: The times in the gap can never be restored. The node has started a backup, from which
-            later times can be.
+          summary: A gap was recorded in the log archive within the last hour
+          description: No point in time within the gap can be restored. The node has started a backup, which
+            makes later times restorable.
           action: Run `holdfast backup history` for the gap and its cause.
       - alert: HoldfastSnapshotStoreFailing
         expr: holdfast_snapshot_store_failures > 0

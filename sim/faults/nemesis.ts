@@ -433,5 +433,7 @@ function isOf(core: ReadonlySet<string>, nodes: readonly SimNode[], host: string
 
 /** Whether the start failed only because it came too early, so that a supervisor would retry it. */
 function isTransient(failure: unknown): boolean {
-  return /not founded yet|bootstrap failed|while it was starting|before it could join/.test(String(failure))
+  return /not bootstrapped yet|bootstrap failed|while it was starting|before it could join/.test(
+    String(failure),
+  )
 }

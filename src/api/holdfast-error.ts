@@ -11,7 +11,7 @@ export class HoldfastError extends Error {
   override readonly name = 'HoldfastError'
   /** A stable name such as `diskFull`, `collectionNotFound` or `WRONGTYPE`. */
   readonly code: string
-  /** What to do about it, if the message does not say. */
+  /** The remedy, if the message does not give one. */
   readonly hint: string | undefined
 
   constructor({ code, message, hint }: ErrorFields, options?: { readonly cause: unknown }) {

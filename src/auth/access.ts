@@ -1,4 +1,4 @@
-/** What the protocol gateways use to authenticate clients, check permissions and change users. `server/access` implements it. */
+/** The interface that the protocol gateways use to authenticate clients, check permissions and change users. `server/access` implements it. */
 import type { ByteString } from '../base/bytes.ts'
 import type { StorageError } from '../base/errors/errors.ts'
 import type { AccessEdit } from './edits.ts'

@@ -96,7 +96,7 @@ export class ByteReader {
   }
 
   expectEnd(): void {
-    if (this.remaining !== 0) throw new MalformedBytes(`${this.remaining} bytes too many at ${this.#at}`)
+    if (this.remaining !== 0) throw new MalformedBytes(`${this.remaining} trailing bytes at ${this.#at}`)
   }
 
   #take(length: number): number {
@@ -107,6 +107,6 @@ export class ByteReader {
   }
 
   #throwTruncated(length: number): never {
-    throw new MalformedBytes(`wants ${length} bytes at ${this.#at}, has ${this.remaining}`)
+    throw new MalformedBytes(`expected ${length} bytes at ${this.#at}, found ${this.remaining}`)
   }
 }

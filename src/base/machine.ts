@@ -122,7 +122,7 @@ export type Done<Reply> = {
   readonly scope?: ByteString
   /** A lower bound on logical time, effective from the next command. */
   readonly timeMs?: number
-  /** What the command announces to clients. Events are not stored and decide nothing. */
+  /** The events that the command publishes to clients. Events are not stored and decide nothing. */
   readonly events?: readonly MachineEvent[]
 }
 /**

@@ -17,5 +17,5 @@ export const EXIT_OK = 0
 export const EXIT_FAILED = 1
 /** The node was removed from its cluster, so a supervisor should not restart it (EX_CONFIG). */
 export const EXIT_REMOVED = 78
-/** What shells report for a process that Ctrl-C ended. */
+/** The exit code that shells report for a process ended by Ctrl-C. */
 export const EXIT_INTERRUPTED = 130

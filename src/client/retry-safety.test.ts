@@ -1,4 +1,4 @@
-/** What makes a retry safe: error classification, request ids and the order of commands on a key. */
+/** Tests of retry safety: error classification, request ids and the order of commands on a key. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'

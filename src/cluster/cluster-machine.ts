@@ -35,7 +35,7 @@ import {
 } from './replica-moves.ts'
 
 export const CATALOG_KEY = `${META_PREFIX}catalog`
-const NOT_BOOTSTRAPPED = 'the cluster is not founded yet'
+const NOT_BOOTSTRAPPED = 'the cluster is not bootstrapped yet'
 
 /** `reachable` lists the nodes that the proposer knows to be alive, in order of preference. */
 export type ClusterCommand =
@@ -192,7 +192,7 @@ function change(catalog: Catalog | null, command: ClusterCommand): Done<ClusterR
     case 'bootstrap':
       return catalog === null
         ? write(found(command.clusterId, command.node, command.groups))
-        : refuse('the cluster is founded already')
+        : refuse('the cluster is already bootstrapped')
     case 'join': {
       if (catalog === null) return refuse(NOT_BOOTSTRAPPED)
       const joined = join(catalog, command.node, command.reachable)

@@ -30,10 +30,10 @@ export function addGroup(
   if (catalog.groups.some((one) => one.request === request)) return { catalog }
   if (number < catalog.nextGroup)
     return {
-      refusal: `group numbers only rise and are never reused; the lowest free one is ${catalog.nextGroup}`,
+      refusal: `group numbers only increase and are never reused; the lowest free one is ${catalog.nextGroup}`,
     }
   if (catalog.groups.length >= DATA_GROUPS_MAX)
-    return { refusal: `the cluster has ${catalog.groups.length} groups for keys: there can't be more` }
+    return { refusal: `the cluster has reached its limit of ${catalog.groups.length} data groups` }
   const replicas = chooseReplicas(catalog, reachable)
   const founder = reachable.find((replica) => replicas.includes(replica)) ?? replicas[0]
   if (founder === undefined) return { refusal: 'all nodes are being removed' }
@@ -70,12 +70,12 @@ function withFounding(
 export function removeGroup(catalog: Catalog, group: GroupId): Decision {
   const found = catalog.groups.find((one) => one.group === group)
   const known = catalog.groups.map((one) => one.group).join(', ')
-  if (found === undefined) return { refusal: `there is no group ${group} for keys; there are ${known}` }
+  if (found === undefined) return { refusal: `there is no data group ${group}; the data groups are ${known}` }
   if (found.isLeaving) return { catalog }
   // A group that is still being bootstrapped holds no data.
   if (found.founding !== null) return { catalog: dropGroups(catalog, (one) => one === found) }
   if (!catalog.groups.some((one) => one !== found && isTaker(one)))
-    return { refusal: `nobody could take the keys of group ${group}: it can not be removed` }
+    return { refusal: `group ${group} cannot be removed: no other group can take its keys` }
   const groups = catalog.groups.map((one) => (one === found ? { ...one, isLeaving: true } : one))
   return { catalog: emptyLeavingGroups({ ...catalog, groups }) }
 }

@@ -95,7 +95,7 @@ test('a new group gets slots only after its bootstrap, and is dropped if its boo
   const added = done(addGroup(three, ids(2), 77))
   assert.deepEqual(added.groups[1]?.founding, { by: 2, isMade: false })
   assert.equal(done(addGroup(added, ids(2), 77)), added, 'a repeat adds no second group')
-  assert.match(refusal(moveSlots(added, 0, 5, makeGroupId(2))), /being made/)
+  assert.match(refusal(moveSlots(added, 0, 5, makeGroupId(2))), /being created/)
   assert.equal(done(rebalance(added)).moves.length, 0)
   const made = groupMade(added, makeGroupId(2))
   assert.equal(done(rebalance(made)).moves.length, 0, 'the group has only one replica so far')
@@ -159,9 +159,9 @@ test('a new group is placed on the least loaded nodes, and a removed node is rep
 
 test('the last group that can hold slots cannot be removed', () => {
   const catalog = clusterOf(3, 2)
-  assert.match(refusal(removeGroup(catalog, makeGroupId(7))), /no group 7.*1, 2/)
+  assert.match(refusal(removeGroup(catalog, makeGroupId(7))), /no data group 7.*1, 2/)
   const added = done(addGroup(done(removeGroup(catalog, makeGroupId(1))), ids(1), 1))
-  assert.match(refusal(removeGroup(added, makeGroupId(2))), /nobody could take/)
+  assert.match(refusal(removeGroup(added, makeGroupId(2))), /no other group can take/)
   assert.equal(
     done(removeGroup(added, makeGroupId(3))).groups.length,
     2,

@@ -74,7 +74,7 @@ export function join(
   // succeed.
   if (old !== undefined && reachable.includes(old.replicaId))
     return {
-      refusal: `a node ${node.nodeId} is running at ${old.peer.host}:${old.peer.port}, and no two nodes can have one name: give this one another node-id, or stop the other if this one is to take its place`,
+      refusal: `a node ${node.nodeId} is running at ${old.peer.host}:${old.peer.port}, and node IDs must be unique: give this node another node-id, or stop the other node to replace it`,
       mayPass: true,
     }
   if (old !== undefined && node.isGatewayOnly === true && old.isGatewayOnly !== true)
@@ -84,7 +84,7 @@ export function join(
     }
   if (old === undefined && catalog.nodes.length >= NODES_MAX)
     return {
-      refusal: `the cluster has ${catalog.nodes.length} nodes, and there can't be more; holdfast cluster remove-node takes out those that never come back`,
+      refusal: `the cluster has reached its limit of ${catalog.nodes.length} nodes; remove permanently lost nodes with holdfast cluster remove-node`,
       mayPass: false,
     }
   // The same name with a new data directory means that the old member's disk, and its vote, are gone.
@@ -98,7 +98,7 @@ export function announce(catalog: Catalog, replicaId: ReplicaId, node: NodeFacts
   const known = catalog.nodes.find((candidate) => candidate.replicaId === replicaId)
   if (known === undefined || known.joinToken !== node.joinToken) {
     return {
-      refusal: `replica ${replicaId} does not belong to the cluster (any more); start the node on an empty data directory to join again`,
+      refusal: `replica ${replicaId} does not belong to the cluster; start the node on an empty data directory to join again`,
     }
   }
   const { leaving, isGatewayOnly } = known
@@ -122,14 +122,14 @@ export function removeNode(
   const node = catalog.nodes.find((one) => one.nodeId === nodeId)
   if (node === undefined) {
     const known = catalog.nodes.map((one) => one.nodeId).join(', ')
-    return { refusal: `there is no node ${JSON.stringify(nodeId)} in the cluster; there are ${known}` }
+    return { refusal: `there is no node ${JSON.stringify(nodeId)} in the cluster; its nodes are ${known}` }
   }
   if (node.leaving !== null) return { catalog }
   const staying = dataNodes(catalog).filter((one) => one !== node).length
-  if (staying === 0) return { refusal: `${nodeId} is the last node of the cluster: it can not be removed` }
+  if (staying === 0) return { refusal: `${nodeId} is the last node of the cluster and cannot be removed` }
   if (staying < catalog.replicationFactor && !isForced && node.isGatewayOnly !== true)
     return {
-      refusal: `without ${nodeId} the cluster has ${staying} nodes, and each group needs ${catalog.replicationFactor} replicas: add a node first, or say that fewer are enough (FORCE)`,
+      refusal: `without ${nodeId} the cluster has ${staying} nodes, and each group needs ${catalog.replicationFactor} replicas: add a node first, or accept fewer replicas with --force (FORCE)`,
     }
   const rest = dropGroups(catalog, ({ founding }) => founding?.by === node.replicaId)
   const retiring = retirementsOf(rest, node.replicaId).filter(({ isRemoved }) => !isRemoved)

@@ -8,10 +8,12 @@ export function pendingChanges({ nodes, groups }: Catalog): readonly string[] {
     nodes.find(({ replicaId }) => replicaId === replica)?.nodeId ?? `replica-${replica}`
   return [
     ...nodes.flatMap(({ nodeId, leaving }) =>
-      leaving === null ? [] : [`node ${nodeId} is being removed: groups ${leaving.join(', ')} count on it`],
+      leaving === null
+        ? []
+        : [`node ${nodeId} is being removed: groups ${leaving.join(', ')} still depend on it`],
     ),
     ...groups.flatMap(({ group, founding, isLeaving }) => {
-      if (founding !== null) return [`group ${group} is being made`]
+      if (founding !== null) return [`group ${group} is being created`]
       return isLeaving ? [`group ${group} is being removed`] : []
     }),
     ...groups.flatMap((record) =>

@@ -76,11 +76,11 @@ test('a large range is split into bounded moves with one source each', () => {
 test('an invalid move is rejected entirely, with the reason', () => {
   const catalog = catalogOf(2)
   assert.match(refusal(moveSlots(catalog, 0, SLOT_COUNT, two)), /numbered from 0 to 16383/)
-  assert.match(refusal(moveSlots(catalog, 7, 6, two)), /no range/)
-  assert.match(refusal(moveSlots(catalog, 0, 1, makeGroupId(9))), /there are 1, 2/)
+  assert.match(refusal(moveSlots(catalog, 7, 6, two)), /not a valid slot range/)
+  assert.match(refusal(moveSlots(catalog, 0, 1, makeGroupId(9))), /the data groups are 1, 2/)
   const busy = placed(moveSlots(catalog, 100, 200, two))
   assert.match(refusal(moveSlots(busy, 200, 300, two)), /moving to group 2 already \(move 1\)/)
-  assert.match(refusal(cancelMove(busy, 9)), /not under way/)
+  assert.match(refusal(cancelMove(busy, 9)), /not in progress/)
 })
 
 test('a cancelled move leaves the slots in place, and its number is not reused', () => {

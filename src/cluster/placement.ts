@@ -17,19 +17,21 @@ const MOVE_SLOTS_MAX = 512
 export function moveSlots(catalog: Catalog, first: number, last: number, to: GroupId): Decision {
   const isRange = Number.isSafeInteger(first) && Number.isSafeInteger(last) && first >= 0 && first <= last
   if (!isRange || last >= SLOT_COUNT)
-    return { refusal: `${first}-${last} is no range of slots: they are numbered from 0 to ${SLOT_COUNT - 1}` }
+    return {
+      refusal: `${first}-${last} is not a valid slot range: slots are numbered from 0 to ${SLOT_COUNT - 1}`,
+    }
   const target = catalog.groups.find(({ group }) => group === to)
   if (target === undefined) {
     const known = catalog.groups.map(({ group }) => group).join(', ')
-    return { refusal: `there is no group ${to} for keys; there are ${known}` }
+    return { refusal: `there is no data group ${to}; the data groups are ${known}` }
   }
-  if (target.founding !== null) return { refusal: `group ${to} is being made: it can take slots in a moment` }
-  if (target.isLeaving) return { refusal: `group ${to} is being removed: it takes no slots` }
+  if (target.founding !== null) return { refusal: `group ${to} is being created; retry in a moment` }
+  if (target.isLeaving) return { refusal: `group ${to} is being removed and cannot take slots` }
   const busy = catalog.moves.find((move) => move.first <= last && move.last >= first)
   if (busy !== undefined && isAlreadyRequested(catalog, first, last, to)) return { catalog }
   if (busy !== undefined)
     return {
-      refusal: `slots ${busy.first}-${busy.last} are moving to group ${busy.to} already (move ${busy.number}): wait for it, or cancel it`,
+      refusal: `slots ${busy.first}-${busy.last} are already moving to group ${busy.to} (move ${busy.number}): wait for it, or cancel it`,
     }
   return { catalog: withMoves(catalog, splitIntoMoves(catalog, first, last, to)) }
 }
@@ -86,7 +88,7 @@ function withMoves(catalog: Catalog, planned: readonly Omit<SlotMove, 'number'>[
 /** The slots stay with their old group, unless they have already been handed over. */
 export function cancelMove(catalog: Catalog, number: number): Decision {
   const move = catalog.moves.find((candidate) => candidate.number === number)
-  if (move === undefined) return { refusal: `move ${number} is not under way` }
+  if (move === undefined) return { refusal: `move ${number} is not in progress` }
   const moves = catalog.moves.map((one) => (one === move ? { ...one, isCancelled: true } : one))
   return { catalog: { ...catalog, moves } }
 }

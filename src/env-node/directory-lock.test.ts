@@ -18,7 +18,7 @@ async function temporaryDirectory(t: TestContext): Promise<string> {
 
 async function refusal(directory: string): Promise<StorageError> {
   const error = await lockDataDirectory(directory, process.pid).then(
-    () => assert.fail('it was locked twice'),
+    () => assert.fail('the directory was locked twice'),
     (thrown: unknown) => thrown,
   )
   assert.ok(error instanceof StorageError, String(error))

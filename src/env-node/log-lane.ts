@@ -202,7 +202,7 @@ class WorkerLane implements LogLane {
 
   #settleOldest(slot: number): void {
     const trip = this.#trips.shift()
-    assert(trip !== undefined, 'the log lane completed a trip that nobody sent')
+    assert(trip !== undefined, 'the log lane completed an I/O batch that was not submitted')
     this.#arenaUsed -= trip.arenaCharge
     assert(this.#arenaUsed >= 0)
     const { job } = trip

@@ -38,7 +38,9 @@ test('a peer without a certificate from the same CA is rejected', async () => {
     certificates: certificatesOf('node'),
     onAcceptFault: (fault) => faults.push(fault),
   })
-  const listener = await network.listen({ host: '127.0.0.1', port: 0 }, () => assert.fail('it was accepted'))
+  const listener = await network.listen({ host: '127.0.0.1', port: 0 }, () =>
+    assert.fail('the peer was accepted'),
+  )
   const { port } = listener.address
   const unsuspecting = { port, host: '127.0.0.1', rejectUnauthorized: false }
   const strangers = [
@@ -57,7 +59,7 @@ test('a peer without a certificate from the same CA is rejected', async () => {
 
   // The node also rejects such a peer as a server.
   const other = createNodeNetwork({ certificates: certificatesOf('stranger') })
-  const trap = await other.listen({ host: '127.0.0.1', port: 0 }, () => assert.fail('it was trusted'))
+  const trap = await other.listen({ host: '127.0.0.1', port: 0 }, () => assert.fail('the peer was trusted'))
   const fault = await new Promise((resolve) => {
     const connection = network.connect(trap.address, { timeoutMs: 5_000 })
     connection.handle({ onOpen: () => assert.fail(), onData: () => assert.fail(), onClose: resolve })

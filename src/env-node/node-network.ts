@@ -223,7 +223,7 @@ class SocketConnection implements Connection {
   }
 
   handle(handler: ConnectionHandler): void {
-    assert(this.#handler === null, 'a connection has one handler')
+    assert(this.#handler === null, 'the connection already has a handler')
     this.#handler = handler
     this.#socket.on('data', (chunk: Buffer) => {
       if (!this.#isClosed && !this.#isEnded) handler.onData(chunk)

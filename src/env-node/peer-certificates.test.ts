@@ -21,9 +21,9 @@ test('renewed files are loaded once they are valid; until then the previous ones
 
   const changes: readonly (readonly [RegExp, () => Promise<void>])[] = [
     [/key values mismatch|not signed/i, () => copy('stranger', 'tls.crt')],
-    [/not signed by an authority/, () => copy('stranger', 'tls.key')],
+    [/not signed by a CA/, () => copy('stranger', 'tls.key')],
     [/PEM/, () => writeFile(join(directory, 'ca.crt'), `${first.ca}-----BEGIN CERTIFICATE-----\nMII`)],
-    [/can't be read/, () => rm(join(directory, 'tls.crt'))],
+    [/cannot be read/, () => rm(join(directory, 'tls.crt'))],
   ]
   for (const [expected, change] of changes) {
     await change()

@@ -41,7 +41,7 @@ function read(directory: string): Certificates {
     try {
       return readFileSync(path.join(directory, name), 'utf8')
     } catch (error) {
-      throw unusable(`${path.join(directory, name)} can't be read`, error)
+      throw unusable(`${path.join(directory, name)} cannot be read`, error)
     }
   }) as [string, string, string]
   try {
@@ -50,8 +50,8 @@ function read(directory: string): Certificates {
     const isKnown = [own, ...chain].some((one) =>
       authorities.some((authority) => one?.checkIssued(authority)),
     )
-    if (own === undefined || !isKnown) throw new Error('tls.crt is not signed by an authority of ca.crt')
-    if (own.validToDate < new Date()) throw new Error(`tls.crt has expired on ${own.validTo}`)
+    if (own === undefined || !isKnown) throw new Error('tls.crt is not signed by a CA in ca.crt')
+    if (own.validToDate < new Date()) throw new Error(`tls.crt expired on ${own.validTo}`)
     // Surfaces any other OpenSSL objection here instead of in a connection.
     createSecureContext({ ca, cert, key })
   } catch (error) {
@@ -71,7 +71,7 @@ export function certificatesIn(text: string): readonly X509Certificate[] {
 function unusable(message: string, cause?: unknown) {
   return storageError('invalidConfiguration', {
     message: `invalid peer certificates: ${message}`,
-    hint: 'peer-tls-dir needs ca.crt, tls.crt and tls.key, in PEM form; docs/operations/first-cluster.md says how to make them.',
+    hint: 'peer-tls-dir needs ca.crt, tls.crt and tls.key, in PEM form; docs/operations/first-cluster.md explains how to create them.',
     ...(cause === undefined ? {} : { cause }),
   })
 }

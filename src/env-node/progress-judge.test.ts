@@ -40,9 +40,10 @@ describe('the WAL', () => {
       return judge.judge(sample(nowMs, nowMs, begun, finished)).kind
     }
     for (let round = 0; round < 20; round++) assert.equal(at(7, 7), 'alive')
-    for (let round = 0; round < 20; round++) assert.equal(at(9 + round, 7 + round), 'alive', 'busy is alive')
+    for (let round = 0; round < 20; round++)
+      assert.equal(at(9 + round, 7 + round), 'alive', 'a busy WAL that makes progress is alive')
     for (let round = 0; round < 7; round++) assert.equal(at(30, 26), 'alive')
-    assert.equal(at(31, 26), 'wedged', 'more begun is no progress')
+    assert.equal(at(31, 26), 'wedged', 'starting further writes is not progress')
     assert.equal(at(31, 27), 'alive')
   })
 })

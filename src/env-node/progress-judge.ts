@@ -49,7 +49,7 @@ export function createProgressJudge(limits: ProgressLimits): ProgressJudge {
 
   return {
     judge: (sample) => {
-      assert(last === null || sample.nowMs >= last.nowMs, 'time runs forwards')
+      assert(last === null || sample.nowMs >= last.nowMs, 'time must not go backwards')
       note(sample)
       const mainStuckMs = sample.nowMs - mainProgressMs
       const logStuckMs = sample.nowMs - logProgressMs

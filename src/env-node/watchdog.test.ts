@@ -55,7 +55,7 @@ async function until(port: number, isIt: (live: Live) => boolean): Promise<Live>
     if (isIt(live)) return live
     await new Promise((go) => setTimeout(go, 20))
   }
-  return assert.fail('/livez did not change its mind')
+  return assert.fail('the status of /livez did not change')
 }
 
 describe('watchdog', () => {

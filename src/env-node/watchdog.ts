@@ -63,7 +63,7 @@ export async function startWatchdog(options: WatchdogOptions): Promise<Watchdog>
     listen: options.listen,
     isPretty: options.isPretty ?? false,
   }
-  assert(data.limits.mainLimitMs > BEAT_INTERVAL_MS * 2, 'a limit shorter than two beats is always exceeded')
+  assert(data.limits.mainLimitMs > BEAT_INTERVAL_MS * 2, 'a limit must be at least two heartbeat intervals')
   const worker = new Worker(workerUrl(import.meta.url, 'watchdog-worker'), {
     workerData: data,
     name: 'holdfast-watchdog',

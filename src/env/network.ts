@@ -88,7 +88,7 @@ export type LimitName =
   | 'request-size'
   | 'decompressed-size'
 
-/** What the limits need to know from a protocol. These functions may run inside a call of any connection's `limits`. */
+/** The protocol state that the limits query. These functions may run inside a call of any connection's `limits`. */
 export type LimitedClient = {
   /** Polled until it returns true. Until then the connection can time out or be evicted. */
   readonly isAuthenticated: () => boolean

@@ -99,7 +99,7 @@ const NAME_PART = /^[A-Za-z0-9._=-]+$/
 
 /** An invalid name is a bug in the caller, not a store error. */
 export function assertObjectName(name: string): void {
-  assert(name.length <= OBJECT_NAME_MAX, `the name of an object is too long: ${name.length} characters`)
+  assert(name.length <= OBJECT_NAME_MAX, `object name too long: ${name.length} characters`)
   for (const part of name.split('/')) {
     const isPart =
       NAME_PART.test(part) && part !== '.' && part !== '..' && part.length <= OBJECT_NAME_PART_MAX

@@ -97,7 +97,7 @@ async function apply(
     }
     await view.fulfil(unknown, [])
   }
-  return assert.fail('it asks for ever')
+  return assert.fail('the state machine never stops fetching')
 }
 
 async function compare(seed: number): Promise<void> {

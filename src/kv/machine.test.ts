@@ -287,6 +287,6 @@ test('a client error is a reply, and a host error is an exception', () => {
   const view = { get: () => null, range }
   const set = { kind: 'client', args: ['set', 'k', 'v'], session: null } as const
   assert.throws(() => machine.execute(view, set, { ...context, machineVersion: 99 }), /machine version 99/)
-  assert.throws(() => machine.query(view, set, { ...context, clockMs: 0 }), /not a query/)
+  assert.throws(() => machine.query(view, set, { ...context, clockMs: 0 }), /a query must not/)
   assert.throws(() => machine.execute({ get: () => '\x7f', range }, set, context))
 })

@@ -221,13 +221,13 @@ function ask(
 ): Reply | undefined {
   if (command.kind === 'client') return queryClient(transaction, withoutSlots(command.args))
   if (command.kind === 'shard') return queryShard(transaction, command, shards)
-  assert('limit' in command || command.kind === 'advanceTime', 'what is to change something is not a query')
+  assert('limit' in command || command.kind === 'advanceTime', 'a query must not change the state')
   return waitingWork(transaction, command, clockMs)
 }
 
 function queryClient(transaction: KvTransaction, args: readonly ByteString[]): Reply | undefined {
   const spec = findCommand(kvCommands, args)
   if ('kind' in spec) return spec
-  assert(!spec.info.flags.includes('write'), 'a command that writes is not a query')
+  assert(!spec.info.flags.includes('write'), 'a query must not write')
   return transaction.accept(spec.execute(transaction, args))
 }

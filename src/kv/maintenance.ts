@@ -126,7 +126,7 @@ function expireDue(transaction: KvTransaction, limit: number): number | undefine
     const expireMs = expiryOf(entry)
     assert(
       expireMs !== NO_EXPIRY && expireMs <= transaction.timeMs,
-      'the expiry index names a key that lives on',
+      'the expiry index lists a key that has not expired',
     )
     if (entry.stored === null) transaction.removeTrace(entry)
     else if (entry.live === null) transaction.removeRecord(entry)

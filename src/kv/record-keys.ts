@@ -73,7 +73,7 @@ export function u32Bytes(value: number): ByteString {
 
 // A separate function: building the message for every number would cost more than encoding the number.
 function notUnsigned(value: number): never {
-  assert.fail(`not an unsigned integer of its length: ${value}`)
+  assert.fail(`unsigned integer out of range for its length: ${value}`)
 }
 
 export function readU16(bytes: ByteString, at: number): number {
@@ -110,7 +110,7 @@ export function partitionOf(recordKey: ByteString): number {
   if (prefix === EXPIRY_PREFIX) return readU16(recordKey, 9) & ~HAS_DATABASE
   assert(
     isKeyRecord(recordKey) || prefix === MEMBER_PREFIX || prefix === GARBAGE_PREFIX,
-    'a record of no known kind',
+    'unknown record kind',
   )
   return readU16(recordKey, 1)
 }

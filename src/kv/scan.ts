@@ -122,7 +122,7 @@ export function readPositions(
 ): { readonly records: readonly KeyValue[]; readonly next: number | null } | undefined {
   let bytesMax = transaction.limits.pieceBytesMax
   for (let limit = count + 1; ; limit *= 2, bytesMax *= 2) {
-    assert(limit <= SAME_HASH_MAX, 'millions of keys with one hash')
+    assert(limit <= SAME_HASH_MAX, 'too many keys have the same hash')
     const part = transaction.part({ ...rangeOf(limit), bytesMax })
     if (part === undefined) return undefined
     const { records, isCut } = part

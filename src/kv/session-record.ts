@@ -115,7 +115,7 @@ export function parseSession(bytes: ByteString): SessionRecord {
     runs.push({ first, length, reply })
     at = end
   }
-  assert(at === bytes.length, 'session record of a wrong length')
+  assert(at === bytes.length, 'session record has an invalid length')
   return { lowest: readU64(bytes, 0), activeMs: readU64(bytes, 8), indexedMs: readU64(bytes, 16), runs }
 }
 

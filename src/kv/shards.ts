@@ -14,7 +14,7 @@ import { slotOf } from './slot.ts'
 import type { KvTransaction } from './transaction.ts'
 
 /** The executor of a state machine that was created without shard support. */
-export const noShards: ShardExecutor = () => assert.fail('a command on a shard, and nobody to execute it')
+export const noShards: ShardExecutor = () => assert.fail('a shard command requires a shard executor')
 
 export function executeShard(
   transaction: KvTransaction,
@@ -33,7 +33,10 @@ export function executeShardSteps(
   execute: ShardExecutor,
 ): { readonly replies: readonly ByteString[]; readonly refusal: ByteString | null } | undefined {
   // A step does not see the writes of another.
-  assert(new Set(steps.map(({ shard }) => shard)).size === steps.length, 'a shard has one step')
+  assert(
+    new Set(steps.map(({ shard }) => shard)).size === steps.length,
+    'a command must have at most one step per shard',
+  )
   let refusal: ByteString | null = null
   const replies = steps.map(({ shard, args }) => {
     const records = new RecordsOfShard(transaction, shard)

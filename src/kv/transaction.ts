@@ -305,7 +305,7 @@ export class KvTransaction {
    * to expire is extended. Undefined if the revision counter is not in memory.
    */
   trace(entry: KeyEntry): number | undefined {
-    assert(entry.live === null, 'only a key that does not exist is traced')
+    assert(entry.live === null, 'only an absent key can get a watch tombstone')
     const hasTrace = entry.traceExpireMs !== NO_EXPIRY
     if (hasTrace && !this.isTraceOld(entry)) return entry.revision
     if (hasTrace) {
@@ -363,7 +363,7 @@ export class KvTransaction {
 
   /** Deletes every data record before the writes of this command are applied. */
   clearData(): void {
-    assert(this.#writes === null && this.#countChanges === null, 'clear before anything else')
+    assert(this.#writes === null && this.#countChanges === null, 'clearData must precede all writes')
     this.#clearsData = true
     for (const database of databasesAt(this.machineVersion)) {
       this.write(META_PARTITION, keyCountKey(database), null)

@@ -120,7 +120,7 @@ function makeWalk(
   finish: () => Reply | undefined,
 ): KvWalk {
   return limited({ kind: 'range', from, to }, finish, ({ key, value }) => {
-    assert(value !== null, 'a range has no records that are not there')
+    assert(value !== null, 'a range returned an absent record')
     return take({ key, value })
   })
 }

@@ -1,4 +1,4 @@
-/** What the handles of a `Database` need from its node, whether that runs in a worker thread or on another host. */
+/** The interface between the handles of a `Database` and its node, which runs in a worker thread or on another host. */
 import type { ErrorFields, HoldfastError } from '../api/holdfast-error.ts'
 import type { Operations } from '../api/operations/table.ts'
 import type { ByteString } from '../base/bytes.ts'

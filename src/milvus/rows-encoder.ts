@@ -118,7 +118,7 @@ function encodeScalars(
       assert(elementType !== null)
       return { array_data: encodeLists(elementType, column) }
     case 'vectors':
-      return assert.fail('vectors are no scalars')
+      return assert.fail('a vector column is not a scalar column')
   }
 }
 
@@ -164,6 +164,6 @@ function sliceItems(items: Column, start: number, end: number): Column {
     case 'texts':
       return { ...items, length, offsets: items.offsets.subarray(start, end + 1) }
     default:
-      return assert.fail(`an array holds no ${items.kind}`)
+      return assert.fail(`an array cannot hold ${items.kind}`)
   }
 }

@@ -62,7 +62,7 @@ export function handleHeartbeat(core: Core, message: Heartbeat): void {
     const { lastIndex } = core.log
     assert(
       message.commit <= lastIndex,
-      `acknowledged entries up to ${message.commit} are gone: the log lost them`,
+      `acknowledged entries up to ${message.commit} are missing from the log`,
     )
     commitTo(core, message.commit)
   }

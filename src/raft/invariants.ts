@@ -32,7 +32,7 @@ function checkPositions(core: Core): void {
   assert(log.base.index <= core.applied, 'the log was compacted beyond the applied index')
   assert(
     core.dispatched <= Math.max(durability.persistedIndex, core.restored),
-    'handed out but not durable here',
+    'handed out but not locally durable',
   )
 }
 

@@ -29,7 +29,7 @@ export function encodeMembership(membership: Membership): Uint8Array {
 export function decodeMembership(bytes: Uint8Array): Membership {
   const reader = new ByteReader(bytes)
   const version = reader.u8()
-  if (version !== VERSION) throw new MalformedBytes(`membership version ${version} is not known`)
+  if (version !== VERSION) throw new MalformedBytes(`unknown membership version ${version}`)
   const membership: Membership = {
     voters: readList(reader),
     votersOutgoing: readList(reader),

@@ -44,7 +44,7 @@ export class MembershipHistory {
   }
 
   at(index: LogIndex): Membership {
-    if (!(index >= this.#first().index)) assert.fail(`the membership at ${index} is forgotten`)
+    if (!(index >= this.#first().index)) assert.fail(`the membership at ${index} was compacted`)
     let at = this.#steps.length - 1
     while ((this.#steps[at] as Step).index > index) at--
     return (this.#steps[at] as Step).membership

@@ -95,7 +95,7 @@ test('a membership is in force from its entry on, until it is truncated', () => 
   history.compact(at(8))
   assert.equal(history.changeCount, 0)
   assert.deepEqual(history.current.voters, [1, 2])
-  assert.throws(() => history.at(at(7)), /forgotten/)
+  assert.throws(() => history.at(at(7)), /was compacted/)
   history.reset(at(30), plain([4]))
   assert.deepEqual(history.at(at(30)).voters, [4])
 })

@@ -123,7 +123,7 @@ function readBody(kind: number, envelope: Envelope, reader: ByteReader): Message
     case Kind.termReply:
       return { kind: 'termReply', from, to, term, number: reader.varint(), isSure: readBool(reader) }
     default:
-      throw new MalformedBytes(`message kind ${kind} is not known`)
+      throw new MalformedBytes(`unknown message kind ${kind}`)
   }
 }
 
@@ -168,7 +168,7 @@ function readEntry(reader: ByteReader, index: number): Entry {
   if (kind === EntryKind.membership) decodeMembership(payload)
   else if (kind === EntryKind.empty) {
     if (payload.length !== 0) throw new MalformedBytes('an empty entry with a payload')
-  } else if (kind !== EntryKind.command) throw new MalformedBytes(`entry kind ${kind} is not known`)
+  } else if (kind !== EntryKind.command) throw new MalformedBytes(`unknown entry kind ${kind}`)
   return { index: index as LogIndex, term, kind, payload }
 }
 

@@ -249,7 +249,7 @@ test('a state that proves undetected log loss is rejected', () => {
   assert.throws(() => new RaftHarness({ entries: logOf(3), term: 1 }), /ahead of the hard state/)
   const harness = new RaftHarness({ entries: logOf(1), term: 1 })
   const beat = { from: id(2), term: term(1), commit: at(2), round: 1 }
-  assert.throws(() => harness.step('heartbeat', beat), /the log lost them/)
+  assert.throws(() => harness.step('heartbeat', beat), /missing from the log/)
 })
 
 test('a large message in transit extends the timeouts of leader and follower, up to a limit', () => {

@@ -1,4 +1,4 @@
-/** Who a connection acts as, and the login behind AUTH and HELLO. */
+/** The user of a connection, and the login behind AUTH and HELLO. */
 import { type Login, type Origin, type Principal, UNKNOWN_USER } from '../auth/access.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { redisErrorLine } from '../base/errors/error-edges.ts'

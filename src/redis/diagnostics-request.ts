@@ -1,4 +1,4 @@
-/** What HOLDFAST.DIAGNOSTICS can request from the process. */
+/** The requests that HOLDFAST.DIAGNOSTICS can make to the process. */
 
 export const PROFILE_KINDS = ['cpu', 'heap'] as const
 /** `main` runs the event loop of the node; `search` keeps and searches the loaded collections. */

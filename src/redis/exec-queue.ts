@@ -81,7 +81,7 @@ export function joinReplies(
       }
       const reply = entry.run(session, args, server)
       if (isDeferred(reply)) {
-        assert(reply.kind === 'late' && reply.isBarrier === true, `${entry.info.name} can't be queued`)
+        assert(reply.kind === 'late' && reply.isBarrier === true, `${entry.info.name} cannot be queued`)
         return settle(reply).then((found) => {
           joined.push(found)
           return proceed()

@@ -2,7 +2,7 @@
 import type { MachineEvent } from '../base/machine.ts'
 import type { Message } from './subscriptions.ts'
 
-/** What `A` stands for, in the order in which Redis prints the letters. */
+/** The event classes that `A` stands for, in the order in which Redis prints the letters. */
 const ALL_CLASSES = 'g$lshzxetd'
 export const NOTIFICATION_FLAGS_ERROR = "Invalid event class character. Use 'Ag$lshzxeKEtmdn'."
 

@@ -15,7 +15,7 @@ import { HOLDFAST_CALL, type ParsedCall, parseCall } from './commands/holdfast-c
 import type { RedisConnectionOptions } from './connection-contract.ts'
 import type { ParsedCommand } from './data-request.ts'
 
-/** What a call needs from its connection. */
+/** The part of a connection that a call uses. */
 export type CallReplies = {
   readonly memory: { callBytes: number }
   /** Answers the request in its place in the reply order. Null: it has no reply there. */

@@ -230,7 +230,11 @@ describe('Redis connection: back-pressure', () => {
     for (const answers of [REQUESTS_PER_TURN, REQUESTS_PER_TURN, 1]) {
       assert.equal(client.take(), '+PONG\r\n'.repeat(answers))
       assert.equal(client.connection.owedReplies, 0)
-      assert.equal(client.connection.isAtRest, answers === 1, 'nobody may close it amid what was read')
+      assert.equal(
+        client.connection.isAtRest,
+        answers === 1,
+        'the connection must stay open while buffered requests remain',
+      )
       client.endTurn()
     }
     assert.deepEqual(client.events, ['pause', 'resume', 'pause', 'resume'])

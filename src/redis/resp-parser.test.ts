@@ -46,8 +46,8 @@ const GOOD: readonly (readonly [name: string, bytes: string, requests: string[][
   ['binary arguments', '*1\r\n$5\r\n\r\n\0\xff$\r\n', [['\r\n\0\xff$']]],
   ['a pipeline', '*1\r\n$4\r\nPING\r\nPING\r\n*1\r\n$1\r\nx\r\n', [['PING'], ['PING'], ['x']]],
   ['no requests', '*0\r\n*-1\r\n\r\n\n   \r\n*-9223372036854775808\r\n', []],
-  ['requests behind none', '*0\r\n*-1\r\n\r\nPING\r\n*0\r\n', [['PING']]],
-  ['bytes behind a bulk that nobody checks', '*1\r\n$4\r\nPINGxx*1\r\n$1\r\na\r\n', [['PING'], ['a']]],
+  ['requests after empty ones', '*0\r\n*-1\r\n\r\nPING\r\n*0\r\n', [['PING']]],
+  ['unchecked bytes after a bulk string', '*1\r\n$4\r\nPINGxx*1\r\n$1\r\na\r\n', [['PING'], ['a']]],
   ['a header that ends with CR and any byte', '*1\rx$4\rxPING\r\n', [['PING']]],
   ['a line without CR', 'PING\nPING a\n', [['PING'], ['PING', 'a']]],
   ['CR inside a line', 'PING\r x\r\n', [['PING', 'x']]],
@@ -58,11 +58,11 @@ const GOOD: readonly (readonly [name: string, bytes: string, requests: string[][
     '"PING" "a b" "" "\\x41\\n\\"\\a\\b\\t\\r\\q"\r\n',
     [['PING', 'a b', '', 'A\n"\x07\b\t\rq']],
   ],
-  ['escapes that are none', 'PING "\\xzz" "\\x4"\r\n', [['PING', 'xzz', 'x4']]],
+  ['invalid escapes', 'PING "\\xzz" "\\x4"\r\n', [['PING', 'xzz', 'x4']]],
   ['single quotes', "PING 'a\\'b\\n' '' \r\n", [['PING', "a'b\\n", '']]],
   ['quotes that begin inside a word', 'PING a"b c"\td\r\n', [['PING', 'ab c', 'd']]],
   ['NUL in a line', 'PING \0a\r\n', [['PING', '\0a']]],
-  ['RESP types that are words here', '$4\r\n+PING\r\n', [['$4'], ['+PING']]],
+  ['RESP type markers in an inline command', '$4\r\n+PING\r\n', [['$4'], ['+PING']]],
 ]
 
 const BAD: readonly (readonly [bytes: string, what: string, setup?: Setup])[] = [

@@ -154,7 +154,7 @@ test('after a restart, the rest of a partly flushed entry is applied exactly onc
     }),
     { seed: SEED, numRuns: 300 },
   )
-  assert.ok(parts > 30, `${parts} times a part of an entry was there`)
+  assert.ok(parts > 30, `an entry was partly flushed ${parts} times`)
 })
 
 function digestOf(records: readonly { readonly key: string; readonly value: string }[]): string {
@@ -225,7 +225,7 @@ test('a command with many writes ends its slice', async () => {
   world.applier.enqueue([world.propose(2, [drop, { kind: 'time' }, { kind: 'time' }])])
   await settled()
   await settled()
-  assert.equal(world.replies.length, 301, 'the loop is given away behind it')
+  assert.equal(world.replies.length, 301, 'the applier yields to the event loop after the command')
   world.clock.runTimer()
   assert.equal(world.replies.length, 303)
 })
@@ -326,7 +326,7 @@ test('a snapshot install abandons the current entry, and apply resumes after the
   await gated.releaseAll()
   await installing
   world.applier.enqueue([world.propose(8, [{ kind: 'append', key: 'a', value: '8' }])])
-  assert.deepEqual(world.applied, [], 'not before it is told')
+  assert.deepEqual(world.applied, [], 'nothing is applied before the applier is resumed')
   world.applier.resume()
   await settled()
   assert.deepEqual(world.failures, [])

@@ -32,7 +32,7 @@ test('a replica that receives a snapshot under heavy writes catches up without a
     }
     const isThere = (): boolean =>
       groupOf(leader)?.raft.status().progress?.get(behind.id)?.state === 'replicate'
-    await cluster.until('it follows', isThere, 5_000)
+    await cluster.until('the replica catches up', isThere, 5_000)
     const sent = cluster.log.lines.filter(({ message }) => message === 'sending a snapshot')
     assert.equal(sent.length, 1)
   })

@@ -86,7 +86,7 @@ export class ExecutionView implements MachineView {
     this.#rounds += 1
     assert(
       this.#rounds <= NEED_ROUNDS_MAX,
-      `the machine asked for data ${this.#rounds} times for one command`,
+      `the state machine fetched data ${this.#rounds} times for one command`,
     )
     // The next large command could begin during a fetch, so the reader tries again at once.
     if (this.#store.isPartlyWritten && !this.#isForApplier) return this.#store.untilWholeCommand()

@@ -42,7 +42,7 @@ for (const size of [1, 3]) {
     const cluster = new ReplicaCluster(size)
     return cluster.run(async () => {
       await cluster.found(size)
-      await cluster.until('all know the leader', () =>
+      await cluster.until('all replicas know the leader', () =>
         cluster.nodes.every((node) => (groupOf(node)?.raft.leader ?? null) !== null),
       )
       for (let round = 1; round <= 20; round++) {
@@ -52,7 +52,7 @@ for (const size of [1, 3]) {
           assert.equal(answer, String(round), `${node.host} in round ${round}`)
         }
       }
-      await cluster.until('all agree', () => digestsAgree(cluster))
+      await cluster.until('all replicas agree', () => digestsAgree(cluster))
     })
   })
 }
@@ -96,7 +96,7 @@ test('a leader crash loses no write, and the restarted replica converges', () =>
       assert.equal(await cluster.execute({ kind: 'count' }), String(++count))
       await cluster.start(leader)
     }
-    await cluster.until('all agree', () => digestsAgree(cluster))
+    await cluster.until('all replicas agree', () => digestsAgree(cluster))
   })
 })
 
@@ -123,7 +123,7 @@ test('power loss on all nodes loses no acknowledged write and duplicates none', 
       assert(found >= acknowledged, `${found} of ${acknowledged} acknowledged`)
       assert(found <= proposed, `${found} of ${proposed} proposed`)
     }
-    await cluster.until('all agree', () => digestsAgree(cluster))
+    await cluster.until('all replicas agree', () => digestsAgree(cluster))
   })
 })
 
@@ -147,9 +147,9 @@ test('a replica behind the compacted log receives a snapshot and then serves rea
       await append(cluster, 25, rest)
       await cluster.wait(1_100)
     }
-    assert((groupOf(other)?.raft.status().firstIndex ?? 0) > 50, 'the log was cut')
+    assert((groupOf(other)?.raft.status().firstIndex ?? 0) > 50, 'the log was compacted')
     await cluster.start(away)
-    await cluster.until('all agree', () => digestsAgree(cluster))
+    await cluster.until('all replicas agree', () => digestsAgree(cluster))
     assert(
       cluster.log.lines.some((line) => line.node === away.host && line.message === 'installed a snapshot'),
     )
@@ -158,7 +158,7 @@ test('a replica behind the compacted log receives a snapshot and then serves rea
     await append(cluster, 3)
     cluster.crash(away)
     await cluster.start(away)
-    await cluster.until('all agree', () => digestsAgree(cluster))
+    await cluster.until('all replicas agree', () => digestsAgree(cluster))
   })
 })
 
@@ -179,7 +179,7 @@ test('a replica that crashes during a snapshot transfer starts over and converge
       cluster.crash(away)
     }
     await cluster.start(away)
-    await cluster.until('all agree', () => digestsAgree(cluster))
+    await cluster.until('all replicas agree', () => digestsAgree(cluster))
   })
 })
 
@@ -198,7 +198,7 @@ test('after a WAL failure on the leader, another replica leads and the old leade
     failSyncs(leader)
     const outcome = await propose(leader, { kind: 'set', key: 'a', value: 'maybe' })
     assert(outcome === '!unknown' || outcome === 'set', outcome)
-    await cluster.until('it noticed', () => leader.logHealth.length > 0)
+    await cluster.until('the leader detects the WAL failure', () => leader.logHealth.length > 0)
     assert.equal(groupOf(leader)?.isLeader, false)
     assert.equal(await propose(leader, { kind: 'count' }), '!unhealthy')
     assert.equal(await query(leader, { kind: 'get', key: 'a' }), '!notLeader')
@@ -206,9 +206,12 @@ test('after a WAL failure on the leader, another replica leads and the old leade
     assert.equal(await cluster.execute({ kind: 'count' }, rest), '2')
     const { term } = groupOf(await cluster.leader(rest))?.raft ?? {}
     await cluster.wait(5_000)
-    assert.equal(groupOf(leader)?.raft.term, term, "it disturbs nobody while it can't write")
+    assert.equal(groupOf(leader)?.raft.term, term, 'the replica does not campaign while its WAL has failed')
     leader.disk.setFaults(null)
-    await cluster.until('all agree', () => leader.logHealth.at(-1) === 'well' && digestsAgree(cluster))
+    await cluster.until(
+      'all replicas agree',
+      () => leader.logHealth.at(-1) === 'well' && digestsAgree(cluster),
+    )
     assert.equal(await query(leader, { kind: 'get', key: COUNT_KEY }), '2')
   })
 })
@@ -223,12 +226,16 @@ test("if the leader's disk stalls, another replica leads within 2 s and nothing 
     const startMs = cluster.scheduler.nowMs
     void propose(leader, { kind: 'set', key: 'a', value: 'waits' })
     const rest = cluster.nodes.filter((node) => node !== leader)
-    await cluster.until('another leads', () => rest.some((node) => groupOf(node)?.isLeader === true), 2_000)
+    await cluster.until(
+      'another replica leads',
+      () => rest.some((node) => groupOf(node)?.isLeader === true),
+      2_000,
+    )
     assert.equal(await cluster.execute({ kind: 'count' }, rest), '2')
     assert(cluster.scheduler.nowMs - startMs < 2_000)
     leader.disk.setFaults(null)
     leader.disk.releaseStalls()
-    await cluster.until('all agree', () => digestsAgree(cluster))
+    await cluster.until('all replicas agree', () => digestsAgree(cluster))
     assert.equal(await query(leader, { kind: 'get', key: 'a' }), 'waits')
   })
 })
@@ -266,7 +273,7 @@ test('a disk stall is detected at any phase, even if the quorum check has the sa
       void propose(leader, { kind: 'set', key: 'a', value: 'waits' })
       const rest = cluster.nodes.filter((node) => node !== leader)
       const leads = () => rest.some((node) => groupOf(node)?.isLeader === true)
-      await cluster.until(`another leads, in phase ${phase}`, leads, 4_000)
+      await cluster.until(`another replica leads, in phase ${phase}`, leads, 4_000)
       leader.disk.setFaults(null)
       leader.disk.releaseStalls()
     })
@@ -284,14 +291,18 @@ test("if the leader's engine stalls, another replica leads within 2 s and nothin
     // An append has to read the old value from the engine.
     void propose(leader, { kind: 'append', key: 'a', value: 'waits' })
     const rest = cluster.nodes.filter((node) => node !== leader)
-    await cluster.until('another leads', () => rest.some((node) => groupOf(node)?.isLeader === true), 2_000)
+    await cluster.until(
+      'another replica leads',
+      () => rest.some((node) => groupOf(node)?.isLeader === true),
+      2_000,
+    )
     assert.equal(
       await cluster.execute({ kind: 'append', key: 'a', value: ' no more' }, rest),
       'waits no more',
     )
     assert(cluster.scheduler.nowMs - startMs < 2_000)
     leader.engineDelayMs = 0
-    await cluster.until('all agree', () => digestsAgree(cluster), 20_000)
+    await cluster.until('all replicas agree', () => digestsAgree(cluster), 20_000)
   })
 })
 
@@ -348,7 +359,7 @@ test('a leader whose WAL fails hands over leadership without an election timeout
       await cluster.execute({ kind: 'set', key: 'next', value: `${round}` }, others)
       gapsMs.push(cluster.scheduler.nowMs - startMs)
       leader.disk.setFaults(null)
-      await cluster.until('its log writes again', () => leader.log.status.kind === 'running')
+      await cluster.until('the WAL is writable again', () => leader.log.status.kind === 'running')
       await cluster.wait(1_000)
     }
     assert(Math.max(...gapsMs) < 60, `gaps of ${gapsMs.join(', ')} ms`)
@@ -364,13 +375,13 @@ test('a sole replica with a failed WAL fails writes at once, serves reads and re
     failSyncs(node)
     const startMs = cluster.scheduler.nowMs
     assert.equal(await propose(node, { kind: 'set', key: 'b', value: 'maybe' }), '!unknown')
-    assert(cluster.scheduler.nowMs - startMs < 50, 'at once')
+    assert(cluster.scheduler.nowMs - startMs < 50, 'the write fails immediately')
     assert.equal(await propose(node, { kind: 'count' }), '!unhealthy')
     assert.equal(await query(node, { kind: 'get', key: 'a' }), 'sure')
     assert.equal(await query(node, { kind: 'get', key: 'b' }), 'nothing')
     await cluster.wait(3_000)
     node.disk.setFaults(null)
-    await cluster.until('it writes again', () => node.logHealth.at(-1) === 'well')
+    await cluster.until('the WAL is writable again', () => node.logHealth.at(-1) === 'well')
     assert.equal(await cluster.execute({ kind: 'count' }), '1')
     // The write with an unknown outcome was logged after all, and is now durable.
     const found = await query(node, { kind: 'get', key: 'b' })
@@ -400,13 +411,16 @@ test('a diverged state is detected within seconds, serves no reads and is replac
       store.timeMs,
     )
     await append(cluster, 1)
-    await cluster.until('it is found', () => groupOf(wrong)?.health.kind === 'unfit', 5_000)
+    await cluster.until('the fault is detected', () => groupOf(wrong)?.health.kind === 'unfit', 5_000)
     assert.equal(await query(wrong, { kind: 'get', key: 'k1' }), '!unhealthy')
     assert.equal(await propose(wrong, { kind: 'count' }), '!unhealthy')
     const rest = cluster.nodes.filter((node) => node !== wrong)
     await append(cluster, 3, rest)
     assert(rest.every((node) => groupOf(node)?.health.kind === 'healthy'))
-    await cluster.until('all agree', () => digestsAgree(cluster) && groupOf(wrong)?.raft.leader !== null)
+    await cluster.until(
+      'all replicas agree',
+      () => digestsAgree(cluster) && groupOf(wrong)?.raft.leader !== null,
+    )
     assert.equal(await query(wrong, { kind: 'get', key: 'zzz' }), 'nothing')
   })
 })
@@ -448,7 +462,7 @@ test('a node does not start if its WAL has lost a group whose engine exists', ()
     await cluster.stop(node)
     for (const path of node.disk.paths()) node.disk.loseFile(path)
     await assert.rejects(cluster.start(node), /the WAL has lost all records of group 0/)
-    assert.deepEqual(await node.engines.list(), [groupEngineName(CLUSTER_GROUP)], 'and throws nothing away')
+    assert.deepEqual(await node.engines.list(), [groupEngineName(CLUSTER_GROUP)], 'the engine is not deleted')
   })
 })
 
@@ -469,7 +483,7 @@ test("a message for a node's previous replica ID creates no replica", () => {
     assert.throws(() => deliver(77), /from 2 to 77 came from 2 to 1/)
     assert.deepEqual(await node.engines.list(), [groupEngineName(CLUSTER_GROUP)])
     deliver(1)
-    await cluster.until('the group is made', () => node.groups.groups.has(makeGroupId(9)))
+    await cluster.until('the group is created', () => node.groups.groups.has(makeGroupId(9)))
   })
 })
 
@@ -496,10 +510,10 @@ test('a WAL that fails on the first record of the only group is reopened', () =>
     emptied.disk.setFaults(({ operation }) =>
       operation === 'datasync' ? { kind: 'error', errno: 'EIO' } : null,
     )
-    await cluster.until('its log fails', () => emptied.log.status.kind === 'failed')
+    await cluster.until('the WAL fails', () => emptied.log.status.kind === 'failed')
     assert.equal(groupOf(emptied), undefined)
     emptied.disk.setFaults(null)
-    await cluster.until('the group is there', () => groupOf(emptied) !== undefined)
+    await cluster.until('the group exists', () => groupOf(emptied) !== undefined)
     assert.deepEqual(emptied.logHealth.at(-1), 'well')
   })
 })

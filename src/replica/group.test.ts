@@ -237,7 +237,7 @@ test('a stale read needs neither a Raft step nor a quorum round', async () => {
     { kind: 'get', key: 'a' },
     { reply: (reply) => answers.push(reply), fail: ({ kind }) => assert.fail(kind) },
   )
-  assert.equal(answers.length, 0, 'never inside the call')
+  assert.equal(answers.length, 0, 'the callback must not run synchronously')
   clock.endTurn()
   await new Promise((resolve) => setImmediate(resolve))
   assert.equal(answers.length, 1)

@@ -105,7 +105,7 @@ test('compactions run one at a time with a pause between, even if the log stays 
   world.logBytes += 500
   compactor.consider()
   await settled()
-  assert.equal(events.length, 3, 'no pause for one that has grown by as much as it may have')
+  assert.equal(events.length, 3, 'the pause is skipped once the log has grown by its limit')
   assert.deepEqual(
     events.filter((event) => event.startsWith('forget')),
     [],
@@ -132,7 +132,7 @@ test('a log that outgrows a running compaction is full until the compaction ends
   const { compactor, store, gated, world } = await makeWorld()
   apply(store)
   world.logBytes = 1_500
-  assert.equal(compactor.isFull, false, 'nothing says yet that a cut would take long')
+  assert.equal(compactor.isFull, false, 'the log is not full before a compaction has proved slow')
   gated.isOpen = false
   compactor.consider()
   await settled()
@@ -141,8 +141,8 @@ test('a log that outgrows a running compaction is full until the compaction ends
   assert.equal(compactor.isFull, false)
   world.logBytes = 1_500
   await gated.releaseAll()
-  assert.equal(compactor.isFull, false, 'what a cut could not change holds up nobody')
-  assert.equal(world.ends, 1, 'and whoever waits is told')
+  assert.equal(compactor.isFull, false, 'entries that compaction cannot remove do not block writes')
+  assert.equal(world.ends, 1, 'the end of the compaction is reported')
 })
 
 test('if the engine cannot persist, nothing is compacted and the store fails', async () => {

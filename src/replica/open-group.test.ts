@@ -195,7 +195,10 @@ test('engine ahead of the log: the state is made durable before the log restarts
   assert.deepEqual(state.raft.base, at(30, 6))
   store.crash()
   const [applied] = await (await store.open('group-1')).getMany([APPLIED_KEY])
-  assert(applied !== null && applied !== undefined, 'the log has nothing before entry 31, and now nobody has')
+  assert(
+    applied !== null && applied !== undefined,
+    'the state must be durable, because the log no longer has the entries before 31',
+  )
 })
 
 test('the log is discarded if its entry at the applied index has a different term', async () => {
@@ -206,8 +209,8 @@ test('the log is discarded if its entry at the applied index has a different ter
 })
 
 for (const [what, applied] of [
-  ['ends before what was applied', appliedAt(30, 6)],
-  ['has another entry than was applied', appliedAt(15, 6)],
+  ['ends before the applied index', appliedAt(30, 6)],
+  ['has an entry that differs from the applied one', appliedAt(15, 6)],
 ] as const) {
   test(`an intact log that ${what} has lost its tail, and perhaps a vote`, async () => {
     const state = await recover(await engineWith(applied), found(at(10), entriesOf(11, 20)))
@@ -216,7 +219,10 @@ for (const [what, applied] of [
     assert.equal(start(state).isRepairing, true)
     const [base, damaged, ...rest] = state.logRepair
     assert(base?.kind === 'base' && base.position.index === applied.position.index)
-    assert(damaged?.kind === 'damaged' && damaged.damage.isVoteLost, 'every later start knows it')
+    assert(
+      damaged?.kind === 'damaged' && damaged.damage.isVoteLost,
+      'the loss is still reported at later starts',
+    )
     assert.deepEqual(rest, [])
   })
 }
@@ -289,7 +295,7 @@ test('a corrupt log puts the replica under repair and keeps its remaining data',
     await engineWith(appliedAt(12)),
     found(at(10), entriesOf(11, 20), { damage: {} }),
   )
-  assert.equal(unknown.raft.mayVoteFrom, 21, 'one more than is left, at least')
+  assert.equal(unknown.raft.mayVoteFrom, 21, 'the replica may vote only after the last remaining term')
 })
 
 test('a log without a base restarts at the applied index, or empty if there is no state', async () => {
@@ -303,7 +309,7 @@ test('a log without a base restarts at the applied index, or empty if there is n
 
 test('an intact log must contain a membership', async () => {
   const nameless = found(at(0, 0), [], { membership: new Uint8Array(0) })
-  await assert.rejects(recover(await engineWith(null), nameless), /names its members/)
+  await assert.rejects(recover(await engineWith(null), nameless), /must contain a membership/)
 })
 
 test("an engine's group is parsed from its directory name", () => {

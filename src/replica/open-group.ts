@@ -117,7 +117,7 @@ export async function recoverGroupState(
   const [encoded] = await engine.getMany([APPLIED_KEY])
   const stored = encoded === null || encoded === undefined ? null : decodeApplied(encoded)
   let applied = stored ?? emptyApplied(found.membership)
-  assert(found.membership.length > 0 || found.damage !== null, 'a whole log names its members')
+  assert(found.membership.length > 0 || found.damage !== null, 'an intact log must contain a membership')
   const isUnknown = stored === null && found.membership.length === 0
   if (isUnknown || applied.position.index < found.base.index) return startEmpty(engine, found, self, logger)
   await removeGarbage(engine, applied)
@@ -272,7 +272,7 @@ export function hasNoPeers(found: RecoveredGroup, self: ReplicaId): boolean {
 function irreplaceable({ group, base }: RecoveredGroup): Error {
   return storageError('engineDamaged', {
     message: `the engine of group ${group} is behind the log, which is compacted up to entry ${base.index}, and this replica is the only one`,
-    hint: 'Nothing was changed. Put the directory of the engine (engines/group-N) back as it was, or restore a backup into an empty data directory.',
+    hint: 'Nothing was changed. Put the original engine directory (engines/group-N) back, or restore a backup into an empty data directory.',
   })
 }
 

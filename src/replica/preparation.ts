@@ -35,7 +35,7 @@ export type PreparationHost<Command> = Pick<PreparationBatch<Command>, 'store' |
   readonly onFailure: (error: unknown) => void
 }
 
-/** What the prepared entry will carry besides its commands. */
+/** The timestamp and random seed of the prepared entry. */
 export type EntryStamp = { readonly timeMs: number; readonly seed: number }
 
 export class Preparation<Command> {

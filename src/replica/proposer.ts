@@ -270,7 +270,7 @@ export class Proposer<Command, Reply> {
       if (head === undefined) break
       if (head.position.term >= position.term) {
         if (head.position.index > position.index) break
-        assert(head.position.index === position.index, 'every index is applied')
+        assert(head.position.index === position.index, 'an index was skipped during apply')
         this.#dropHead()
         if (head.position.term === position.term) return localEntry(head)
       } else {

@@ -63,7 +63,7 @@ export async function adoptGroup(
   record: RecordChange | null,
 ): Promise<readonly LogRecord[]> {
   const applied = await readApplied(engine)
-  assert(applied !== null, 'a restored group has a state')
+  assert(applied !== null, 'the restored engine has no applied record')
   const membership = encodeMembership(members)
   // The new log has a different entry after the applied index.
   const value = encodeApplied({ ...applied, commandsAhead: 0, membership })

@@ -27,7 +27,7 @@ export function isShortAlone(world: SpaceWorld, group: GroupId): boolean {
   return world.shortage() !== null && world.space?.isQuorumFull(group) !== true
 }
 
-/** What a replica's admission control asks about space. */
+/** The free-space queries of a replica's admission control. */
 export type SpaceFacts = {
   /** Charges a write that adds data to the space budget, or returns why it is rejected. */
   readonly admitGrowth: (bytes: number) => StorageError | null

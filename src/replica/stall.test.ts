@@ -35,14 +35,14 @@ test('a leader reports a stall once for every second without progress', () => {
   assert.equal(world.stalls, 2)
   world.waiting = 2
   tick(TICKS)
-  assert.equal(world.stalls, 2, 'it went on')
+  assert.equal(world.stalls, 2, 'progress resets the stall timer')
 })
 
 test('a new leader gets a full second, however long it was stalled as a follower', () => {
   const { world, stall, tick } = watch()
   world.waiting = 1
   tick(3 * TICKS, false)
-  assert.ok(stall.ticks >= TICKS, 'whoever relies on it as a follower wants to know')
+  assert.ok(stall.ticks >= TICKS, 'a stall is also measured on a follower')
   tick(TICKS)
   assert.equal(world.stalls, 0)
   tick(1)
@@ -65,7 +65,7 @@ test('leadership rotates among the voters that have all committed entries', () =
   assert.equal(bestSuccessor(raftOf(3, { 1: 10, 2: 12 })), 1)
   assert.equal(bestSuccessor(raftOf(1, { 2: 9, 3: 12 })), 3)
   assert.equal(bestSuccessor(raftOf(1, { 2: 10, 3: 12 }, [2])), 3)
-  assert.equal(bestSuccessor(raftOf(1, { 2: 7, 3: 8 })), 3, 'else to the one that is furthest along')
+  assert.equal(bestSuccessor(raftOf(1, { 2: 7, 3: 8 })), 3, 'otherwise the most up-to-date voter is chosen')
   assert.equal(bestSuccessor(raftOf(1, { 2: 10 }, [2])), null)
   assert.equal(bestSuccessor(raftOf(1, {})), null)
 })

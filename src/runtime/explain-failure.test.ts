@@ -51,7 +51,7 @@ test('a data directory error names the directory and the source of the option', 
   for (const errno of ['EACCES', 'EPERM', 'EROFS', 'EEXIST', 'ENOTDIR']) {
     const error = explainDirectory(new DiskFault('makeDirectory', '', errno), options)
     assert.equal(error.name, 'dataDirectoryNotWritable', errno)
-    assert.match(error.message, /^can't write in the data directory \/d \(--data-dir\): /)
+    assert.match(error.message, /^cannot write to the data directory \/d \(--data-dir\): /)
   }
   const full = explainDirectory(new DiskFault('write', 'identity.tmp', 'ENOSPC'), options)
   assert.equal(full.name, 'diskFull')
@@ -101,7 +101,7 @@ test('the node options are derived from the operator options', () => {
     [2_000, 30, [{ host: '::1', port: 1 }], httpAddress, 'p', null],
   )
   const wide = nodeOptionsFrom(resolved({ host: '0.0.0.0', password: 'p' }).values, bound)
-  assert.ok(!isWildcard(wide.advertiseHost), 'nobody can connect to 0.0.0.0')
+  assert.ok(!isWildcard(wide.advertiseHost), 'a wildcard address must not be advertised')
   const named = nodeOptionsFrom(resolved({ 'advertise-host': 'n1.example' }).values, bound)
   assert.deepEqual(
     [named.host, named.advertiseHost, named.httpAddress?.host],

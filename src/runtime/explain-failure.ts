@@ -32,7 +32,7 @@ export function explainDirectory(thrown: unknown, resolved: ResolvedOptions): St
   if (!NOT_WRITABLE.has(error.name)) return explainFailure(error, resolved)
   const reason = error.name === 'fileConflict' ? 'a path component is not a directory' : error.message
   return storageError('dataDirectoryNotWritable', {
-    message: `can't write in the data directory ${resolved.values['data-dir']} (${where(resolved, 'data-dir')}): ${reason}`,
+    message: `cannot write to the data directory ${resolved.values['data-dir']} (${where(resolved, 'data-dir')}): ${reason}`,
     cause: error,
     context: { ...error.context },
     hint: `${error.name === 'readOnlyFileSystem' ? 'Mount the file system writable' : 'Grant the Holdfast user write access'}, or choose another directory with --data-dir.`,

@@ -200,8 +200,12 @@ test('a stopping leader hands over at once, and no client of another node notice
   const beforeMs = story.cluster.scheduler.nowMs
   await story.settle('stop', leader.running?.stop() ?? assert.fail())
   const stopMs = story.cluster.scheduler.nowMs - beforeMs
-  assert.deepEqual(await story.settle('its own client', lastOfOwn), count(1), 'what was asked is answered')
-  assert.ok(!own.isConnected, 'then its clients are sent away')
+  assert.deepEqual(
+    await story.settle('the client of the stopping node', lastOfOwn),
+    count(1),
+    'the pending request is answered',
+  )
+  assert.ok(!own.isConnected, 'the node then disconnects its clients')
   await story.cluster.run(500)
   isOver = true
   await story.settle('the client ends', work)
@@ -231,7 +235,7 @@ test('a node that repeats its join request stays the same member', async () => {
   const [first, second] = story.cluster.nodes as [SimNode, SimNode]
   second.crash('reset', true)
   second.start()
-  await story.cluster.runUntil('it is back', () => second.running !== null, 10_000)
+  await story.cluster.runUntil('the node has restarted', () => second.running !== null, 10_000)
   await story.cluster.run(1_000)
   assert.deepEqual(
     statusOf(first).nodes.map(({ id }) => id),
@@ -267,7 +271,7 @@ test('a node that restarts on other ports is found again', async () => {
   third.crash('reset', true)
   third.changes = { peerPort: 7_777, redisPort: 7_778 }
   third.start()
-  await story.cluster.runUntil('it serves', () => third.running !== null, 10_000)
+  await story.cluster.runUntil('the node serves', () => third.running !== null, 10_000)
   await story.cluster.run(1_000)
   for (const node of [first, second]) {
     const known = statusOf(node).nodes.find(({ id }) => id === 'n3')
@@ -275,7 +279,11 @@ test('a node that restarts on other ports is found again', async () => {
   }
   second.crash('reset', true)
   const client = await story.client(first)
-  assert.deepEqual(await story.settle('INCR', client.call('INCR', 'n')), count(1), 'it counts as a voter')
+  assert.deepEqual(
+    await story.settle('INCR', client.call('INCR', 'n')),
+    count(1),
+    'the restarted node counts as a voter',
+  )
 })
 
 test('a node that was replaced under its name stops with a reason, also after a restart', async () => {
@@ -283,14 +291,14 @@ test('a node that was replaced under its name stops with a reason, also after a 
   const { nodes, network } = story.cluster
   const votes = ({ replicas }: SimNode): boolean =>
     replicas.some(({ group, raft }) => group === CONTROL_GROUP && isVoter(raft.status().membership, raft.id))
-  const successor = nodes.find((node) => !votes(node)) ?? assert.fail('all vote')
-  const third = nodes.findLast(votes) ?? assert.fail('nobody votes')
+  const successor = nodes.find((node) => !votes(node)) ?? assert.fail('all nodes vote')
+  const third = nodes.findLast(votes) ?? assert.fail('there are no voters')
   successor.crash('reset', true)
   successor.changes = { nodeId: makeNodeId(third.host) }
   successor.wipe([{ host: 'n1', port: PEER_PORT }])
   successor.start()
   await story.cluster.run(5_000)
-  assert.deepEqual([successor.running, third.failure], [null, null], 'nobody replaces a node that is alive')
+  assert.deepEqual([successor.running, third.failure], [null, null], 'a live node is not replaced')
   // A partitioned node counts as dead.
   const others = nodes.filter((node) => node !== third)
   for (const { host } of others) network.block(host, third.host)
@@ -298,13 +306,13 @@ test('a node that was replaced under its name stops with a reason, also after a 
   await story.cluster.runUntil('the successor serves', () => successor.running !== null, 30_000)
   for (const { host } of others) network.unblock(host, third.host)
   for (const { host } of others) network.unblock(third.host, host)
-  await story.cluster.runUntil('it learns of it', () => third.failure !== null, 20_000)
+  await story.cluster.runUntil('the node learns that it was replaced', () => third.failure !== null, 20_000)
   assertExpelled(third.failure)
   third.crash('reset', false)
   await story.cluster.run(5_000)
   third.start()
   const isOver = (): boolean => third.startFailure !== null || third.failure !== null
-  await story.cluster.runUntil('it learns of it again', isOver, 30_000)
+  await story.cluster.runUntil('the restarted node learns that it was replaced', isOver, 30_000)
   assertExpelled(third.startFailure ?? third.failure)
 })
 
@@ -314,7 +322,7 @@ test('a node replaced before its replica had any data learns of it at its next s
   third.crash('reset', true)
   third.wipe([{ host: 'n1', port: PEER_PORT }])
   third.start()
-  await story.cluster.runUntil('it has joined', () => third.replicas.length > 0, 20_000)
+  await story.cluster.runUntil('the node has joined', () => third.replicas.length > 0, 20_000)
   for (const { host } of [first, second]) story.cluster.network.block(host, 'n3')
   // Long enough to persist its identity, but too short for any group to promote it.
   await story.cluster.run(20)
@@ -323,7 +331,11 @@ test('a node replaced before its replica had any data learns of it at its next s
   await joinLate(story, 'n3', 'd'.repeat(32))
   await story.cluster.run(1_000)
   third.start()
-  await story.cluster.runUntil('it learns of it', () => third.startFailure !== null, 30_000)
+  await story.cluster.runUntil(
+    'the node learns that it was replaced',
+    () => third.startFailure !== null,
+    30_000,
+  )
   assertExpelled(third.startFailure)
 })
 
@@ -426,8 +438,8 @@ test('a node whose control engine is corrupt at startup serves once the engine i
   victim.corruptEngines(1)
   victim.crash('reset', false)
   victim.start()
-  await cluster.runUntil('it serves', () => victim.running !== null, 10_000)
-  await cluster.runUntil('it is well', () => statusOf(victim).storage.state === 'healthy', 10_000)
+  await cluster.runUntil('the node serves', () => victim.running !== null, 10_000)
+  await cluster.runUntil('the replica is healthy', () => statusOf(victim).storage.state === 'healthy', 10_000)
 })
 
 test('a partitioned node serves stale reads to READONLY clients, without expired keys', async () => {

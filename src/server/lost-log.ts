@@ -10,7 +10,7 @@ export function lostLog(identity: Identity): StorageError {
   return storageError('logDamaged', {
     message: `node ${identity.nodeId} is replica ${identity.replicaId} of cluster ${identity.clusterId}, but its WAL is missing`,
     healsByItself: false,
-    hint: 'Put the log directory back, or start the node on an empty data directory with --join so that it comes back as a new replica.',
+    hint: 'Put the log directory back, or start the node on an empty data directory with --join to rejoin as a new replica.',
   })
 }
 

@@ -165,7 +165,7 @@ export type NodeOptions = {
   readonly maxConnections: number
   /** The initial value of Redis' `notify-keyspace-events`. */
   readonly notifyKeyspaceEvents?: string
-  /** What the Redis port claims to be. Absent: a cluster. */
+  /** The server mode that the Redis port reports. Defaults to cluster. */
   readonly redisMode?: 'cluster' | 'standalone'
   /** The service name for Sentinel clients. Absent: `mymaster`. */
   readonly sentinelName?: string

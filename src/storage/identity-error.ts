@@ -28,7 +28,7 @@ export const identityError = {
 
   otherNode(owner: NodeId, asked: NodeId): StorageError {
     return storageError('dataDirectoryOfAnotherNode', {
-      message: `the data directory belongs to node ${owner}, and --node-id says ${asked}`,
+      message: `the data directory belongs to node ${owner}, but --node-id is ${asked}`,
       context: { owner, asked },
       hint: `Omit --node-id or set it to ${owner}. Each node needs its own directory; never copy one.`,
     })
@@ -36,7 +36,7 @@ export const identityError = {
 
   alreadyInCluster(clusterId: string): StorageError {
     return storageError('dataDirectoryOfAnotherNode', {
-      message: `the data directory already holds the cluster ${clusterId}, created by this node: it can't join another`,
+      message: `the data directory already holds the cluster ${clusterId}, created by this node, which cannot join another cluster`,
       context: { clusterId },
       hint: 'Start without --join to keep that cluster, or join with an empty directory.',
     })
@@ -52,7 +52,7 @@ export const identityError = {
 
   alreadyUsed(owner: NodeId): StorageError {
     return storageError('dataDirectoryOfAnotherNode', {
-      message: `the data directory already holds the data of node ${owner}: nothing is restored over it`,
+      message: `the data directory already holds the data of node ${owner}; a restore does not overwrite it`,
       context: { owner },
       hint: 'Choose an empty directory with --data-dir.',
     })
@@ -66,7 +66,7 @@ export const identityError = {
       context: { path: 'identity' },
       hint:
         'If this is the wrong directory, choose an empty one with --data-dir. If the file was lost, restore it from ' +
-        'a copy; a new identity over old data could vote twice, so none is made.',
+        'a copy; a new identity over old data could vote twice, so none is created.',
     })
   },
 } as const

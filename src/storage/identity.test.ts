@@ -114,7 +114,7 @@ test('a joining node has no cluster ID until one is assigned', async () => {
   assert.deepEqual(again, { ...assigned, incarnation: 2 })
   await assert.rejects(
     assignReplica(disk, again, { clusterId: CLUSTER_ID, replicaId: makeReplicaId(4) }),
-    /changes its replica id/,
+    /cannot change its replica ID/,
   )
 })
 
@@ -125,7 +125,7 @@ test('a different node ID, or joining from a bootstrapped directory, is rejected
     openIdentity(disk, countingRandom(), { nodeId: makeNodeId('n2'), joins: false }),
   )
   assert.equal(other.name, 'dataDirectoryOfAnotherNode')
-  assert.match(other.message, /belongs to node n1, and --node-id says n2/)
+  assert.match(other.message, /belongs to node n1, but --node-id is n2/)
   const joining = await rejection(openIdentity(disk, countingRandom(), { nodeId: N1, joins: true }))
   assert.equal(joining.name, 'dataDirectoryOfAnotherNode')
   assert.match(joining.message, new RegExp(String(before.clusterId)))
@@ -223,7 +223,7 @@ test('repairIdentity rewrites a corrupt record and reports what was wrong', asyn
   const faults: readonly (readonly [RegExp | null, (sim: SimDisk) => void])[] = [
     [null, () => undefined],
     [/corrupt/, (sim) => sim.flipBit(IDENTITY_FILE, 20, 3)],
-    [/gone/, (sim) => sim.loseFile(IDENTITY_FILE)],
+    [/missing/, (sim) => sim.loseFile(IDENTITY_FILE)],
     [/EIO/, (sim) => sim.breakSector(IDENTITY_FILE, 0)],
   ]
   for (const [expected, inject] of faults) {
@@ -238,7 +238,7 @@ test('repairIdentity rewrites a corrupt record and reports what was wrong', asyn
   }
   const sim = makeSim()
   await writeIdentity(sim.disk(), { ...SAMPLE, incarnation: 3 })
-  assert.match((await repairIdentity(sim.disk(), SAMPLE)) ?? '', /another/)
+  assert.match((await repairIdentity(sim.disk(), SAMPLE)) ?? '', /different record/)
   sim.setFaults(() => ({ kind: 'error', errno: 'EMFILE' }))
   await assert.rejects(repairIdentity(sim.disk(), SAMPLE), DiskFault)
 })

@@ -115,11 +115,11 @@ export async function assignReplica(
 ): Promise<Identity> {
   assert(
     identity.clusterId === null || identity.clusterId === assigned.clusterId,
-    'a node changes its cluster',
+    'a node cannot change its cluster',
   )
   assert(
     identity.replicaId === null || identity.replicaId === assigned.replicaId,
-    'a node changes its replica id',
+    'a node cannot change its replica ID',
   )
   const next = { ...identity, ...assigned }
   await writeIdentity(disk, next)
@@ -144,8 +144,10 @@ export async function readIdentity(disk: Disk): Promise<Identity | null> {
 export async function repairIdentity(disk: Disk, identity: Identity): Promise<string | null> {
   const wrong = await readIdentity(disk).then(
     (found) => {
-      if (found === null) return 'the file is gone'
-      return encodeIdentity(found).equals(encodeIdentity(identity)) ? null : 'it is another record'
+      if (found === null) return 'the file is missing'
+      return encodeIdentity(found).equals(encodeIdentity(identity))
+        ? null
+        : 'the file holds a different record'
     },
     (error: unknown) => {
       const isDamaged = error instanceof StorageError || (error instanceof DiskFault && error.errno === 'EIO')
@@ -202,7 +204,7 @@ function parseLine(line: string): Readonly<Record<string, unknown>> {
   try {
     return JSON.parse(line) as Record<string, unknown>
   } catch (error) {
-    throw identityError.corrupt(`the checksum fits, but the record is not JSON (${String(error)})`)
+    throw identityError.corrupt(`the checksum matches, but the record is not JSON (${String(error)})`)
   }
 }
 

@@ -85,7 +85,7 @@ class MemoryStore implements MemoryEngineStore {
       files = { persisted: new MemoryTable(), unsynced: [], current: new MemoryTable(), opener: null }
       this.#files.set(name, files)
     }
-    assert(files.opener === null, `engine ${name} is open already`)
+    assert(files.opener === null, `engine ${name} is already open`)
     const engine = new MemoryEngine(name, files, this.#options)
     files.opener = engine
     return engine
@@ -107,7 +107,10 @@ class MemoryStore implements MemoryEngineStore {
   async rename(from: string, to: string): Promise<void> {
     this.#mayFail('rename', from)
     const files = this.#files.get(from)
-    assert(files !== undefined && files.opener === null && !this.#files.has(to), `${from} can't become ${to}`)
+    assert(
+      files !== undefined && files.opener === null && !this.#files.has(to),
+      `cannot rename ${from} to ${to}`,
+    )
     this.#files.delete(from)
     this.#files.set(to, files)
   }

@@ -100,7 +100,7 @@ export class ColumnBuffer {
         this.#bytes += column.offsets[column.length] as number
         const items = this.#items as ColumnBuffer
         items.append(column.items)
-        assert(items.length === this.#bytes, 'offsets name every item')
+        assert(items.length === this.#bytes, 'the offsets must cover all items')
         break
       }
       case 'vectors':

@@ -77,6 +77,6 @@ export function makeNumbers(type: DataType, length: number): NumberValues {
     case DataType.double:
       return new Float64Array(length)
     default:
-      return assert.fail(`not a type of numbers: ${type}`)
+      return assert.fail(`not a numeric type: ${type}`)
   }
 }

@@ -72,9 +72,9 @@ test('a directory of another node is refused and left unchanged', async (t) => {
   await first.exited
   const before = await readFile(join(directory, 'identity'), 'utf8')
   const err = await refusal(t, directory, ['--node-id', 'b'])
-  assert.match(err, /9003 dataDirectoryOfAnotherNode: .*belongs to node a, and --node-id says b/)
+  assert.match(err, /9003 dataDirectoryOfAnotherNode: .*belongs to node a, but --node-id is b/)
   const joining = await refusal(t, directory, ['--join', '127.0.0.1:1'])
-  assert.match(joining, /9003 dataDirectoryOfAnotherNode: .*can't join another/)
+  assert.match(joining, /9003 dataDirectoryOfAnotherNode: .*cannot join another/)
   assert.equal(await readFile(join(directory, 'identity'), 'utf8'), before)
 })
 
@@ -145,7 +145,7 @@ test('an unwritable directory is refused', async (t) => {
     return t.skip('as root, needs a checkout that other users can read')
   }
   const err = await refusal(t, directory, [], options)
-  assert.match(err, /9004 dataDirectoryNotWritable: can't write in the data directory .*EACCES/)
+  assert.match(err, /9004 dataDirectoryNotWritable: cannot write to the data directory .*EACCES/)
   await chmod(directory, 0o755)
 })
 

@@ -70,7 +70,7 @@ test('the controller moves shards, removes groups, and rejects invalid requests'
   for (const [request, expected] of [
     [{ servers: { 0: { servers } }, op: 'JOIN' }, /^ErrNotReady: .*lowest free one is 3/],
     [{ shard: 10, gid: 1, op: 'MOVE' }, /no shard 10/],
-    [{ shard: 1, gid: 12, op: 'MOVE' }, /no group 12/],
+    [{ shard: 1, gid: 12, op: 'MOVE' }, /no data group 12/],
   ] as const)
     assert.match(await ask(request), expected)
 
@@ -106,7 +106,7 @@ test('the controller moves shards, removes groups, and rejects invalid requests'
   assert.equal(await ask({ gids: [to], op: 'LEAVE' }), 'OK')
   while ((await admin.query()).shards.includes(to));
   assert.equal(await admin.get('a'), 'x')
-  assert.match(await ask({ gids: [3 - to], op: 'LEAVE' }), /nobody could take the keys/)
+  assert.match(await ask({ gids: [3 - to], op: 'LEAVE' }), /no other group can take its keys/)
 })
 
 test('a join picks its group ID, status shows the keys per group, and the unsharded service works', async (t) => {

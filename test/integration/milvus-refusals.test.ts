@@ -222,7 +222,11 @@ test('invalid names and sizes are refused', async () => {
     ],
     'an invalid length': [INVALID, /'title' has max_length abc/, limit({ max_length: 'abc' })],
     'a length above the maximum': [INVALID, /from 1 to 65535/, limit({ max_length: 70_000 })],
-    'a capacity on a text field': [INVALID, /max_capacity is for arrays/, limit({ max_capacity: 5 })],
+    'a capacity on a text field': [
+      INVALID,
+      /max_capacity applies only to arrays/,
+      limit({ max_capacity: 5 }),
+    ],
   })
   await succeeded(client.createPartition({ collection_name, partition_name: '2026-01-31' }))
 })

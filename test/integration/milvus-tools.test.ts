@@ -138,7 +138,7 @@ async function jsonIndexes(fixture: Fixture): Promise<void> {
   for (const path of ['j["a"]', 'j["b"][0]', 'j["a"]', 'j["b"][0]']) await succeeded(create('j', path))
   await succeeded(create('j', 'j["c"]', { index_name: 'third' }))
   await succeeded(create('extra', 'extra["x"]'))
-  assert.match(await reasonOf(create('j', "j['a']", { index_name: 'again' })), /has an index already/)
+  assert.match(await reasonOf(create('j', "j['a']", { index_name: 'again' })), /already has the index/)
   assert.deepEqual(await described(), ['j on j', 'j/b/0 on j', 'third on j', '$meta/extra/x on extra'])
   await succeeded(client.dropIndex({ collection_name, index_name: 'j/b/0' }))
   assert.equal((await described()).length, 3)

@@ -64,12 +64,12 @@ test('invalid moves are refused and change nothing', async (t) => {
   await startNodeProcess(t, directory, ['--groups', '2'])
   for (const [words, expected] of [
     [['move', '0-16384', '2'], /numbered from 0 to 16383/],
-    [['move', '5-3', '2'], /no range of slots/],
+    [['move', '5-3', '2'], /not a valid slot range/],
     [['move', 'some', '2'], /Expected a slot or a range/],
     [['move', '1-2-3', '2'], /Expected a slot or a range/],
     [['move', '5', '99999999999'], /requestRefused: there is no group 99999999999\n.*Nothing was changed/],
-    [['move', '5', '9'], /there is no group 9 for keys; there are 1, 2/],
-    [['cancel', '7'], /move 7 is not under way/],
+    [['move', '5', '9'], /there is no data group 9; the data groups are 1, 2/],
+    [['cancel', '7'], /move 7 is not in progress/],
     [['show', '8'], /there is no configuration 8 yet/],
   ] as const) {
     const { code, err } = await runHoldfast(t, ['cluster', ...words, '--data-dir', directory])

@@ -1,4 +1,4 @@
-/** Who makes a call of an operation, and how. */
+/** The caller and the options of an operation. */
 import type { Origin, Principal } from '../../auth/access.ts'
 import type { SessionTag } from '../../kv/command.ts'
 

@@ -1,4 +1,4 @@
-/** What `connect()` and a node exchange in HOLDFAST.CALL (docs/internals/formats/library-calls.md). */
+/** The messages that `connect()` and a node exchange in HOLDFAST.CALL (docs/internals/formats/library-calls.md). */
 import type { ErrorFields } from '../holdfast-error.ts'
 import type { Retry } from '../operations/table.ts'
 

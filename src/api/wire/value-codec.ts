@@ -45,7 +45,7 @@ const TYPED_ARRAY_NUMBERS = new Map<string, number>(TYPED_ARRAYS.map(({ name }, 
 export const DEPTH_MAX = 512
 /** Enough for any finite double. Parsing a longer integer takes more than linear time. */
 const BIGINT_CHARS_MAX = 400
-/** What a value costs of the decoder's budget, roughly in proportion to its memory. Any other value costs 1. */
+/** The cost of a value against the decoder's budget, roughly proportional to its memory. Any other value costs 1. */
 const [CONTAINER_COST, TYPED_ARRAY_COST] = [4, 8]
 /** Shorter arrays of numbers are encoded item by item. */
 const LIST_LENGTH_MIN = 8

@@ -47,7 +47,7 @@ export type ErrorRow = {
   readonly httpStatus: number
   /** One sentence that says what happened. It is the default message. */
   readonly what: string
-  /** What the operator or caller should do. */
+  /** The remedy for the operator or caller. */
   readonly hint: string
   /** The error takes the type of its cause; `type` applies only if it has none. */
   readonly inheritsType?: boolean

@@ -26,7 +26,7 @@ export const NETWORK_ERRORS = {
     healsByItself: true,
     redis: 'TRYAGAIN',
     httpStatus: 503,
-    what: 'Nothing listens at the address, or a firewall rejects it.',
+    what: 'No process listens at the address, or a firewall rejects the connection.',
     hint: 'Holdfast retries. Check that the remote process is listening on this address and port.',
   },
   connectionLost: {
@@ -72,7 +72,7 @@ export const NETWORK_ERRORS = {
     redis: 'ERR',
     httpStatus: 500,
     what: 'The port is already in use.',
-    hint: 'Stop it, choose another port, or use port 0 for any free one.',
+    hint: 'Stop the process that uses it, choose another port, or use port 0 for any free one.',
   },
   addressNotAvailable: {
     code: 3009,

@@ -29,7 +29,7 @@ export const REQUEST_ERRORS = {
     redis: 'ERR',
     httpStatus: 499,
     what: 'The caller cancelled the operation.',
-    hint: 'Nothing to do.',
+    hint: 'No action is needed.',
   },
   breakerOpen: {
     code: 5001,

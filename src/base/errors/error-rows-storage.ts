@@ -219,7 +219,7 @@ export const STORAGE_ERRORS = {
     redis: 'TRYAGAIN',
     httpStatus: 503,
     what: 'An operating system resource is temporarily unavailable.',
-    hint: 'Retry; it passes.',
+    hint: 'Retry; the condition is temporary.',
   },
   systemCallRefused: {
     code: 2015,

@@ -16,7 +16,7 @@ import { type ErrorType, TYPE_ADVICE } from './error-row.ts'
 export const CAUSE_DEPTH_MAX = 8
 
 export type ErrorDetails = {
-  /** What happened, with names and numbers. Defaults to the catalogue's sentence. */
+  /** A description of the failure, with names and numbers. Defaults to the catalogue's sentence. */
   readonly message?: string
   readonly cause?: unknown
   /** Operation, path, errno, group, index … Secrets are redacted by key name. */

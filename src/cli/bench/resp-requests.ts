@@ -86,7 +86,7 @@ class RespRequests implements Requests {
 
   next(count: number): Uint8Array {
     assert(count >= 1 && count <= this.#ends.length)
-    assert(this.#unanswered === 0, 'a batch is sent when the one before is answered')
+    assert(this.#unanswered === 0, 'a batch was sent before the previous one was answered')
     for (let at = 0; at < count; at++) {
       const positions = this.#digits[at] as readonly number[]
       if (positions.length > 0) {
@@ -104,7 +104,7 @@ class RespRequests implements Requests {
   receive(chunk: Buffer, length: number): number {
     const replies = this.#counter.receive(chunk, length)
     if (this.#fence === null) {
-      assert(replies <= this.#unanswered, 'the server answered more than it was asked')
+      assert(replies <= this.#unanswered, 'the server sent more replies than requests')
       this.#unanswered -= replies
       return replies
     }

@@ -124,7 +124,7 @@ function addStoreCommands(backup: Command, context: CommandContext, finish: (cod
     },
   )
     .option('--cluster <ID>', 'show only this cluster')
-    .option('--limit <COUNT>', 'the most destructive commands to list', readLimit, 20)
+    .option('--limit <COUNT>', 'maximum number of destructive commands to list', readLimit, 20)
   for (const command of [list, history, describe, verify, remove]) withConfigFlag(command)
 }
 

@@ -35,7 +35,7 @@ export function addBenchCommand(
     .option('--clients <N>', 'number of connections', '50')
     .option('--pipeline <N>', 'requests per batch', '1')
     .option('--requests <N>', 'requests per test', '100000')
-    .option('--tests <LIST>', 'any of ping, set, get, incr, hset', 'set,get,incr,hset')
+    .option('--tests <LIST>', 'tests to run: any of ping, set, get, incr, hset', 'set,get,incr,hset')
     .option('--keys <N>', 'number of distinct keys, chosen at random', '100000')
     .option('--value-bytes <N>', 'value size in bytes', '128')
     .action(async (flags: BenchFlags) => finish(await bench(flags, context)))

@@ -49,9 +49,7 @@ export function addClusterCommand(
   )
     .argument('<node>', 'node ID')
     .option('--wait', 'wait until the node can be stopped')
-    .addOption(
-      durationFlag('--timeout', 'how long --wait waits', HOUR_MS, { minMs: 0, maxMs: 168 * HOUR_MS }),
-    )
+    .addOption(durationFlag('--timeout', 'timeout of --wait', HOUR_MS, { minMs: 0, maxMs: 168 * HOUR_MS }))
     .action(async (node: string, flags: CanStopFlags) => {
       const { canStop } = await import('../cluster/can-stop.ts')
       finish(await canStop(node, flags, context))
@@ -110,14 +108,14 @@ function addMemberCommands(add: Add, run: Run): void {
     .action((group: string, flags: PlacementFlags) => run(['REMOVEGROUP', group], flags))
   add(
     'pause-balancing',
-    'Stop starting automatic replica moves, also for dead nodes. Running moves finish.',
+    'Pause automatic replica moves, including those that replace dead nodes. Running moves finish.',
   ).action((flags: PlacementFlags) => run(['BALANCING', 'PAUSE'], flags))
   add('resume-balancing', 'Resume automatic replica moves.').action((flags: PlacementFlags) =>
     run(['BALANCING', 'RESUME'], flags),
   )
   add('remove-node', 'Permanently remove a running or failed node.')
     .argument('<node>', 'node ID')
-    .option('--force', 'remove it even if groups become under-replicated')
+    .option('--force', 'remove the node even if groups become under-replicated')
     .option('--wait', 'wait until the node is removed')
     .action((node: string, flags: PlacementFlags) =>
       run(['REMOVENODE', node, ...(flags.force === true ? ['FORCE'] : [])], flags),

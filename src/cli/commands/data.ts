@@ -36,11 +36,11 @@ export function addDataCommands(
     .option('--like <KEY>', 'search near the row with this primary key')
     .option('--field <NAME>', 'field to search (default: the first that fits)')
   add(keys, 'scan', '[pattern]', 'list the keys that match a glob pattern')
-    .option('--type <TYPE>', 'only keys of this type: string, hash, list, set, zset or stream')
-    .option('--limit <N>', 'number of keys', '50')
+    .option('--type <TYPE>', 'list only keys of this type: string, hash, list, set, zset or stream')
+    .option('--limit <N>', 'maximum number of keys', '50')
     .option('--cursor <CURSOR>', 'continue an earlier scan')
   add(keys, 'show', '<key>', 'show the value of a key of any type')
-    .option('--limit <N>', 'number of elements, or KiB of a string', '100')
+    .option('--limit <N>', 'maximum number of elements, or KiB of a string', '100')
     .option('--cursor <CURSOR>', 'continue with the next part of the value')
 }
 
@@ -48,5 +48,5 @@ function withRowFlags(command: Command, limit: string): Command {
   return command
     .option('--filter <EXPRESSION>', 'Milvus filter, such as "year >= 2020"')
     .option('--fields <NAMES>', "comma-separated fields, or '*' (default: all but the vectors)")
-    .option('--limit <N>', 'number of rows', limit)
+    .option('--limit <N>', 'maximum number of rows', limit)
 }

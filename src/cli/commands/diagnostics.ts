@@ -39,9 +39,10 @@ export function addDiagnosticsCommands(
       'Samples a running node and writes a profile that Chrome DevTools opens. It contains call stacks, and no data.',
     )
     .addArgument(
-      new Argument('<kind>', 'CPU time, or allocations that are still live at the end').choices(
-        PROFILE_KINDS,
-      ),
+      new Argument(
+        '<kind>',
+        'kind of profile: CPU time, or allocations that are still live at the end',
+      ).choices(PROFILE_KINDS),
     )
     .addOption(
       durationFlag('--duration', 'how long to sample', 10_000, { minMs: 100, maxMs: PROFILE_MS_MAX }),

@@ -19,12 +19,21 @@ export function addDrillCommand(
       'Starts a temporary cluster on this host, loads it with keys and vectors, and fails one node. Reports the ' +
         'time of each phase, failed requests and lost writes. It never touches an existing cluster.',
     )
-    .addOption(choice('--target <NODE>', 'node to fail with a hot standby', TARGETS))
-    .addOption(choice('--fault <FAULT>', 'SIGKILL, SIGTERM or SIGSTOP, with a hot standby', FAULTS))
-    .addOption(choice('--standby <KIND>', 'how service resumes', ['all', ...STANDBYS]))
-    .option('--rounds <N>', 'failovers per standby', count(1, 10_000), 1)
-    .option('--keys <N>', 'keys to load first', count(0, 10_000_000), 10_000)
-    .option('--vectors <N>', 'vectors to load first', count(1, 1_000_000), 2_000)
+    .addOption(choice('--target <NODE>', 'node to fail (hot standby only)', TARGETS))
+    .addOption(
+      choice('--fault <FAULT>', 'how the node fails: SIGKILL, SIGTERM or SIGSTOP (hot standby only)', FAULTS),
+    )
+    .addOption(
+      choice('--standby <KIND>', 'kind of standby that takes over after the failure', ['all', ...STANDBYS]),
+    )
+    .option('--rounds <N>', 'number of failovers for each kind of standby', count(1, 10_000), 1)
+    .option('--keys <N>', 'number of keys to load before the first failover', count(0, 10_000_000), 10_000)
+    .option(
+      '--vectors <N>',
+      'number of vectors to load before the first failover',
+      count(1, 1_000_000),
+      2_000,
+    )
     .option('--json', 'print JSON, with every round')
     .action(async (plan: DrillPlan) => {
       const { runDrill } = await import('../drill/run-drill.ts')

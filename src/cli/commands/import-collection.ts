@@ -22,11 +22,24 @@ export function addFileImport(parent: Command, context: CommandContext, finish: 
     .option('--max-bad-rows <COUNT>', 'report and skip this many bad rows before failing', parseCount, 0)
     .optionsGroup('File options:')
     .addOption(
-      choice('--format <FORMAT>', 'detected by default', ['parquet', 'arrow', 'jsonl', 'json', 'csv', 'npy']),
+      choice('--format <FORMAT>', 'file format (default: detected)', [
+        'parquet',
+        'arrow',
+        'jsonl',
+        'json',
+        'csv',
+        'npy',
+      ]),
     )
     .option('--encoding <LABEL>', 'text encoding, if not UTF-8 or UTF-16')
-    .option('--delimiter <CHARACTER>', 'CSV delimiter; detected by default')
-    .addOption(choice('--decimal-mark <MARK>', 'of CSV numbers; also allows digit grouping', ['.', ',']))
+    .option('--delimiter <CHARACTER>', 'CSV delimiter (default: detected)')
+    .addOption(
+      choice(
+        '--decimal-mark <MARK>',
+        'decimal mark of numbers in CSV files; setting it also allows digit grouping',
+        ['.', ','],
+      ),
+    )
     .addOption(pairs('--rename <COLUMN=FIELD>', 'store a column in a field of another name; repeatable'))
     .addOption(
       new Option('--ignore <COLUMN>', 'do not import a column; repeatable')
@@ -34,13 +47,24 @@ export function addFileImport(parent: Command, context: CommandContext, finish: 
         .default([], 'none'),
     )
     .optionsGroup('Options for a new collection:')
-    .option('--primary-key <FIELD>', 'default: the column id or pk, else generated keys')
+    .option('--primary-key <FIELD>', 'primary key field (default: the column id or pk, else generated keys)')
     .addOption(
-      new Option('--auto-id', 'generate keys even if there is such a column').conflicts('primaryKey'),
+      new Option('--auto-id', 'generate primary keys even if there is a column id or pk').conflicts(
+        'primaryKey',
+      ),
     )
     .addOption(pairs('--type <FIELD=TYPE>', 'override an inferred type; repeatable'))
-    .addOption(choice('--metric <METRIC>', 'of float vectors (default: COSINE)', ['COSINE', 'L2', 'IP']))
-    .option('--bm25 <FIELD>', 'text to index for BM25; default: the longest, if there are no vectors')
+    .addOption(
+      choice('--metric <METRIC>', 'similarity metric of float vector fields (default: COSINE)', [
+        'COSINE',
+        'L2',
+        'IP',
+      ]),
+    )
+    .option(
+      '--bm25 <FIELD>',
+      'text field to index for BM25 (default: the longest text field, if there are no vectors)',
+    )
     .option('--show-schema', 'print the inferred schema and import nothing')
     .action(async (paths: string[], flags: FileImportFlags) => {
       const { importFiles } = await import('../import/files/file-source.ts')
@@ -56,7 +80,7 @@ export function addMilvusImport(parent: Command, context: CommandContext, finish
         'Run the same command again to resume.',
     )
     .requiredOption('--from <URL>', 'address of the source (credentials: MILVUS_TOKEN)')
-    .option('--source-collection <NAME>', 'default: the value of --collection')
+    .option('--source-collection <NAME>', 'collection on the source (default: the value of --collection)')
     .option('--source-database <NAME>', 'database on the source', 'default')
     .action(async (flags: MilvusImportFlags) => {
       const { importFromMilvus } = await import('../import/milvus-source.ts')

@@ -40,12 +40,15 @@ export function addSnapshotCommand(
   add('jobs', '', 'list restore jobs')
   add('wait', '<job>', 'wait for a restore job')
   add('cancel', '<job>', 'cancel a restore job and remove its target')
-  add('gc', '', 'delete unreferenced snapshot objects now').option('--dry-run', 'only list them')
+  add('gc', '', 'delete unreferenced snapshot objects now').option(
+    '--dry-run',
+    'list the objects without deleting them',
+  )
 }
 
 export function withRestoreTarget(command: Command): Command {
   return command
     .option('--to <NAME>', 'name of the new collection (default: that of the source)')
-    .option('--to-database <NAME>', 'database of the new collection (default: as --database)')
+    .option('--to-database <NAME>', 'database of the new collection (default: the value of --database)')
     .option('--no-wait', 'return as soon as the restore job exists')
 }

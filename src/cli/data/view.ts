@@ -1,4 +1,4 @@
-/** What the views of keys and collections share. */
+/** Code shared by the views of keys and collections. */
 import { shorten } from '../../api/browse/display.ts'
 import { type Cell, renderColumns } from '../columns.ts'
 

@@ -80,7 +80,7 @@ test("every node's flags are valid, and all nodes but the first join", async (t)
     assert.deepEqual(problems, [])
     const port = resolved.values['redis-port']
     if (node.ports !== null) assert.equal(port, node.ports.redis)
-    else assert.ok(port > 0 && port < 32_768, 'no port that the system gives to outgoing connections')
+    else assert.ok(port > 0 && port < 32_768, 'the port must be below the ephemeral range')
     assert.deepEqual(resolved.values.join, join === null ? null : [{ host: '127.0.0.1', port: 7400 }])
     assert.equal(resolved.values['stop-with-stdin'], true)
   }

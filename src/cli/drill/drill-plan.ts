@@ -1,4 +1,4 @@
-/** What a failover drill does, and what it measures. */
+/** The plan and the measurements of a failover drill. */
 
 export const TARGETS = ['data-leader', 'control-leader', 'gateway'] as const
 export const FAULTS = ['kill', 'stop', 'freeze'] as const

@@ -1,4 +1,4 @@
-/** What the encoder of one file format provides. */
+/** The interface of a file format encoder. */
 import type { Rows } from '../../vector/column.ts'
 
 /** The results of all calls, in order, are the file. */

@@ -27,7 +27,7 @@ export type Checkpoint = {
   readonly keyBlocks: readonly number[]
   /** The largest copied key that an autoID collection could generate again. */
   readonly keyMax: number
-  /** What a new collection still needs once it has its rows. */
+  /** The indexes to create once a new collection has its rows. */
   readonly indexes: Definition['indexes']
   readonly isComplete: boolean
 }

@@ -1,4 +1,4 @@
-/** What the importer needs from a source of rows: files, or a collection of a Milvus server. */
+/** The interface of an import source: files, or a collection of a Milvus server. */
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { CollectionSchemaMessage, FieldDataMessage, KeyValue } from '../../milvus/messages.ts'
 

@@ -59,7 +59,7 @@ export async function writeBatches(
   }
   try {
     for await (const { columns, ...batch } of batches) {
-      // Of two rows with one key the later wins, so their batches must not overtake each other.
+      // If two rows have the same key, the later one wins, so their batches must not overtake each other.
       const isBlocked = (): boolean => inFlight.some(({ hasKey }) => batch.keys?.some(hasKey))
       while (inFlight.length >= IN_FLIGHT_MAX || isBlocked()) await settle()
       const fields_data = [...columns]

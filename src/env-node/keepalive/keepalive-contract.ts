@@ -1,4 +1,4 @@
-/** What the main thread sends to the thread that transmits keepalives. */
+/** The messages that the main thread sends to the thread that transmits keepalives. */
 import type { KeepaliveTarget } from '../../env/keepalive.ts'
 import type { Certificates } from '../peer-certificates.ts'
 

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { startWatchdog } from '../watchdog.ts'
 import { createNodeKeepalive } from './node-keepalive.ts'
 
-/** What a peer receives until `work` has ended. */
+/** The data that a peer receives until `work` has ended. */
 async function receivedDuring(
   t: TestContext,
   electionTimeoutMs: number,

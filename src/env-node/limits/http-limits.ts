@@ -39,7 +39,7 @@ export function limitHttpConnection(socket: Socket, slot: ConnectionSlot): void 
 /** Wraps the server's request listener. */
 export function limitHttpRequests(listener: RequestListener): RequestListener {
   return (incoming, outgoing) => {
-    const connection = connections.get(incoming.socket) ?? assert.fail('every connection has a slot')
+    const connection = connections.get(incoming.socket) ?? assert.fail('the connection has no slot')
     const { slot } = connection
     if (!slot.isAuthenticated && connection.charges.size >= UNAUTHENTICATED_PIPELINE_MAX)
       slot.refuse('unauthenticated-pipeline')
@@ -58,7 +58,7 @@ export function limitHttpRequests(listener: RequestListener): RequestListener {
 }
 
 export function chargeOf(incoming: IncomingMessage): RequestCharge {
-  return charges.get(incoming) ?? assert.fail('every request has a charge')
+  return charges.get(incoming) ?? assert.fail('the request has no memory charge')
 }
 
 /** Counts a response until the client has read it. */

@@ -31,7 +31,7 @@ type Running = {
   protocol: number
   logLines: number
   isInterrupted: boolean
-  /** What the host threw. It is a bug of the host, not a trap. */
+  /** The exception that the host threw. It is a bug of the host, not a trap. */
   failure?: unknown
 }
 
@@ -81,7 +81,7 @@ export class LuaEngine {
   }
 
   #begin(host: Running['host'], charge: Running['charge']): Running {
-    assert(this.#running === null, 'one job at a time')
+    assert(this.#running === null, 'another job is already running')
     this.#running = { host, charge, protocol: 2, logLines: 0, isInterrupted: false }
     return this.#running
   }
@@ -198,7 +198,7 @@ function failHost(running: Running, error: unknown): never {
 }
 
 function entry(operation: LuaJob['kind'], sha: string, name: string, seed: number): string {
-  assert(/^\w*$/.test(sha + name), 'only names enter Lua source')
+  assert(/^\w*$/.test(sha + name), 'only identifiers may be inserted into Lua source')
   return `return _G('${operation}','${sha}','${name}',${seed})`
 }
 

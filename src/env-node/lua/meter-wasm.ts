@@ -108,7 +108,7 @@ function withFuelExport(section: Uint8Array, fuel: number): Uint8Array {
 
 function makeSnippets(fuel: number, tickFunction: number): Snippets {
   const size = fuel + 1
-  assert(size < 0x80 && tickFunction < 0x80, 'an index takes one byte')
+  assert(size < 0x80 && tickFunction < 0x80, 'an index must fit in one byte')
   const charge = (cost: readonly number[]): number[] =>
     [[Op.globalGet, fuel], cost, [Op.subtract, Op.globalSet, fuel]].flat()
   const tickIfEmpty = [

@@ -122,7 +122,7 @@ describe('a directory as an object store', () => {
 
   test('files with invalid object names are not listed', () =>
     withFolder(async (directory) => {
-      await writeFile(join(directory, 'a file of somebody'), '')
+      await writeFile(join(directory, 'a foreign file'), '')
       const store = createDirectoryStore(directory)
       await store.put('a', Buffer.from('a'))
       assert.deepEqual(

@@ -5,7 +5,7 @@ import { assertObjectName, type ByteRange, OBJECT_BYTES_MAX } from '../../env/ob
 
 export function assertPut(name: string, bytes: Uint8Array): void {
   assertObjectName(name)
-  assert(bytes.length <= OBJECT_BYTES_MAX, `${bytes.length} bytes are too many for one put: use putStream`)
+  assert(bytes.length <= OBJECT_BYTES_MAX, `${bytes.length} bytes exceed the limit of one put; use putStream`)
 }
 
 export function assertRange({ offset, length }: ByteRange): void {
@@ -19,7 +19,7 @@ export function assertRange({ offset, length }: ByteRange): void {
 /** The error for a `get` without a range when the object is too large. */
 export function refuseWhole(location: string, name: string, sizeBytes: number): StorageError {
   return storageError('valueOutOfRange', {
-    message: `${name} in ${location} has ${sizeBytes} bytes, more than one read may take (${OBJECT_BYTES_MAX})`,
+    message: `${name} in ${location} has ${sizeBytes} bytes, which exceeds the limit of one read (${OBJECT_BYTES_MAX})`,
     hint: 'Read it in ranges.',
     context: { store: location, object: name, sizeBytes },
   })

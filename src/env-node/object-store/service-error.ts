@@ -30,7 +30,7 @@ const HINTS: Partial<Record<ErrorName, string>> = {
   authenticationFailed:
     'Check the credentials in the environment or the configuration of the service, whether they have expired, and the clock of this machine.',
   clientConfiguration:
-    'Check the region and endpoint in the URL, and that there are credentials where the tools of the service look for them.',
+    'Check the region and endpoint in the URL, and that the default credential chain of the provider has credentials.',
 }
 
 /** `context` names the operation and the object. */

@@ -11,7 +11,7 @@ const THREADS_MAX = 16
 /** Leaves a build about a tenth of a contended core, so that it still finishes under constant load. */
 const NICE_INCREMENT = 10
 
-assert(parentPort !== null, 'a thread of another one')
+assert(parentPort !== null, 'this module must run in a worker thread')
 const port = parentPort
 const { path, shape, base, isQuantized, signal } = workerData as BuildOrder
 const arrivals = new Int32Array(signal)
@@ -46,7 +46,7 @@ function* batches(): Iterable<VectorBatch> {
     tell({ kind: 'next' })
     Atomics.wait(arrivals, 0, seen)
     const received = receiveMessageOnPort(port) as { readonly message: ToBuilder } | undefined
-    assert(received !== undefined, 'a batch comes before its signal')
+    assert(received !== undefined, 'a batch must be posted before its signal')
     if (received.message.batch === null) return
     yield received.message.batch
   }

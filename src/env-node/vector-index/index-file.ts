@@ -122,7 +122,7 @@ function damaged(
   what: string,
 ): StorageError {
   return storageError(name, {
-    message: `index of vectors ${path.basename(file)}: ${what}`,
+    message: `vector index ${path.basename(file)}: ${what}`,
     context: { path: file },
     hint: 'The index is rebuilt; searches scan the vectors until then. Replace the disk if this recurs.',
   })

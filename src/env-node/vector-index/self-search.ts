@@ -7,9 +7,9 @@ import type { ScalarQuantizer } from './scalar-quantizer.ts'
 
 const SAMPLE_VECTORS_MAX = 1000
 const SAMPLE_NUMBERS_MAX = 4_000_000
-/** Of a thorough search: what this one does not find, none does. */
+/** The expansion of a thorough search: a vector that it misses counts as unreachable. */
 const EXPANSION = 200
-/** Of a vector's cosine with itself, and of products, after numbers were cut to 8 bits. */
+/** Rounding tolerances for a vector's cosine with itself, and for inner products after 8-bit quantisation. */
 const COSINE_ROUNDING = 1e-6
 const PRODUCT_ROUNDING = 2 ** -6
 /** The codes must tell a vector from this many neighbours, for all but this share of the sample. */

@@ -107,7 +107,7 @@ describe('an index', () => {
     }
   })
 
-  it('that begins with another one finds what is in both', () => {
+  it('that extends another index finds the vectors of both', () => {
     const count = 3000
     const known = 1800
     const dimension = 16
@@ -132,11 +132,11 @@ describe('an index', () => {
     assert.throws(
       () => indexes.build(file, shape, added, { base: { ...base, shape }, settings: QUICK }),
       isCorruption,
-      'the base is not what was said',
+      'the base index differs from its description',
     )
   })
 
-  it('looks at as many candidates as a search asks for', () => {
+  it('examines as many candidates as a search requests', () => {
     const vectors = makeClusters(2000, 8, 200)
     const shape = { metric: 'L2', dimension: 8, count: 2000 } as const
     const file = path.join(folder, 'expansion')
@@ -169,7 +169,7 @@ describe('an index', () => {
     }
   })
 
-  it('lets go of its file when it is closed', { skip: process.platform !== 'linux' }, () => {
+  it('releases its file when it is closed', { skip: process.platform !== 'linux' }, () => {
     const { file, shape } = buildSmall('IP')
     const isMapped = () => readFileSync('/proc/self/maps', 'latin1').includes(file)
     const index = indexes.open(file, shape)
@@ -178,7 +178,7 @@ describe('an index', () => {
     assert(!isMapped())
   })
 
-  it('refuses a number that is none, and leaves no file', () => {
+  it('rejects a non-finite number and leaves no file', () => {
     const shape = { metric: 'L2', dimension: 2, count: 2 } as const
     const vectors = Float32Array.of(1, 2, Number.NaN, 4)
     assert.throws(() => indexes.build(path.join(folder, 'nan'), shape, inBatches(vectors, 2)), {
@@ -320,7 +320,7 @@ function buildSmall(metric: IndexMetric): { file: string; shape: IndexShape } {
   return { file, shape }
 }
 
-describe('a damaged file', () => {
+describe('a corrupt file', () => {
   const damaged = path.join(folder, 'damaged')
   const isRefused = (shape: IndexShape) => assert.throws(() => indexes.open(damaged, shape), isCorruption)
 
@@ -335,7 +335,7 @@ describe('a damaged file', () => {
     }
   })
 
-  it('is refused when it was cut short, grew, or is something else', () => {
+  it('is refused if it was truncated or extended, or is not an index', () => {
     const { file, shape } = buildSmall('L2')
     const bytes = readFileSync(file)
     for (const size of [0, 1, 63, 64, 65, bytes.length - 64, bytes.length - 1]) {
@@ -353,7 +353,7 @@ describe('a damaged file', () => {
     isRefused(shape)
   })
 
-  it('is told from a file of version 1, which opens, and refused if its version is newer', () => {
+  it('is distinguished from a version 1 file, which opens; a newer version is refused', () => {
     const { file, shape } = buildSmall('L2')
     const bytes = readFileSync(file)
     const newer = Buffer.from(bytes)
@@ -372,7 +372,7 @@ describe('a damaged file', () => {
     assert.throws(() => indexes.open(damaged, shape), /unsupported version 4/)
   })
 
-  it('is told from one of another shape', () => {
+  it('is distinguished from an index of another shape', () => {
     const { file, shape } = buildSmall('L2')
     for (const other of [{ dimension: 5 }, { count: 59 }, { metric: 'IP' as const }])
       assert.throws(() => indexes.open(file, { ...shape, ...other }), /an index of L2, 4, 60, not of/)
@@ -381,7 +381,7 @@ describe('a damaged file', () => {
 })
 
 describe('an index that is closed', () => {
-  it('leaves the files of others alone, also when its memory is collected', () => {
+  it('closes no other file descriptor, even when it is garbage collected', () => {
     const before = fstatSync(0).ino
     const shape = { metric: 'L2', dimension: 2, count: 1 } as const
     const file = path.join(folder, 'closed')

@@ -1,12 +1,12 @@
 /**
- * Indexes by usearch, an HNSW graph in C++. What its Node binding leaves to us:
+ * Vector indexes built with usearch, an HNSW graph in C++. This module works around the limits of its Node binding:
  *
- *   - It aborts the process over a damaged file: index-file.ts checks every byte first.
- *   - Opening takes dimension, metric and kind from the file: they are compared with what is expected.
- *   - How many candidates a search looks at is fixed for an index, unless more results are asked for: so they are.
+ *   - It aborts the process on a corrupt file: index-file.ts checks every byte first.
+ *   - Opening takes dimension, metric and kind from the file: they are compared with the expected values.
+ *   - The number of candidates of a search is fixed per index: a wider search requests more results instead.
  *   - It has no `close`, and V8 knows nothing of the memory behind its objects: see `unload`.
- *   - Told to open a file that it can't, it closes descriptor 0, whoever has that: it is only ever given files that are there.
- *   - It takes vectors with numbers that are none, and then the graph around them is broken: `build` refuses them.
+ *   - If it fails to open a file, it closes descriptor 0, which may be in use: it is given only files that exist.
+ *   - It accepts vectors with NaN or infinite values, which break the graph around them: `build` refuses them.
  *   - Its own 8-bit quantisation keeps only the direction of a vector, so scalar-quantizer.ts makes the codes: see `asCodes`.
  *   - `save` ignores errors of `fclose`, so a full disk leaves a truncated file: every saved file is loaded before it is used.
  */
@@ -191,7 +191,7 @@ function openGraph(
     index.view(file)
   } catch (cause) {
     throw storageError('invalidHeader', {
-      message: `index of vectors ${path.basename(file)}: the checksum is valid, but usearch cannot read it`,
+      message: `vector index ${path.basename(file)}: the checksum is valid, but usearch cannot read it`,
       cause,
       hint: 'Another version of Holdfast wrote it. The index is rebuilt from the vectors.',
     })

@@ -17,7 +17,7 @@ export const holdfastRevisionsCommand: KvCommandSpec = {
     keys: { first: 1, last: -1, step: 1 },
     categories: ['@keyspace'],
     docs: {
-      summary: 'The revisions of keys, for gateways that watch them.',
+      summary: 'Returns the revisions of keys to a gateway that watches them.',
       since: '7.0.0',
       group: 'transactions',
       complexity: 'O(N) where N is the number of keys',
@@ -51,7 +51,7 @@ export const holdfastWatchCommand: KvCommandSpec = {
     keys: { first: 1, last: -1, step: 1 },
     categories: ['@keyspace'],
     docs: {
-      summary: 'The revisions of keys, also of those that do not exist, for gateways that watch them.',
+      summary: 'Returns the revisions of keys, including absent ones, to a gateway that watches them.',
       since: '7.0.0',
       group: 'transactions',
       complexity: 'O(N) where N is the number of keys',

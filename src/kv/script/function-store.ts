@@ -19,7 +19,7 @@ export type Library = {
   readonly functions: readonly StoredFunction[]
 }
 export type LoadedLibrary = Library & { readonly source: ByteString }
-/** What happens to the stored libraries, as in FUNCTION RESTORE. */
+/** The policy for libraries that are already stored, as in FUNCTION RESTORE. */
 export type LoadPolicy = 'append' | 'replace' | 'flush'
 
 const INDEX_KEY = scriptKey('f', '')

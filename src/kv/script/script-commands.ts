@@ -164,7 +164,7 @@ export const SCRIPT_COMMANDS: readonly KvCommandSpec[] = [
   invocation('fcall', '7.0.0', 'Calls a function atomically.'),
   invocation('fcall_ro', '7.0.0', 'Calls a function that has the no-writes flag.'),
   spec('script|load', 3, ['stale'], ['2.6.0', "Adds a script to the cluster's cache."]),
-  spec('script|exists', -3, [], ['2.6.0', 'Tells whether scripts are cached.'], scriptsExist),
+  spec('script|exists', -3, [], ['2.6.0', 'Returns whether each script is cached.'], scriptsExist),
   spec('script|flush', -2, [], ['2.6.0', 'Empties the script cache.'], flush('SCRIPT', flushScripts)),
   spec('function|load', -3, ['write', 'denyoom'], ['7.0.0', 'Creates or replaces a library.']),
   spec('function|restore', -3, ['write', 'denyoom'], ['7.0.0', 'Loads libraries from a dump.']),

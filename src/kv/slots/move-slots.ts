@@ -195,7 +195,7 @@ function isHashForEach({ first, last }: SlotRange, hashes: ByteString): boolean 
 /** The slots whose hashes differ from `hashes`, as text; empty if none does. */
 function differences(transaction: KvTransaction, { first, last }: SlotRange, hashes: ByteString): ByteString {
   const own = transaction.hashes(first, last + 1)
-  assert(hashes.length === own.length, 'a hash for each slot')
+  assert(hashes.length === own.length, 'expected one hash per slot')
   const differing: (readonly [number, number])[] = []
   for (let slot = first, at = 0; slot <= last; slot++, at += HASH_BYTES) {
     if (own.slice(at, at + HASH_BYTES) !== hashes.slice(at, at + HASH_BYTES)) differing.push([slot, slot])

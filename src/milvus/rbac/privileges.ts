@@ -4,7 +4,7 @@ import type { PrivilegeGroup } from '../../auth/model.ts'
 /** In a grant: every database, collection, user or privilege. */
 export const ANY = '*'
 
-/** What a grant must cover: all databases, all collections of one database, or one collection. */
+/** The scope that a grant must cover: all databases, all collections of one database, or one collection. */
 export type Level = 'Cluster' | 'Database' | 'Collection'
 
 /** Each level has three groups, and each of those includes the one before it. */

@@ -37,7 +37,7 @@ type SearchReply = { readonly results: SearchResultDataMessage }
 const { honoured = '', inert = '', refused = {} } = PARAMETER_TREATMENTS.search
 const KNOWN_PARAMETERS = new Set([...`${honoured} ${inert}`.split(/\s+/), ...Object.keys(refused)])
 
-/** What a search, a hybrid search and each search inside it have in common. */
+/** The fields shared by a search, a hybrid search and each search inside it. */
 const RANKING = {
   limit: INTEGER.optional(),
   offset: INTEGER.optional(),

@@ -13,7 +13,7 @@ import type { Denial } from './denial.ts'
 import type { Selector } from './selector.ts'
 import { parseStoredRules } from './user-rules.ts'
 
-/** What one selector says about one command. `allowed` lists first arguments if only those are allowed. */
+/** The verdict of one selector on one command. `allowed` lists first arguments if only those are allowed. */
 type Verdict = {
   readonly info: CommandInfo
   readonly privilege: Privilege

@@ -61,10 +61,10 @@ const SUBCOMMANDS: readonly RedisCommandSpec[] = [
         ],
         ['LIST [TYPE <type>] [ID <id> ...]', 'Return one line per connection.'],
         ['NO-EVICT (ON|OFF)', 'Accepted; connections are never evicted.'],
-        ['NO-TOUCH (ON|OFF)', 'Accepted; reads never change what is kept.'],
+        ['NO-TOUCH (ON|OFF)', 'Accepted; keys are never evicted.'],
         ['PAUSE <timeout> [WRITE|ALL]', 'Pause commands for <timeout> milliseconds.'],
         ['REPLY (ON|OFF|SKIP)', 'Control replies on this connection.'],
-        ['SETINFO <option> <value>', 'Say which client library this is: LIB-NAME, LIB-VER.'],
+        ['SETINFO <option> <value>', 'Set the name or version of the client library: LIB-NAME, LIB-VER.'],
         ['SETNAME <name>', 'Name this connection.'],
         [
           'TRACKING (ON|OFF) [REDIRECT <id>] [BCAST] [PREFIX <prefix> ...] [OPTIN] [OPTOUT] [NOLOOP]',

@@ -25,7 +25,7 @@ const HELP: readonly (readonly [usage: string, help: string])[] = [
   ['LINKS', 'Return the connections to other nodes.'],
   ['MYID', 'Return the id of this node.'],
   ['NODES', 'Return one line for each node.'],
-  ['REPLICAS <node-id>', 'Return the lines of the nodes that follow <node-id>.'],
+  ['REPLICAS <node-id>', 'Return one line for each replica of <node-id>.'],
   ['SHARDS', 'Return the groups of nodes that serve the same slots.'],
   ['SLOTS', 'Return the mapping of slots to nodes.'],
 ]
@@ -124,7 +124,7 @@ const SUBCOMMANDS: readonly RedisCommandSpec[] = [
       .join(''),
   })),
   aboutCluster(
-    { name: 'replicas', since: '5.0.0', summary: 'Returns the nodes that follow a node.', arity: 3 },
+    { name: 'replicas', since: '5.0.0', summary: 'Returns the replicas of a node.', arity: 3 },
     (view, args) => replicasOf(view, args[2] as ByteString),
   ),
   aboutCluster(

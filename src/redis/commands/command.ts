@@ -77,7 +77,7 @@ const SUBCOMMANDS: readonly RedisCommandSpec[] = [
       ['COUNT', 'Return the number of commands.'],
       ['DOCS [<name> ...]', 'Return command documentation.'],
       ['GETKEYS <full-command>', 'Return the keys of a full command.'],
-      ['GETKEYSANDFLAGS <full-command>', 'Return the keys of a full command and what it does to them.'],
+      ['GETKEYSANDFLAGS <full-command>', 'Return the keys of a full command and their access flags.'],
       ['INFO [<name> ...]', 'Return command metadata.'],
       [
         'LIST [FILTERBY (MODULE <name>|ACLCAT <category>|PATTERN <pattern>)]',

@@ -98,7 +98,7 @@ export const ASKING: RedisCommandSpec = {
     name: 'asking',
     arity: 1,
     flags: ['fast'],
-    summary: 'Does nothing: every node takes every command.',
+    summary: 'Does nothing: every node accepts every command.',
     since: '3.0.0',
     group: 'cluster',
   }),

@@ -24,7 +24,7 @@ export const HELLO: RedisCommandSpec = {
     name: 'hello',
     arity: -1,
     flags: ['noscript', 'loading', 'stale', 'fast', 'no_auth', 'allow_busy'],
-    summary: 'Agrees on the protocol version, and authenticates and names the connection if asked to.',
+    summary: 'Negotiates the protocol version, and optionally authenticates and names the connection.',
     since: '6.0.0',
   }),
   run: (session, args, server) => {

@@ -29,13 +29,13 @@ export const LATENCY: RedisCommandSpec = {
   }),
   run: () => wrongArity('latency'),
   subcommands: [
-    subcommand('doctor', 2, '2.8.13', 'Says where to look instead.', () => DOCTOR),
+    subcommand('doctor', 2, '2.8.13', 'Refers to SLOWLOG and INFO commandstats.', () => DOCTOR),
     subcommand('graph', 3, '2.8.13', 'Rejected: there are no samples.', (_session, args) =>
       error(`ERR No samples available for event '${args[2]}'`),
     ),
     subcommand('help', 2, '2.8.13', 'Lists the subcommands.', () =>
       helpReply('LATENCY', [
-        ['DOCTOR', 'Say where to look instead.'],
+        ['DOCTOR', 'Refer to SLOWLOG and INFO commandstats.'],
         ['GRAPH <event>', 'Rejected: there are no samples.'],
         ['HISTOGRAM [COMMAND ...]', 'Return nothing: no histograms are kept.'],
         ['HISTORY <event>', 'Return nothing: there are no samples.'],

@@ -15,9 +15,9 @@ const OBJECT_HELP: RedisCommandSpec = {
   }),
   run: () =>
     helpReply('OBJECT', [
-      ['ENCODING <key>', 'Return what Redis calls the encoding of such a value.'],
-      ['FREQ <key>', 'Rejected: how often keys are used is not counted.'],
-      ['IDLETIME <key>', 'Return 0: when keys are used is not recorded.'],
+      ['ENCODING <key>', 'Return the Redis encoding name of the value.'],
+      ['FREQ <key>', 'Rejected: access frequency is not tracked.'],
+      ['IDLETIME <key>', 'Return 0: access times are not tracked.'],
       ['REFCOUNT <key>', 'Return 1: values are not shared.'],
     ]),
 }

@@ -63,11 +63,11 @@ export const SLOWLOG: RedisCommandSpec = {
     subcommand('help', 2, '6.2.0', 'Lists the subcommands.', () =>
       helpReply('SLOWLOG', [
         ['GET [<count>]', 'Return the newest slow commands (10; -1: all).'],
-        ['LEN', 'Return how many are kept.'],
-        ['RESET', 'Forget them.'],
+        ['LEN', 'Return the length of the slow log.'],
+        ['RESET', 'Clear the slow log.'],
       ]),
     ),
-    subcommand('len', 2, '2.2.12', 'Returns how many slow commands are kept.', (_session, _args, server) => {
+    subcommand('len', 2, '2.2.12', 'Returns the length of the slow log.', (_session, _args, server) => {
       return server.statistics.slow.length
     }),
     subcommand('reset', 2, '2.2.12', 'Clears the slow log.', (_session, _args, server) => {

@@ -65,7 +65,7 @@ export const WATCH: RedisCommandSpec = {
       summary: 'Aborts the next EXEC if one of the keys changes.',
       since: '2.2.0',
       group: 'transactions',
-      complexity: 'O(1) for every key; one entry of the log if a key does not exist',
+      complexity: 'O(1) per key; one log entry if a key does not exist',
     }),
     keys: { first: 1, last: -1, step: 1 },
   },

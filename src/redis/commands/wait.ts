@@ -21,7 +21,8 @@ export const WAIT: RedisCommandSpec = {
     name: 'wait',
     arity: 3,
     flags: [],
-    summary: 'Returns how many replicas, besides one, certainly have the writes of the connection.',
+    summary:
+      'Returns the number of replicas, excluding one, that are known to have the writes of the connection.',
     since: '3.0.0',
     group: 'generic',
   }),
@@ -37,7 +38,8 @@ export const WAITAOF: RedisCommandSpec = {
     name: 'waitaof',
     arity: 4,
     flags: ['noscript'],
-    summary: 'Returns on how many nodes the writes of the connection are certainly on stable storage.',
+    summary:
+      'Returns the number of nodes that are known to have synced the writes of the connection to disk.',
     since: '7.2.0',
     group: 'generic',
   }),

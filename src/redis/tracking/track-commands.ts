@@ -1,4 +1,4 @@
-/** What the commands of a tracking connection add to the tracking table, and what its own writes invalidate. */
+/** Adds the keys that a tracking connection reads to the tracking table, and invalidates those that it writes. */
 import type { ByteString } from '../../base/bytes.ts'
 import { commandKeys } from '../../kv/command-keys.ts'
 import type { Reply } from '../../kv/reply.ts'

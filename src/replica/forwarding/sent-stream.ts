@@ -78,7 +78,7 @@ export class SentStream<Command, Reply> {
 
   /** Records that the leader accepted all positions before `next`, which are not resent. */
   tookBefore(next: number): void {
-    assert(next <= this.#lastPlace + 1, `places up to ${this.#lastPlace} were sent, not ${next - 1}`)
+    assert(next <= this.#lastPlace + 1, `positions up to ${this.#lastPlace} were sent, not ${next - 1}`)
     this.#taken = Math.max(this.#taken, next)
   }
 

@@ -187,7 +187,7 @@ test('every command executes at most once and in order, and its sender learns th
       const world = new World()
       for (const act of actions) act(world)
       world.settle()
-      assert.equal(new Set(world.executed).size, world.executed.length, 'none is executed twice')
+      assert.equal(new Set(world.executed).size, world.executed.length, 'no command is executed twice')
       for (const [name, responses] of world.responses) {
         assert.equal(responses.length, 1, `${name} is answered once: ${responses.join()}`)
         const [outcome] = responses as [string]

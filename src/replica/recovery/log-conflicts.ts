@@ -59,7 +59,7 @@ export class LogConflicts {
       case 'contradicted':
         return this.#report(
           'contradiction',
-          `the leader of group ${id} has another entry at index ${conflict.index} than this node committed`,
+          `the leader of group ${id} has an entry at index ${conflict.index} that differs from the one that this node committed`,
         )
       case 'followerAhead':
         this.#log(id, message, 'a follower has committed entries that this leader lacks')

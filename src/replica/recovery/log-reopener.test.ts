@@ -44,7 +44,7 @@ async function reopened(losses: readonly LogDamage[]): Promise<DamageOf> {
 
 test('a group missing from the reopened WAL has lost everything if the WAL reports a loss', async () => {
   const damageOf = await reopened([loss])
-  assert.deepEqual(damageOf(whole), null, 'later records prove it')
+  assert.deepEqual(damageOf(whole), null, 'later records show that the group is intact')
   assert.deepEqual(damageOf(torn), damage)
   assert.deepEqual(damageOf(gone), loss)
 })

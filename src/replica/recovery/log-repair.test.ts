@@ -107,7 +107,11 @@ test('the base from before a replica was reset does not reappear in a repaired l
 
 test('recovery is refused if the log shows other entries than the replica acknowledged', async () => {
   assert.match(String((await afterLostReplacement([1, 2, 2])).loss), /the WAL lost records of this replica/)
-  assert.equal((await afterLostReplacement([1, 1, 1])).loss, null, 'the damage alone is no reason')
+  assert.equal(
+    (await afterLostReplacement([1, 1, 1])).loss,
+    null,
+    'corruption alone does not prevent recovery',
+  )
 })
 
 test('recovery is refused if the log shows the base from before a reset (seed 615984)', async () => {

@@ -86,7 +86,7 @@ export function lostLog(detail: string): StorageError {
 export function lostGroup(group: GroupId, losses: readonly LogDamage[]): Error {
   const what = losses.map(({ path, offset, detail }) => `${path} at ${offset}: ${detail}`).join('; ')
   return storageError('logDamaged', {
-    message: `the WAL has lost all records of group ${group}, of which this node is a replica (${what || 'no trace of it is left'})`,
+    message: `the WAL has lost all records of group ${group}, of which this node is a replica (${what || 'no further details'})`,
     healsByItself: false,
     hint: 'This node may have lost a vote and must not reuse its identity. Start it on an empty data directory with --join, and remove the old node from the cluster. Keep the old directory until then.',
   })

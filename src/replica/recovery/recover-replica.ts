@@ -191,7 +191,7 @@ async function reopen(context: RecoveryContext, found: RecoveredGroup, isSoleVot
   const replica = await factory
     .open(id, (engine) => recoveredState(engine, found, self, logger))
     .catch((error: unknown) => {
-      const trouble = engineTrouble('the engine cannot be opened again', error)
+      const trouble = engineTrouble('the engine cannot be reopened', error)
       // Even without a state, the replica still provides a vote and a copy of the log to peers that have one.
       if (trouble === null || isSoleVoter || found.damage !== null) throw explainDamage(id, error)
       return factory.openHollow(found, trouble)

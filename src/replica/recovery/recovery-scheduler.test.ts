@@ -91,11 +91,11 @@ test('a manual retry during an attempt does not start a second retry loop', asyn
   const trying = [recoveryScheduler.tryNow(), recoveryScheduler.tryNow()]
   attempts[0]?.fail(new Error('still full'))
   await pass(0)
-  assert.equal(attempts.length, 2, 'one more, at once')
+  assert.equal(attempts.length, 2, 'one more attempt starts immediately')
   attempts[1]?.succeed()
   await Promise.all(trying)
   await pass(10_000)
-  assert.equal(attempts.length, 2, 'it is well')
+  assert.equal(attempts.length, 2, 'a healthy replica needs no further attempt')
   recoveryScheduler.onTrouble(GROUP)
   await pass(100)
   assert.equal(attempts.length, 3)

@@ -32,7 +32,7 @@ test('a sole replica with a full disk serves reads, rejects writes and then reco
     for (let at = 0; at < 20; at++) outcomes.push(await propose(node, { kind: 'count' }))
     const done = outcomes.filter((outcome) => !outcome.startsWith('!')).length
     assert.deepEqual(outcomes.slice(done), Array(20 - done).fill('!unhealthy'))
-    assert(done > 0 && done < 20, 'what was committed before the failure is answered')
+    assert(done > 0 && done < 20, 'writes committed before the failure are answered')
     await cluster.wait(20_000)
     assert.equal(await query(node, { kind: 'get', key: 'k3' }), '53 '.padEnd(100, '.'))
     const { health } = groupOf(node) ?? assert.fail()
@@ -41,9 +41,13 @@ test('a sole replica with a full disk serves reads, rejects writes and then reco
     assert.equal(await query(node, { kind: 'after', timeMs: node.clock.wallMs() }), '!unhealthy')
     node.engineFaults = null
     await cluster.wait(6_000)
-    assert.equal(groupOf(node)?.health.kind, 'unfit', 'the engine would take writes, the probe says no')
+    assert.equal(
+      groupOf(node)?.health.kind,
+      'unfit',
+      'the replica stays unfit while the probe fails, although the engine accepts writes',
+    )
     node.disk.setCapacity(Number.POSITIVE_INFINITY)
-    await cluster.until('it is well', () => isHealthy(node), 5_500)
+    await cluster.until('the replica is healthy', () => isHealthy(node), 5_500)
     assert.equal(await cluster.execute({ kind: 'count' }), String(done + 1))
   })
 })
@@ -62,11 +66,11 @@ test('a sole replica keeps serving reads when committed writes overflow the over
     }
     fail(node, isWriting, full)
     node.disk.setCapacity(0)
-    await cluster.until('it is found', () => !isHealthy(node))
+    await cluster.until('the fault is detected', () => !isHealthy(node))
     node.engineDelayMs = 0
     const answers = Promise.all([...writes, query(node, { kind: 'get', key: 'k3' })])
     const all = await Promise.race([answers, cluster.wait(5_000)])
-    assert(all !== undefined, 'everybody is answered')
+    assert(all !== undefined, 'every write is answered')
     assert.equal(all[3], 'set')
     assert.match(all.at(-1) ?? '', /^new 3\./)
     assert(all.includes('!unknown'), 'memory was full')
@@ -84,16 +88,16 @@ test('a sole replica whose engine fails during WAL replay serves no stale reads'
     cluster.crash(node)
     node.engineDelayMs = 100
     await cluster.start(node)
-    await cluster.until('it leads', () => groupOf(node)?.raft.role === 'leader')
+    await cluster.until('the replica leads', () => groupOf(node)?.raft.role === 'leader')
     fail(node, isWriting, full)
     node.disk.setCapacity(0)
-    await cluster.until('it is found', () => !isHealthy(node))
+    await cluster.until('the fault is detected', () => !isHealthy(node))
     node.engineDelayMs = 0
     const answer = query(node, { kind: 'get', key: 'k49' })
     await cluster.wait(3_000)
     node.engineFaults = null
     node.disk.setCapacity(Number.POSITIVE_INFINITY)
-    await cluster.until('it is well', () => isHealthy(node), 5_500)
+    await cluster.until('the replica is healthy', () => isHealthy(node), 5_500)
     const newest = '199 '.padEnd(100, '.')
     assert.ok(['!notLeader', '!unhealthy', newest].includes(await answer), await answer)
     await cluster.execute({ kind: 'count' })
@@ -119,7 +123,7 @@ test('a WAL that fails while the only replica is recovering is still reopened', 
     await cluster.wait(10_000)
     assert.equal(groupOf(node)?.health.kind, 'failed')
     node.disk.setFaults(null)
-    await cluster.until('it is well', () => isHealthy(node), 5_500)
+    await cluster.until('the replica is healthy', () => isHealthy(node), 5_500)
     await append(cluster, 10)
   })
 })
@@ -139,9 +143,9 @@ test('a leader whose engine rejects writes transfers leadership, and the group c
     assert(cluster.scheduler.nowMs - startMs < 1_000, 'no election timeout was waited for')
     leader.engineFaults = null
     leader.disk.setCapacity(Number.POSITIVE_INFINITY)
-    await cluster.until('it is well', () => isHealthy(leader), 5_500)
+    await cluster.until('the replica is healthy', () => isHealthy(leader), 5_500)
     await append(cluster, 10)
-    await cluster.until('all agree', () => agree(cluster))
+    await cluster.until('all replicas agree', () => agree(cluster))
   })
 })
 
@@ -161,19 +165,19 @@ for (const role of ['leader', 'follower'] as const) {
       const other = cluster.nodes.find((node) => node !== victim && !groupOf(node)?.isLeader) as ClusterNode
       const rest = cluster.nodes.filter((node) => node !== other)
       cluster.crash(other, false)
-      await cluster.until('it does not lead', () =>
+      await cluster.until('another replica leads', () =>
         rest.some((node) => node !== victim && groupOf(node)?.isLeader),
       )
       await append(cluster, 10, rest)
       victim.engineFaults = null
       await cluster.until(
-        'it has another engine',
+        'the engine is replaced',
         () => groupOf(victim) !== before && isHealthy(victim),
         10_000,
       )
       await cluster.start(other)
       await append(cluster, 10)
-      await cluster.until('all agree', () => agree(cluster))
+      await cluster.until('all replicas agree', () => agree(cluster))
       const told = cluster.log.lines.filter(({ message }) => message.startsWith('rebuilt a corrupt engine'))
       assert.equal(told.length, 1)
     })
@@ -201,9 +205,9 @@ test('an engine found corrupt at startup is replaced, and the log counts towards
     cluster.crash(other)
     await append(cluster, 5, [leader, victim])
     await cluster.start(other)
-    await cluster.until('it has another engine', () => isHealthy(victim), 10_000)
+    await cluster.until('the engine is replaced', () => isHealthy(victim), 10_000)
     await append(cluster, 5)
-    await cluster.until('all agree', () => agree(cluster))
+    await cluster.until('all replicas agree', () => agree(cluster))
   })
 })
 
@@ -227,9 +231,9 @@ test('a leader that finds corruption while sending a snapshot lets the third rep
     }
     await groupOf(victim)?.verifyEngine(() => undefined)
     const isAnew = (node: ClusterNode, at: number): boolean => groupOf(node) !== before[at] && isHealthy(node)
-    await cluster.until('both have another engine', () => [leader, victim].every(isAnew), 20_000)
+    await cluster.until('both engines are replaced', () => [leader, victim].every(isAnew), 20_000)
     await append(cluster, 10)
-    await cluster.until('all agree', () => agree(cluster))
+    await cluster.until('all replicas agree', () => agree(cluster))
   })
 })
 
@@ -253,9 +257,9 @@ test('a replica keeps voting while its engine cannot be reopened', () => {
     ])
     await cluster.start(other)
     victim.engineFaults = null
-    await cluster.until('it is well', () => isHealthy(victim))
+    await cluster.until('the replica is healthy', () => isHealthy(victim))
     await append(cluster, 10)
-    await cluster.until('all agree', () => agree(cluster))
+    await cluster.until('all replicas agree', () => agree(cluster))
   })
 })
 
@@ -273,7 +277,7 @@ test('an unfit replica does not delay the election when the leader goes silent',
     leader.isUp = false
     leader.clock.kill()
     cluster.network.kill(leader.host, 'nothing')
-    await cluster.until('another leads', () => groupOf(fit)?.isLeader === true, 350)
+    await cluster.until('another replica leads', () => groupOf(fit)?.isLeader === true, 350)
   })
 })
 
@@ -300,11 +304,11 @@ test('an empty replica whose disk is full installs its snapshot once space is fr
     isFull = false
     victim.disk.setCapacity(Number.POSITIVE_INFINITY)
     await cluster.until(
-      'it has its vote',
+      'the replica votes again',
       () => isHealthy(victim) && groupOf(victim)?.raft.isRepairing === false,
     )
     await append(cluster, 10)
-    await cluster.until('all agree', () => agree(cluster))
+    await cluster.until('all replicas agree', () => agree(cluster))
   })
 })
 
@@ -326,13 +330,13 @@ test('a replacement engine is filled only while there is free space, and deleted
     for (let at = 0; isHealthy(victim); at++) await query(victim, { kind: 'get', key: `k${at % 50}` })
     isRotten = false
     victim.engineDelayMs = 100
-    await cluster.until('the state comes in', () => written > 0)
+    await cluster.until('the snapshot transfer starts', () => written > 0)
     await cluster.wait(10_000)
     assert(written <= 2 && !isHealthy(victim), `${written} writes`)
     assert.deepEqual(await victim.engines.list(), ['group-0'])
     victim.engineDelayMs = 0
     victim.groups.setShortage(null)
-    await cluster.until('it is well', () => isHealthy(victim))
+    await cluster.until('the replica is healthy', () => isHealthy(victim))
   })
 })
 
@@ -353,7 +357,7 @@ test('an engine copy that failed on a write error is retried', () => {
     await cluster.wait(2_000)
     assert.equal(isHealthy(node), false)
     isFull = false
-    await cluster.until('it is well', () => isHealthy(node), 5_500)
+    await cluster.until('the replica is healthy', () => isHealthy(node), 5_500)
     await cluster.leader()
     assert.equal(await query(node, { kind: 'get', key: 'k1' }), '101 '.padEnd(100, '.'))
   })
@@ -373,7 +377,7 @@ test('the corrupt engine of a sole replica is reopened if it could not be replac
     }
     for (let at = 0; isHealthy(node); at++) await query(node, { kind: 'get', key: `k${at % 50}` })
     isRotten = false
-    await cluster.until('it is well', () => isHealthy(node), 5_500)
+    await cluster.until('the replica is healthy', () => isHealthy(node), 5_500)
     await cluster.leader()
     assert.equal(await query(node, { kind: 'get', key: 'k1' }), '101 '.padEnd(100, '.'))
     assert.equal(await cluster.execute({ kind: 'count' }), '1')
@@ -396,14 +400,14 @@ for (const dies of [true, false]) {
       }
       for (let at = 0; isHealthy(node); at++) await query(node, { kind: 'get', key: `k${at % 50}` })
       isRotten = false
-      await cluster.until('it failed', () => failures > 0, 5_500)
+      await cluster.until('the attempt fails', () => failures > 0, 5_500)
       assert.deepEqual(await node.engines.list(), ['next-0'])
       if (dies) {
         cluster.crash(node)
         node.engineFaults = null
         await cluster.start(node)
       }
-      await cluster.until('it is well', () => isHealthy(node), 10_000)
+      await cluster.until('the replica is healthy', () => isHealthy(node), 10_000)
       await cluster.leader()
       assert.equal(await query(node, { kind: 'get', key: 'k1' }), '101 '.padEnd(100, '.'))
       assert.equal(await cluster.execute({ kind: 'count' }), '1')
@@ -428,7 +432,7 @@ test('a sole replica with an uncompacted log rebuilds its state from the WAL', (
     }
     await groupOf(node)?.verifyEngine(() => undefined)
     assert.equal(isHealthy(node), false)
-    await cluster.until('it is well', () => isHealthy(node), 2_000)
+    await cluster.until('the replica is healthy', () => isHealthy(node), 2_000)
     await cluster.leader()
     for (let at = 0; at < 50; at++) {
       const value = `${at < 10 ? at + 50 : at} `.padEnd(100, '.')
@@ -439,7 +443,9 @@ test('a sole replica with an uncompacted log rebuilds its state from the WAL', (
 })
 
 for (const canBeCopied of [false, true]) {
-  const what = canBeCopied ? 'it heals by a copy of itself, when all can be read' : 'the rest says why'
+  const what = canBeCopied
+    ? 'and recovers by copying the engine once all of it is readable'
+    : 'and reports the corruption for the rest'
   test(`a sole replica with a corrupt block serves the readable data, ${what}`, () =>
     onlyReplica(canBeCopied))
 }
@@ -460,7 +466,7 @@ function onlyReplica(canBeCopied: boolean): Promise<void> {
     assert(answers.includes('!unhealthy'))
     assert(
       answers.some((answer) => !answer.startsWith('!')),
-      'what memory knows is answered',
+      'reads of cached data succeed',
     )
     isRotten = false
     assert.equal(await query(node, { kind: 'get', key: 'k1' }), '101 '.padEnd(100, '.'))

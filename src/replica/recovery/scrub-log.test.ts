@@ -106,14 +106,14 @@ test('records found missing when the WAL is reopened are rewritten from memory',
       node.disk.setFaults((call) => (call.operation === 'write' ? { kind: 'error', errno: 'EIO' } : null))
       assert.match(await propose(node, { kind: 'count' }), /^!(unknown|unhealthy)$/)
       node.disk.setFaults(null)
-      await cluster.until('the log writes again', () => node.log.status.kind === 'running')
+      await cluster.until('the WAL is writable again', () => node.log.status.kind === 'running')
       assert(isHealthy(node), place)
       await append(cluster, 5, round)
       const told = cluster.log.lines.filter(({ message }) => message.startsWith('rewriting lost WAL records'))
       restored = told.length
       cluster.crash(node)
       await cluster.start(node)
-      assert(isHealthy(node), `${place}, after a power cut`)
+      assert(isHealthy(node), `${place}, after power loss`)
       await cluster.leader()
       assert.equal(await query(node, { kind: 'get', key: `k${round}` }), `${round} `.padEnd(200, '.'))
     }
@@ -121,7 +121,7 @@ test('records found missing when the WAL is reopened are rewritten from memory',
   })
 })
 
-for (const where of ['in the engine', 'on its way into the engine']) {
+for (const where of ['in the engine', 'being installed']) {
   test(`lost WAL records are rewritten while a snapshot is ${where} (seed 550944)`, () => {
     const cluster = new ReplicaCluster(75, SMALL)
     return cluster.run(async () => {
@@ -138,8 +138,9 @@ for (const where of ['in the engine', 'on its way into the engine']) {
       if (where !== 'in the engine') node.engineDelayMs = 300
       cluster.network.unblock(leader.host, node.host)
       const { raft } = groupOf(node) ?? assert.fail()
-      await cluster.until('it takes a snapshot', () => raft.status().firstIndex > 100)
-      if (where === 'in the engine') await cluster.until('that is installed', () => raft.appliedIndex > 100)
+      await cluster.until('the replica receives a snapshot', () => raft.status().firstIndex > 100)
+      if (where === 'in the engine')
+        await cluster.until('the snapshot is installed', () => raft.appliedIndex > 100)
 
       node.disk.zeroSector(FIRST_SEGMENT, 2)
       node.disk.setFaults(null)
@@ -148,11 +149,14 @@ for (const where of ['in the engine', 'on its way into the engine']) {
       const kinds = noteRecords(node)
       node.engineDelayMs = 0
       await append(cluster, 1)
-      await cluster.until('it has caught up', () => raft.appliedIndex === groupOf(leader)?.raft.lastIndex)
+      await cluster.until(
+        'the replica has caught up',
+        () => raft.appliedIndex === groupOf(leader)?.raft.lastIndex,
+      )
       if (where !== 'in the engine') assert.equal(kinds[0], 'whole', 'nothing is appended before it')
       cluster.crash(node)
       await cluster.start(node)
-      assert(isHealthy(node), 'after a power cut')
+      assert(isHealthy(node), 'after power loss')
     })
   })
 }
@@ -167,7 +171,7 @@ test('a replica recovers from an engine failure even if its WAL was corrupted me
       await append(cluster, 20, round)
       await failEngine(node)
       const place = rot(node, random)
-      await cluster.until(`it is well after ${place}`, () => isHealthy(node), 10_000)
+      await cluster.until(`the replica is healthy after ${place}`, () => isHealthy(node), 10_000)
     }
   })
 })
@@ -181,7 +185,7 @@ test('if a recovering replica finds WAL corruption, the other groups rewrite the
     await node.groups.found(other, (groupOf(node) ?? assert.fail()).raft.status().membership)
     await failEngine(node)
     for (const sector of [0, 1]) node.disk.zeroSector(FIRST_SEGMENT, sector)
-    await cluster.until('it is well', () => isHealthy(node))
+    await cluster.until('the replica is healthy', () => isHealthy(node))
     cluster.crash(node)
     await cluster.start(node)
     assert.equal(node.groups.groups.get(other)?.raft.isRepairing, false)
@@ -202,7 +206,7 @@ for (const failing of [1, 2, 3, 4]) {
         const isFailing = operation === 'write' && path.endsWith('.segment') && ++writes === failing
         return isFailing ? { kind: 'error', errno: 'EIO' } : null
       })
-      await cluster.until('it is well', () => isHealthy(node))
+      await cluster.until('the replica is healthy', () => isHealthy(node))
       assert(writes > failing)
       cluster.crash(node)
       await cluster.start(node)

@@ -76,7 +76,7 @@ async function expectOutcome(
 ): Promise<void> {
   const before = replicaOf(victim)
   await cluster.until(
-    'it begins anew or stops',
+    'the replica restarts or stops',
     () => before.health.kind === 'failed' || replicaOf(victim) !== before,
   )
   if (needsRestart) {
@@ -85,12 +85,15 @@ async function expectOutcome(
       health.kind === 'failed' ? health.reason : health.kind,
       /the WAL lost records of this replica/,
     )
-    await cluster.until('it says so', () => victim.groups.recoveryOf(CLUSTER_GROUP)?.needsOperator === true)
+    await cluster.until(
+      'the replica reports that it needs an operator',
+      () => victim.groups.recoveryOf(CLUSTER_GROUP)?.needsOperator === true,
+    )
     await cluster.stop(victim)
     await cluster.start(victim)
   }
   await append(cluster, 5)
-  await cluster.until('it is repaired', () => !replicaOf(victim).raft.isRepairing)
+  await cluster.until('the replica is repaired', () => !replicaOf(victim).raft.isRepairing)
   assert.equal(replicaOf(victim).health.kind, 'healthy')
 }
 
@@ -105,7 +108,7 @@ test('a leader does not step down while its only live follower is under repair',
     assert(replicaOf(one).raft.isRepairing)
     assert(!replicaOf(leader).resign())
     one.engineDelayMs = 0
-    await cluster.until('it is repaired', () => !replicaOf(one).raft.isRepairing, 60_000)
+    await cluster.until('the replica is repaired', () => !replicaOf(one).raft.isRepairing, 60_000)
     await cluster.wait(100)
     assert(replicaOf(leader).resign())
     await cluster.leader([leader, one])
@@ -130,7 +133,7 @@ test('a leader does not transfer leadership to an intact follower that could not
     assert(!replicaOf(leader).handOver())
     for (const node of damaged) node.engineDelayMs = 0
     const isRepaired = (node: ClusterNode): boolean => !replicaOf(node).raft.isRepairing
-    await cluster.until('they are repaired', () => damaged.every(isRepaired), 60_000)
+    await cluster.until('the replicas are repaired', () => damaged.every(isRepaired), 60_000)
     await cluster.wait(100)
     assert(replicaOf(leader).handOver())
   })
@@ -145,7 +148,10 @@ test('a stopping leader first repairs its followers, so that one can take over',
       await loseEngine(cluster, node)
       node.engineDelayMs = 50
     }
-    await cluster.until('it knows of their repair', () => !canElect(replicaOf(leader).raft))
+    await cluster.until(
+      'the leader learns that its followers are under repair',
+      () => !canElect(replicaOf(leader).raft),
+    )
     await leader.groups.handOver(1_000)
     await cluster.stop(leader)
     await cluster.leader([one, other])
@@ -178,7 +184,7 @@ for (const lost of ['term', 'vote']) {
       assert(replicaOf(victim).raft.status().repair?.waitsFor.length, 'the vote is still in doubt')
       cluster.network.heal()
       await append(cluster, 3)
-      await cluster.until('it is repaired', () => !replicaOf(victim).raft.isRepairing)
+      await cluster.until('the replica is repaired', () => !replicaOf(victim).raft.isRepairing)
     })
   })
 }
@@ -196,11 +202,11 @@ test('a replica under repair recovers from memory when the WAL has no record of 
     for (const path of segmentsOf(victim.disk)) await victim.disk.disk().remove(path)
     victim.engineFaults = (call) => (call === 'verify' ? full() : null)
     await before.verifyEngine(() => undefined)
-    await cluster.until('it has begun anew', () => replicaOf(victim) !== before)
+    await cluster.until('the replica has restarted', () => replicaOf(victim) !== before)
     assert(replicaOf(victim).raft.isRepairing && replicaOf(victim).raft.lastIndex >= before.raft.lastIndex)
     cluster.network.heal()
     await append(cluster, 3)
-    await cluster.until('it is repaired', () => !replicaOf(victim).raft.isRepairing)
+    await cluster.until('the replica is repaired', () => !replicaOf(victim).raft.isRepairing)
   })
 })
 
@@ -220,7 +226,7 @@ test("a snapshot's late WAL record is not a loss for a replica that failed on th
     victim.engineFaults = (call) =>
       before.isRunning && firstIndex() > first && call === 'persist' ? full() : null
     await append(cluster, 200)
-    await cluster.until('it is retired', () => before.health.kind === 'renewing', 60_000)
+    await cluster.until('the replica starts recovering', () => before.health.kind === 'renewing', 60_000)
     victim.disk.setFaults(null)
     victim.disk.releaseStalls()
     await expectOutcome(cluster, victim, false)
@@ -234,7 +240,7 @@ for (const hasRot of [false, true]) {
       const { leader, one: victim, other } = await foundThree(cluster, 5)
       await cluster.stop(victim)
       replicaOf(leader).handOver()
-      await cluster.until('the other leads', () => replicaOf(other).isLeader)
+      await cluster.until('the other replica leads', () => replicaOf(other).isLeader)
       await append(cluster, 100)
       // The replica had voted for the current leader, and that vote survived the first loss.
       const { log, found } = await openLogOf(cluster, victim)
@@ -309,9 +315,9 @@ test('a replica is notified of a WAL loss that was found while it was being open
     for (const place of places) rot(victim, place)
     await failLogOnce(victim)
     victim.engineDelayMs = 0
-    await cluster.until('it has begun anew', () => replicaOf(victim) !== before)
+    await cluster.until('the replica has restarted', () => replicaOf(victim) !== before)
     cluster.network.heal()
-    await cluster.until('it is repaired', () => !replicaOf(victim).raft.isRepairing)
+    await cluster.until('the replica is repaired', () => !replicaOf(victim).raft.isRepairing)
     await append(cluster, 3)
     await cluster.wait(50)
     await cluster.stop(victim)

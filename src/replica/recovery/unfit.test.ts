@@ -38,7 +38,7 @@ async function diverge(cluster: ReplicaCluster, victim: ClusterNode): Promise<vo
   const fetched = await store.fetch([key], [])
   store.write([{ partition: partitionOf(key), key, value }], false, fetched, store.timeMs)
   await append(cluster, 1)
-  await cluster.until('it shows', () => !isHealthy(victim))
+  await cluster.until('the fault is detected', () => !isHealthy(victim))
 }
 
 async function assertNeverWrong(cluster: ReplicaCluster, victim: ClusterNode, forMs: number): Promise<void> {
@@ -74,15 +74,15 @@ test('a diverged state is not served after the log outgrows its limit and the le
     victim.engineFaults = (call, name) => (call === 'open' && name === 'refill-0' ? full() : null)
     const rest = cluster.nodes.filter((node) => node !== victim)
     await append(cluster, 200, rest)
-    await cluster.until('it gives up', () => groupOf(victim)?.health.kind === 'failed')
+    await cluster.until('the replica stops', () => groupOf(victim)?.health.kind === 'failed')
     await assertNeverWrong(cluster, victim, 1_000)
     const leader = await cluster.leader(rest)
     groupOf(leader)?.handOver()
-    await cluster.until('another leads', () =>
+    await cluster.until('another replica leads', () =>
       rest.some((node) => node !== leader && groupOf(node)?.isLeader),
     )
     victim.engineFaults = null
-    await cluster.until('it is well', () => isHealthy(victim))
+    await cluster.until('the replica is healthy', () => isHealthy(victim))
     await assertNeverWrong(cluster, victim, 1_000)
   })
 })
@@ -142,10 +142,10 @@ test('a leader that cannot send the snapshot that its only follower needs steps 
       return corruptionFault()
     }
     await cluster.start(late)
-    await cluster.until('the damage shows', () => !isHealthy(leader))
+    await cluster.until('the corruption is detected', () => !isHealthy(leader))
     await cluster.wait(500)
     assert.equal(groupOf(late)?.raft.leader, leader.id)
-    await cluster.until('the sound one leads', () => groupOf(sound)?.isLeader === true, 2_000)
+    await cluster.until('the intact replica leads', () => groupOf(sound)?.isLeader === true, 2_000)
     await append(cluster, 1, [sound])
     assert.match(await query(late, { kind: 'get', key: 'k3' }), /^53 /)
   })

@@ -57,7 +57,7 @@ async function takeFirst(store: StateStore, range: KeyRange): Promise<readonly K
     const { records, view } = await readRange(store, range)
     const writes = records.map(({ key }) => ({ partition: partitionOf(key), key, value: null }))
     const unknown = store.unknownOldValues(writes, false, view.fetched)
-    assert.deepEqual(unknown, [], 'what a range has read is known')
+    assert.deepEqual(unknown, [], 'keys in a fetched range need no further fetch')
     if (view.fetched !== null && !store.isCurrent(view.fetched)) continue
     store.write(writes, false, view.fetched, 1)
     finish(store)
@@ -80,7 +80,7 @@ test('keys that a command read in a range can be written without another fetch',
     finish(store)
   }
   await store.flushAll()
-  assert.equal(store.get('x1'), undefined, 'the engine alone has it')
+  assert.equal(store.get('x1'), undefined, 'the key is only in the engine')
   const taken = await takeFirst(store, { from: 'x', to: 'y', limit: 2 })
   assert.deepEqual(
     taken.map(({ key }) => key),

@@ -47,7 +47,7 @@ export class FrozenState implements MachineView {
   static async open(snapshot: EngineSnapshot): Promise<FrozenState> {
     try {
       const [encoded] = await snapshot.getMany([APPLIED_KEY])
-      if (typeof encoded !== 'string') throw new Error('the engine has no applied record to read under')
+      if (typeof encoded !== 'string') throw new Error('the engine has no applied record')
       return new FrozenState(snapshot, decodeApplied(encoded))
     } catch (error) {
       await snapshot.close()

@@ -30,7 +30,11 @@ test('caches a complete range until a key in it is written', () => {
   cache.written(1, 'a3')
   assert.equal(cache.get(range('a', 'b')), undefined)
   cache.keep(range('a', 'b', 2), recordsOf('a1', 'a2'))
-  assert.equal(cache.get(range('a', 'b', 2)), undefined, 'there may be more than those two')
+  assert.equal(
+    cache.get(range('a', 'b', 2)),
+    undefined,
+    'a read that reached its limit is not served from the cache',
+  )
   assert.equal(cache.bytes, 0)
 })
 

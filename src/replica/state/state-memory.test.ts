@@ -37,7 +37,7 @@ test('a write that supplies its old value needs no lookup and updates the hash',
     before = value
   }
   memory.write(replace('4', '3'), false, null)
-  assert.throws(() => memory.write(replace('5', '3'), false, null), /replaces something else/)
+  assert.throws(() => memory.write(replace('5', '3'), false, null), /differs from the stored value/)
 })
 
 test('a record that is rewritten within a batch reaches the hash and the cache with its last value', () => {

@@ -168,7 +168,7 @@ export class StateMemory {
       const hash = hashOf(write.key)
       const known = this.#oldValue(write, hash, clearsData, fetched)
       const before = known !== undefined ? known : metaBefore?.get(write.key)
-      assert(before !== undefined, 'a write without its old value would spoil the state hash')
+      assert(before !== undefined, 'a write without its old value would corrupt the state hash')
       const isCached = before === write.value || this.#replace(write, hash, before)
       if (isCached && write.partition !== META_PARTITION) toCache.push([write, hash])
     }
@@ -300,7 +300,7 @@ export class StateMemory {
     if (write.before !== undefined) {
       assert(
         changed === undefined || changed === write.before,
-        'a write replaces something else than it says',
+        'the old value of a write differs from the stored value',
       )
       return write.before
     }

@@ -331,7 +331,7 @@ test('the store is full while the engine is slow, by record count and by size', 
   fill(20, 1, 'v')
   assert.equal(store.isFull, true, 'twice flushRecords')
   await gated.release()
-  assert.equal(store.isFull, false, 'they are the next batch now')
+  assert.equal(store.isFull, false, 'the records now belong to the batch that is being flushed')
   fill(30, 1, 'x'.repeat(25_000))
   assert.equal(store.isFull, true)
   await gated.releaseAll()
@@ -418,7 +418,7 @@ test('a snapshot install is atomic, wherever the process crashes', async () => {
   assert.deepEqual(
     [...outcomes].sort((a, b) => a - b),
     [1, 9],
-    'both ends were seen',
+    'both outcomes occurred',
   )
 })
 

@@ -321,7 +321,7 @@ export class StateStore {
   finishEntry(position: LogPosition, timeMs: number, machineVersion: number, membership: Uint8Array): void {
     assert(position.index === this.#applied.position.index + 1, 'entries are applied one by one')
     assert(timeMs >= this.#timeMs, 'logical time never runs backwards')
-    assert(machineVersion >= this.#applied.machineVersion, 'the machine version never falls')
+    assert(machineVersion >= this.#applied.machineVersion, 'the state machine version must not decrease')
     assert(!this.#isInstalling)
     const { epochs } = this.#memory.keys
     const scope = this.#scope
@@ -458,7 +458,7 @@ export class StateStore {
   async discardStaged(epoch: number): Promise<void> {
     assert(
       epoch !== this.#memory.keys.epochs.data && epoch !== this.#memory.keys.epochs.meta,
-      'the state itself',
+      'the epoch belongs to the live state',
     )
     await this.#write([
       { kind: 'deleteRange', ...dataEpochs(epoch, epoch + 1) },
@@ -471,7 +471,10 @@ export class StateStore {
    * applied until it settles. A partly applied entry is discarded.
    */
   async install(applied: AppliedRecord, hash: StoredHash): Promise<void> {
-    assert(applied.position.index > this.#applied.position.index, 'a snapshot never takes the state back')
+    assert(
+      applied.position.index > this.#applied.position.index,
+      'a snapshot must not be older than the state',
+    )
     assert(!this.#isInstalling, 'one snapshot at a time')
     this.#isInstalling = true
     // A later `confirmInstall` must not write the applied record of the state that is being replaced.

@@ -349,7 +349,7 @@ export class ValueCache {
 
   #segmentAt(location: number): Segment | LongValue {
     const segment = this.#segments[location >>> UNIT_BITS]
-    assert(segment !== null && segment !== undefined, 'the index of the value cache points at nothing')
+    assert(segment !== null && segment !== undefined, 'the value cache index refers to a missing entry')
     return segment
   }
 }

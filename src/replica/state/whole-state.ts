@@ -45,7 +45,7 @@ export class WholeState {
   static async of(view: EngineSnapshot): Promise<WholeState> {
     try {
       const [encoded] = await view.getMany([APPLIED_KEY])
-      if (typeof encoded !== 'string') throw new Error('the engine has no applied record to read under')
+      if (typeof encoded !== 'string') throw new Error('the engine has no applied record')
       return new WholeState(view, encoded, (await StoredHash.read(view)).digest())
     } catch (error) {
       await view.close()

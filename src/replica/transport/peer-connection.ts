@@ -118,7 +118,7 @@ export class PeerConnection {
   }
 
   request(kind: number, write: (writer: ByteWriter) => void, onResponse: OnResponse): void {
-    assert(this.isUp, 'requests go over connections that are up')
+    assert(this.isUp, 'a request requires an established connection')
     this.#lastRequestId += 1
     const id = this.#lastRequestId
     this.#requests.set(id, onResponse)

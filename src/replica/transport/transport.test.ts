@@ -267,16 +267,16 @@ flipped[flipped.length - 1] = 0
 const VIOLATIONS: readonly [string, readonly Uint8Array[]][] = [
   ['frames before the hello', [raftFrame(4, 'evil'), hello(), raftFrame(4, 'evil')]],
   ['another version', [hello('cluster', 2, PROTOCOL_VERSION + 1), raftFrame(4, 'evil')]],
-  ['a member of no cluster', [hello('', 2), raftFrame(4, 'evil')]],
+  ['a member without a cluster ID', [hello('', 2), raftFrame(4, 'evil')]],
   ['a second hello', [hello(), hello('cluster', 3), raftFrame(4, 'evil')]],
   ['a wrong checksum', [hello(), flipped, raftFrame(4, 'evil')]],
   ['an unknown type', [hello(), makeFrame(42 as FrameType, () => undefined), raftFrame(4, 'evil')]],
-  ['what is no group', [hello(), raftFrame(2 ** 40, 'evil'), raftFrame(4, 'evil')]],
+  ['an invalid group ID', [hello(), raftFrame(2 ** 40, 'evil'), raftFrame(4, 'evil')]],
   [
-    'a body that ends too soon',
+    'a truncated body',
     [hello(), makeFrame(FrameType.raft, (writer) => writer.varint(4)), raftFrame(4, 'evil')],
   ],
-  ['a hello too long', [hello('x'.repeat(10_000)), raftFrame(4, 'evil')]],
+  ['an oversized hello', [hello('x'.repeat(10_000)), raftFrame(4, 'evil')]],
 ]
 
 for (const [what, frames] of VIOLATIONS) {
@@ -370,7 +370,7 @@ test('messages to a peer that does not read are dropped and reported above the b
     const dropped = withEvents('unreachable', one).length
     assert(dropped >= 2 && dropped < 8, `${dropped} of 8 dropped`)
     assert.equal(one.transport.hasRoom(two.id), false)
-    assert.equal(await ask(one, 2, 'x'), null, 'requests are not queued without end either')
+    assert.equal(await ask(one, 2, 'x'), null, 'queued requests are limited too')
   })
 })
 

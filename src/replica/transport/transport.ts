@@ -245,7 +245,7 @@ export class Transport {
         this.#learnAddress(hello)
       },
       onFrame: (type) => {
-        this.#world.logger.warning('peer sent a frame that does not belong on this connection', {
+        this.#world.logger.warning('peer sent an unexpected frame on this connection', {
           type,
           address,
         })

@@ -10,7 +10,8 @@ export const LISTENER_OPTIONS = {
     kind: countKind,
     default: LIMIT_DEFAULTS.connectionsMax,
     summary: 'Maximum number of client connections on each of the Redis, Milvus and eRaft ports',
-    detail: 'Unauthenticated connections give way to new ones. See [Limits](../operations/limits.md).',
+    detail:
+      'Unauthenticated connections are evicted to admit new ones. See [Limits](../operations/limits.md).',
     section: 'Limits',
   },
   'max-unauthenticated-connections': {

@@ -387,7 +387,7 @@ export const OPTIONS = {
   'redis-mode': option({
     kind: choiceKind(['cluster', 'standalone']),
     default: 'cluster',
-    summary: 'What INFO, HELLO and CLUSTER report to Redis clients',
+    summary: 'Server mode that INFO, HELLO and CLUSTER report to Redis clients',
     detail:
       'With `standalone`, clients that detect a cluster treat the node as one plain Redis server. Replication is unaffected.',
     section: 'Node',

@@ -84,7 +84,7 @@ export function targetOf({ kind, name }: AccessEdit): string {
   return `${kind} ${name}`
 }
 
-/** What an edit changes of a user. Omits passwords and rules, which may contain secrets and key names. */
+/** Describes the changes that an edit makes to a user. Omits passwords and rules, which may contain secrets and key names. */
 function detailOf(edit: UserEdit, before: User | undefined): string {
   const { isEnabled: wasEnabled = false, roles: oldRoles = [], redisRules: oldRules = [] } = before ?? {}
   const { isEnabled = wasEnabled, roles = oldRoles, redisRules = oldRules, passwords = [] } = edit

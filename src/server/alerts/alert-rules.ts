@@ -153,9 +153,9 @@ const RULE_TABLE: readonly AlertRule[] = [
     threshold: 0,
     clearsAt: 0,
     forMs: 0,
-    summary: 'The log archive got a gap within the last hour',
+    summary: 'A gap was recorded in the log archive within the last hour',
     meaning:
-      'The times in the gap can never be restored. The node has started a backup, from which later times can be.',
+      'No point in time within the gap can be restored. The node has started a backup, which makes later times restorable.',
     action: 'Run `holdfast backup history` for the gap and its cause.',
   },
   {

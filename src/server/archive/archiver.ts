@@ -47,7 +47,7 @@ export type ArchiverParts = {
   readonly blocker: () => string | null
 }
 
-/** What the archiver knows during one term as the control leader. */
+/** The archiver's state during one term as the control leader. */
 type Tenure = {
   readonly term: number
   readonly base: ChainBase

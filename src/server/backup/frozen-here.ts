@@ -34,7 +34,7 @@ async function* pagesOf(state: WholeState, group: GroupId): AsyncGenerator<reado
   try {
     yield* state.pages()
   } catch (error) {
-    const trouble = engineTrouble(`group ${group} can't be read for a backup`, error)
+    const trouble = engineTrouble(`group ${group} cannot be read for a backup`, error)
     if (trouble === null) throw error
     const { message } = trouble.error
     throw trouble.kind === 'damaged'

@@ -102,7 +102,7 @@ export class RestoredState {
 
   async replay({ first, point, last, untilMs, groups }: ReplayPlan): Promise<void> {
     const base = this.#base
-    assert(base !== null, 'a backup is loaded first')
+    assert(base !== null, 'a backup must be loaded first')
     const archive = new Archive(this.#source, base.clusterId)
     const from = this.#replayed === null ? first : this.#replayed.sequence + 1
     for await (const object of archive.read({ first: from, last }, this.#replayed?.hash)) {

@@ -37,7 +37,11 @@ test('a node whose corrupt WAL ends before the others joined does not count as a
   await cluster.run(1_000)
   first.crash('close', false)
   for (const node of cluster.nodes) node.start()
-  await cluster.runUntil('all have joined', () => others.every(({ running }) => running !== null), 30_000)
+  await cluster.runUntil(
+    'all nodes have joined',
+    () => others.every(({ running }) => running !== null),
+    30_000,
+  )
   await cluster.run(500)
   for (const node of cluster.nodes) node.crash('close', true)
   corruptWal(first, '"kind":"join"')
@@ -49,7 +53,7 @@ test('a node whose corrupt WAL ends before the others joined does not count as a
   assert.equal(await isSole, false)
   for (const node of others) node.start()
   await cluster.runUntil(
-    'its peers repair it',
+    'the peers repair the node',
     () => first.running?.status().storage.state === 'healthy',
     30_000,
   )

@@ -22,7 +22,7 @@ import { Balancer } from './balancer.ts'
 import { ROUND_MS } from './cluster-observer.ts'
 import { deleteMovedReplicas } from './moved-replicas.ts'
 
-/** What the control leader said counts for so long, which covers an election. */
+/** How long a request from the control leader stays valid; long enough to cover an election. */
 const REQUEST_TTL_MS = 5_000
 /** The control leader repeats a request that has had no response for this long. */
 const RESPONSE_TIMEOUT_MS = 3_000

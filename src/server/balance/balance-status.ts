@@ -5,7 +5,7 @@ import type { BalancingMode } from '../../cluster/balance-plan.ts'
 export type BalanceStatus = {
   /** `unknown`: this node has not heard from a control leader recently. */
   readonly state: 'balanced' | 'moving' | 'waiting' | 'paused' | 'off' | 'unknown'
-  /** What it is doing or waiting for. */
+  /** The balancer's current action, or the reason that it waits. */
   readonly detail: string | null
   readonly mode: BalancingMode
   readonly unreachable: readonly UnreachableNode[]

@@ -98,7 +98,7 @@ function leaderCounts(nodes: readonly SimNode[]): readonly number[] {
   return led.map(({ length }) => length).sort((left, right) => left - right)
 }
 
-test('four groups on three nodes spread onto five, and heal when one is lost for good', async (t) => {
+test('four groups on three nodes spread onto five, and are rebuilt when a node is permanently lost', async (t) => {
   const cluster = await begin(1, 4)
   const [n1, n2, n3, n4, n5] = cluster.nodes as Nodes
   const stops = [count(cluster, n2), count(cluster, n3)]
@@ -120,7 +120,7 @@ test('four groups on three nodes spread onto five, and heal when one is lost for
     [['n1', 0]],
   )
   for (const stop of stops) await stop()
-  await t.test('a dead node that returns after all receives replicas again', async () => {
+  await t.test('a node that was declared dead receives replicas again when it returns', async () => {
     const stop = count(cluster, n4)
     n1.start()
     await expectBalance(cluster, cluster.nodes)
@@ -139,7 +139,7 @@ test('a replica that returns starts above its old term and does not vote while i
   const held = n4.replicas.find((one) => one.group === group)?.raft.term as number
   assert.ok(former.disk.paths().includes(`replica-${group}.tombstone`))
   n4.crash('close', true)
-  await cluster.runUntil('it returns', () => dataGroupsOf(former) === 2, 20_000)
+  await cluster.runUntil('the replicas return to the node', () => dataGroupsOf(former) === 2, 20_000)
   const { raft } = former.replicas.find((one) => one.group === group) ?? assert.fail()
   assert.ok(raft.isRepairing && raft.lastIndex === 0 && raft.term > 1 && raft.term <= held + 1)
   assert.equal(former.running?.status().storage.state, 'healthy')
@@ -149,7 +149,7 @@ test('a replica that returns starts above its old term and does not vote while i
   assert.doesNotMatch(cluster.log.timeline(10_000), /corrupt/)
 })
 
-test('paused balancing moves nothing, and says so on every node', async () => {
+test('paused balancing moves nothing, and every node reports the pause', async () => {
   const cluster = await begin(3, 2)
   const [n1, n2, n3, n4] = cluster.nodes as Nodes
   await place(cluster, n1, 'BALANCING', 'PAUSE')

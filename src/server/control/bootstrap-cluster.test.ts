@@ -12,7 +12,7 @@ test('failed bootstrap attempts are retried with a delay until one gets a reply'
     router: {
       submit: (_request, responder) => {
         if (attemptsMs.push(scheduler.nowMs) < 3) responder.fail({ kind: 'storage', error: new Error('EIO') })
-        else responder.reply({ kind: 'refused', reason: 'the cluster is founded already' })
+        else responder.reply({ kind: 'refused', reason: 'the cluster is already bootstrapped' })
       },
     },
     isStopping: () => false,

@@ -56,6 +56,6 @@ function endpointOf(value: unknown): Endpoint {
 
 function recordOf(value: unknown, what: string): Readonly<Record<string, unknown>> {
   if (typeof value !== 'object' || value === null || Array.isArray(value))
-    throw new MalformedBytes(`${what} that is no record`)
+    throw new MalformedBytes(`${what} that is not an object`)
   return value as Record<string, unknown>
 }

@@ -149,7 +149,7 @@ function change(
   const collections = grants.revision === 0 ? changed : { ...changed, accessRevision: grants.revision }
   const value = encodeCollections(collections)
   if (value.length > COLLECTIONS_BYTES_MAX && value.length > encodeCollections(before).length) {
-    const message = `all collections together are described by more than ${COLLECTIONS_BYTES_MAX} bytes: drop some, or shorten their properties`
+    const message = `the collection catalog would exceed ${COLLECTIONS_BYTES_MAX} bytes: drop collections, or shorten their properties`
     return refused(refuse('limitExceeded', message))
   }
   const dropped =

@@ -86,8 +86,8 @@ test('removing a leading node replaces its replicas without client errors, and i
   const counting = story.count(client)
   const asked = await story.ask(operator, 'REMOVENODE', 'n1')
   assert.deepEqual(asked.nodes[0]?.leaving, [0, 1, 2])
-  await story.cluster.runUntil('others vote', () => votersOf(n2).join(' ') === 'n2,n3,n4', 10_000)
-  await story.cluster.runUntil('it learns that it is gone', () => n1.failure !== null, 10_000)
+  await story.cluster.runUntil('the other nodes vote', () => votersOf(n2).join(' ') === 'n2,n3,n4', 10_000)
+  await story.cluster.runUntil('the node learns that it was removed', () => n1.failure !== null, 10_000)
   assert.match(String(n1.failure), /does not belong to the cluster any more/)
   n1.crash('close', false)
   assert.ok((await counting.stop()) > 20)
@@ -139,7 +139,7 @@ test('groups are added and removed under client load, and removed groups leave n
   assert.deepEqual(await ask(client, 'DBSIZE'), { kind: 'integer', value: KEYS.length })
   second.crash('close', true)
   second.start()
-  await cluster.runUntil('it serves again', () => second.running !== null, 10_000)
+  await cluster.runUntil('the node serves again', () => second.running !== null, 10_000)
   const other = await story.client(second)
   for (const key of KEYS)
     assert.deepEqual(await ask(other, 'GET', key), { kind: 'bulk', text: String(rounds) })
@@ -163,7 +163,7 @@ test('a new group is placed on empty nodes, serves all clients and moves when th
   assert.deepEqual(size, { kind: 'integer', value: KEYS.length })
   for (const gone of [fourth, fifth, sixth]) {
     await story.ask(operator, 'REMOVENODE', gone.host)
-    await cluster.runUntil('it learns that it is gone', () => gone.failure !== null, 30_000)
+    await cluster.runUntil('the node learns that it was removed', () => gone.failure !== null, 30_000)
     gone.crash('close', false)
   }
   await story.settled(operator)
@@ -183,7 +183,7 @@ test('a new group is created on a live node, and requests do not wait for an emp
   assert.deepEqual(size, { kind: 'integer', value: 1 })
   // The group gets slots only once it has a third replica.
   await cluster.run(3_000)
-  assert.deepEqual((await story.ask(client, 'SHOW')).changes, ['group 2 is being made'])
+  assert.deepEqual((await story.ask(client, 'SHOW')).changes, ['group 2 is being created'])
   first.start()
   await story.settled(client)
 })
@@ -199,7 +199,10 @@ test("a node's removal completes even if a group that depended on it is removed 
   await story.ask(client, 'REMOVEGROUP', 2)
   await story.cluster.run(30_000)
   const { changes } = await story.ask(client, 'SHOW')
-  assert.match(changes.join(), new RegExp(`node ${gone.host} is being removed: groups .*1 count on it`))
+  assert.match(
+    changes.join(),
+    new RegExp(`node ${gone.host} is being removed: groups .*1 still depend on it`),
+  )
   spare.start()
   await story.settled(client)
 })

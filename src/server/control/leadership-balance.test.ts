@@ -51,7 +51,7 @@ function keepFor(led: Led, seconds: number, staying: readonly ReplicaId[] = VOTE
 test('a node transfers leaderships until no node leads two more groups than another', () => {
   const led = groupsLedBy([self, self, self, self, self])
   keepFor(led, 60)
-  assert.equal(led.offers.length, 3, 'not one more than it takes')
+  assert.equal(led.offers.length, 3, 'no unnecessary transfer is made')
   const counts = VOTERS.map((voter) => led.leaders.filter((leader) => leader === voter).length)
   assert.deepEqual(
     counts.toSorted((left, right) => left - right),

@@ -115,17 +115,21 @@ test('no new quorum depends on a replica that waits for the term of a dead voter
       progress.set(id, { ...peer, recentlyActive: !dead.includes(id), isRepairing: repairing.includes(id) })
     return nextMembership({ ...status, progress }, wanted(...wish))
   }
-  assert.deepEqual(next([1, 2, 3], [3], [4], 1, 2, 4), { voters: ids(1, 2, 4), learners: [] }, 'not needed')
+  assert.deepEqual(
+    next([1, 2, 3], [3], [4], 1, 2, 4),
+    { voters: ids(1, 2, 4), learners: [] },
+    'the quorum does not need the dead voter',
+  )
   assert.deepEqual(
     next([1, 2, 3], [3], [4], 1, 4),
     { voters: ids(1, 2), learners: ids(4) },
-    'the dead go first',
+    'dead voters are removed first',
   )
   assert.deepEqual(next([1, 2, 3], [3], [4, 5], 1, 4, 5), { voters: ids(1, 2), learners: ids(4, 5) })
-  assert.equal(next([1, 2], [], [4], 1, 4), null, 'then it is about to be whole')
+  assert.equal(next([1, 2], [], [4], 1, 4), null, 'the replica is promoted only after its repair')
   assert.deepEqual(next([1, 2], [], [], 1, 4), { voters: ids(1, 4), learners: [] })
-  assert.equal(next([1, 2, 3], [3], [4], 1, 3, 4), null, 'the dead one is to stay')
-  assert.equal(next([1, 2, 3], [2, 3], [4], 1, 3, 4), null, 'and would be needed')
+  assert.equal(next([1, 2, 3], [3], [4], 1, 3, 4), null, 'the dead voter is still assigned')
+  assert.equal(next([1, 2, 3], [2, 3], [4], 1, 3, 4), null, 'the quorum would need the dead voter')
 })
 
 test('no change is proposed while one is pending, on followers, or if the membership matches', () => {

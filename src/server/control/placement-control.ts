@@ -53,7 +53,9 @@ export function placementControl(sources: PlacementSources): PlacementControl {
         const known = await askCluster(router(), { kind: 'read' }, false)
         if (known.kind === 'error') return known
         const refusal =
-          known.kind === 'catalog' ? await transferLeader(sources, known.catalog, change) : 'not founded yet'
+          known.kind === 'catalog'
+            ? await transferLeader(sources, known.catalog, change)
+            : 'the cluster is not bootstrapped yet'
         return refusal === null ? ask({ kind: 'read' }, false) : error(`ERR ${refusal}`)
       }
       if (change.kind === 'removeNode') return ask({ ...change, reachable: reachable() }, true)

@@ -60,7 +60,7 @@ export function executeSnapshotCommand(
   return done({ kind: 'snapshots', state: state.version === command.known ? null : state })
 }
 
-/** What the entry that drops `collection` must also write. Nothing unless the collection has snapshots. */
+/** Additional writes for the entry that drops `collection`. Empty unless the collection has snapshots. */
 export function writesForDrop(
   view: MachineView,
   collection: Collection,

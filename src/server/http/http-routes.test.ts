@@ -254,6 +254,6 @@ test('labels and help are escaped, and each metric appears once', () => {
     samples: [{ labels: { l: '"\\\n' }, value: Number.POSITIVE_INFINITY }],
   } as const
   assert.equal(renderMetrics([metric]), '# HELP a x\\ny\\\\\n# TYPE a gauge\na{l="\\"\\\\\\n"} +Inf\n')
-  assert.throws(() => renderMetrics([metric, metric]), /stands twice/)
+  assert.throws(() => renderMetrics([metric, metric]), /is defined twice/)
   assert.throws(() => renderMetrics([{ ...metric, kind: 'counter' }]), /disagree/)
 })

@@ -45,7 +45,7 @@ export function renderMetrics(metrics: readonly Metric[]): string {
   for (const metric of metrics) {
     const { name, kind, help } = metric
     assert(NAME_PATTERN.test(name), `not a metric name: ${name}`)
-    assert(!names.has(name), `metric ${name} stands twice`)
+    assert(!names.has(name), `metric ${name} is defined twice`)
     assert((kind === 'counter') === name.endsWith('_total'), `${name} and its kind disagree`)
     names.add(name)
     text += `# HELP ${name} ${escapeHelp(help)}\n# TYPE ${name} ${kind}\n`
@@ -58,7 +58,7 @@ export function renderMetrics(metrics: readonly Metric[]): string {
 function renderHistogram({ name, bounds, samples }: HistogramMetric): string {
   let text = ''
   for (const { labels, cumulative, sum } of samples) {
-    assert(cumulative.length === bounds.length + 1, `${name} has a count for each bound and one for all`)
+    assert(cumulative.length === bounds.length + 1, `${name} needs one count per bucket and a total`)
     for (const [index, count] of cumulative.entries()) {
       const le = renderValue(bounds[index] ?? Number.POSITIVE_INFINITY)
       text += renderSample(`${name}_bucket`, { ...labels, le }, count)

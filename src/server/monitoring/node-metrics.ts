@@ -158,7 +158,7 @@ function processMetrics(status: NodeStatus): readonly Metric[] {
     ),
     gauge(
       'holdfast_node_state',
-      'Always 1; the label says the state of each node as this one sees it',
+      'Always 1; the labels give the state of each node as seen by this node',
       nodes.map(({ id, state }) => ({ labels: { node: id, state }, value: 1 })),
     ),
   ]
@@ -189,7 +189,7 @@ function groupMetrics({ groups, moves, nodeId }: NodeStatus): readonly Metric[] 
     ),
     gauge(
       'holdfast_group_is_leader',
-      '1 if this node leads',
+      '1 if this node is the leader',
       all(({ leader }) => bit(leader === nodeId)),
     ),
     gauge('holdfast_group_slots', 'Hash slots the group owns', all(countSlots)),
@@ -315,8 +315,8 @@ function storageMetrics({ storage }: NodeStatus): readonly Metric[] {
 function clientMetrics({ clients }: NodeStatus): readonly Metric[] {
   return [
     single('gauge', 'holdfast_client_connections', 'Open client connections', clients.connections),
-    single('counter', 'holdfast_client_commands_total', 'Commands answered', clients.commands),
-    single('counter', 'holdfast_client_errors_total', 'Commands answered with an error', clients.errors),
+    single('counter', 'holdfast_client_commands_total', 'Commands processed', clients.commands),
+    single('counter', 'holdfast_client_errors_total', 'Commands that returned an error', clients.errors),
     single(
       'counter',
       'holdfast_client_refused_connections_total',

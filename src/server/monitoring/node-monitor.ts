@@ -98,6 +98,6 @@ function makeWebhook(
 ): AlertWebhook | null {
   if (alertWebhook === undefined || alertWebhook === null) return null
   const { http } = world
-  assert(http !== undefined, 'a world without HTTP has no webhook')
+  assert(http !== undefined, 'a webhook requires an HTTP client')
   return new AlertWebhook({ ...world, http }, alertWebhook, nodeId)
 }

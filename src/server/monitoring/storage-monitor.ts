@@ -119,7 +119,7 @@ export class StorageMonitor {
     )
     const found = this.budget.shortage ?? this.#inodes.shortage ?? this.#memory.shortage
     if (found?.name !== this.#shortage?.name) {
-      if (found === null) this.#world.logger.warning('the shortage has ended; accepting all writes')
+      if (found === null) this.#world.logger.warning('the resource shortage has ended; accepting all writes')
       else this.#world.logger.error('rejecting writes that add data', { error: found })
     }
     this.#shortage = found

@@ -111,7 +111,7 @@ test('a cancelled move ends with the slots at one of the two groups', async () =
     ])
     await asked
     await ask('HOLDFAST.PLACEMENT', 'CANCEL', String(move))
-    await scenario.cluster.runUntil('it ends', () => node.running?.status().moves === 0, 30_000)
+    await scenario.cluster.runUntil('the move ends', () => node.running?.status().moves === 0, 30_000)
     assert.deepEqual(await ask('GET', KEY), text(String(move)))
   }
 })

@@ -51,7 +51,7 @@ test('the survivor of three nodes forms a new cluster with its data, which empty
   assert.ok(statusOf(first)?.groups.every(({ leader }) => leader === null))
   first.crash('nothing', true)
   first.start(recovering(true))
-  await cluster.runUntil('it serves alone', () => first.running !== null, 10_000)
+  await cluster.runUntil('the node serves alone', () => first.running !== null, 10_000)
   const again = await story.client(first)
   const ask = (...words: readonly string[]): Promise<ClientReply> =>
     settle(words.join(' '), again.call(...words))
@@ -73,7 +73,7 @@ test('the survivor of three nodes forms a new cluster with its data, which empty
     first.running
       ?.status()
       .groups.every(({ replicas }) => replicas.filter(({ role }) => role === 'voter').length === 3) === true
-  await cluster.runUntil('three vote again', isWhole, 20_000)
+  await cluster.runUntil('three nodes vote again', isWhole, 20_000)
   // Until then, the first node's vote may still be needed.
   await cluster.run(1_000)
   first.crash('nothing', true)
@@ -91,7 +91,7 @@ test('a directory without a member, or with a lost WAL, is refused and left unch
     await forceNewCluster(world, () => true)
     return startNode(world, options)
   })
-  await story.cluster.runUntil('it refuses', () => node.startFailure !== null, 10_000)
+  await story.cluster.runUntil('the start fails', () => node.startFailure !== null, 10_000)
   assert.match(String(node.startFailure), /its WAL is missing/)
   assert.deepEqual(
     node.disk.paths().filter((path) => path === 'identity'),
@@ -103,8 +103,8 @@ test('a directory without a member, or with a lost WAL, is refused and left unch
     await forceNewCluster(world, () => true)
     return startNode(world, options)
   })
-  await story.cluster.runUntil('it refuses', () => node.startFailure !== null, 10_000)
-  assert.match(String(node.startFailure), /belongs to no member of a cluster/)
+  await story.cluster.runUntil('the start fails', () => node.startFailure !== null, 10_000)
+  assert.match(String(node.startFailure), /does not belong to a cluster member/)
 })
 
 test('a repaired but unsettled WAL loss blocks recovery only if it may hide a group', async () => {
@@ -131,7 +131,11 @@ test('a repaired but unsettled WAL loss blocks recovery only if it may hide a gr
     await forceNewCluster(world, () => true, SEGMENT_BYTES)
     return startUnwatched(world, options)
   })
-  await cluster.runUntil('it is decided', () => node.running !== null || node.startFailure !== null, 10_000)
+  await cluster.runUntil(
+    'the start succeeds or fails',
+    () => node.running !== null || node.startFailure !== null,
+    10_000,
+  )
   assert.equal(node.startFailure, null)
 })
 
@@ -149,7 +153,7 @@ test('a node without a data replica is refused, and an interrupted recovery bloc
   const fates = new Map<string, SimNode>()
   for (const node of cluster.nodes.slice(1)) {
     node.start(recover(false))
-    await cluster.runUntil('it is decided', () => node.startFailure !== null, 10_000)
+    await cluster.runUntil('the start succeeds or fails', () => node.startFailure !== null, 10_000)
     fates.set(String(node.startFailure), node)
     node.crash('nothing', true)
   }
@@ -164,9 +168,9 @@ test('a node without a data replica is refused, and an interrupted recovery bloc
     await writeIdentity(world.disk, { ...identity, clusterId: drawClusterId(world.random) })
     return startUnwatched(world, options)
   })
-  await cluster.runUntil('it refuses', () => node.startFailure !== null, 10_000)
+  await cluster.runUntil('the start fails', () => node.startFailure !== null, 10_000)
   assert.match(String(node.startFailure), /was interrupted/)
   node.crash('nothing', true)
   node.start(recover(true))
-  await cluster.runUntil('it serves', () => node.running !== null, 10_000)
+  await cluster.runUntil('the node serves', () => node.running !== null, 10_000)
 })

@@ -86,7 +86,7 @@ export async function forceNewCluster(
 ): Promise<string | null> {
   const identity = await readIdentity(world.disk)
   if (identity === null || identity.replicaId === null || identity.clusterId === null)
-    throw refusal('the data directory belongs to no member of a cluster')
+    throw refusal('the data directory does not belong to a cluster member')
   await refuseLostLog(world.disk, identity)
   const { replicaId, clusterId, nodeId } = identity
   const log = await openSharedLog({

@@ -152,7 +152,7 @@ test('a refused write is not resubmitted after a later write has executed', asyn
   harness.send('w4', 'elsewhere')
   harness.answer('w1', MOVED)
   await harness.pass(10)
-  assert.deepEqual(harness.started, ['w1', 'w2', 'w3', 'w4'], 'others are under way')
+  assert.deepEqual(harness.started, ['w1', 'w2', 'w3', 'w4'], 'other commands are in flight')
   harness.answer('w2', 'v')
   for (const name of ['w3', 'w4']) harness.answer(name, MOVED)
   assert.equal(harness.replies.get('w1'), MOVED)

@@ -28,7 +28,7 @@ function parsed(...args: readonly string[]): ParsedCommand {
 }
 
 function route(request: DataRequest): RequestRoute {
-  return routeOf(catalog, request) ?? assert.fail('nobody serves it')
+  return routeOf(catalog, request) ?? assert.fail('no group serves the slot')
 }
 
 function groupOf(request: DataRequest): number {
@@ -92,7 +92,7 @@ test('SCAN visits the groups in turn and ends after the last', () => {
     cursor = end === String(SLOT_COUNT) ? '0' : String(Number(end) * 2 ** 32)
   } while (cursor !== '0')
   assert.deepEqual(visited, [1, 2, 3])
-  assert.equal(groupOf(parsed('scan', String(2 ** 60))), 3, 'a cursor behind the end stays there')
+  assert.equal(groupOf(parsed('scan', String(2 ** 60))), 3, 'a cursor beyond the end is unchanged')
   assert.equal(groupOf(parsed('scan', 'x')), 1)
 })
 

@@ -199,7 +199,7 @@ test('an up-to-date follower sends writes untagged and retries only when its log
   assert.deepEqual([at.followed.map(({ operation }) => operation.command), at.sent], [['w'], []])
   at.lead(B)
   at.pass(ATTEMPT_MS + 200)
-  assert.equal(at.followed.length, 1, 'only the log can tell that it did not happen')
+  assert.equal(at.followed.length, 1, 'the write is not retried until the log shows that it was not applied')
   at.fail(at.followed[0], { kind: 'notCommitted' })
   at.pass(100)
   assert.deepEqual(
@@ -269,7 +269,7 @@ test('a waiting read is served locally when this node becomes the leader', () =>
   assert.equal(at.queried.length, 1)
   at.queried[0]?.responder.fail({ kind: 'notLeader', leader: null })
   at.pass(100)
-  assert.equal(at.queried.length, 2, 'and also after an attempt that failed')
+  assert.equal(at.queried.length, 2, 'the read is also served locally after a failed attempt')
 })
 
 test('a local proposal with an unknown outcome is never retried', () => {
@@ -299,9 +299,9 @@ test('a write sent to a deposed leader is resent to the new one with the same ta
   assert.deepEqual(at.sentCommands, [`w>${A}`, `w>${B}`])
   assert.equal(at.sent[1]?.operation.command, 'w#1')
   at.fail(at.sent[0], { kind: 'notLeader', leader: null })
-  assert.equal(at.sent.length, 2, 'the failure of an attempt that was given up means nothing')
+  assert.equal(at.sent.length, 2, 'the failure of an abandoned attempt is ignored')
   at.sent[0]?.operation.reply('done')
-  assert.deepEqual(at.ends, ['w=done'], 'its answer is an answer')
+  assert.deepEqual(at.ends, ['w=done'], 'the reply to an abandoned attempt is accepted')
 })
 
 test('at the deadline, a pending write fails as overloaded and a logged one as unknown', () => {
@@ -376,7 +376,7 @@ test('the writes of a lane stay in order across failures', () => {
   at.submit('w1', true, lane)
   at.connected.add(A)
   at.submit('w2', true, lane)
-  assert.deepEqual(at.sentCommands, [], 'the second waits for the first, although it could go')
+  assert.deepEqual(at.sentCommands, [], 'the second write waits for the first, although it has a route')
   at.pass(200)
   assert.deepEqual(at.sentCommands, [`w1>${A}`, `w2>${A}`])
   at.fail(at.sent[0], { kind: 'unknown' })

@@ -205,7 +205,7 @@ export class GroupRouter<Command, Reply> {
         this.#openUntil(() => true),
         () => ({ kind: 'stopping' }),
       )
-    assert(this.#open.count === 0, 'every operation was ended')
+    assert(this.#open.count === 0, 'an operation is still open')
   }
 
   onDone(operation: Operation<Command, Reply>, reply: Reply | null): void {

@@ -33,7 +33,10 @@ test('removing any member keeps the others in order', () => {
         } else {
           const [member] = model.splice(at % model.length, 1) as [Member]
           chain.remove(member)
-          assert.ok(member.previous === null && member.next === null, 'what left keeps nobody alive')
+          assert.ok(
+            member.previous === null && member.next === null,
+            'a removed member keeps no references to others',
+          )
         }
         assert.ok(membersOf(chain).every((member, place) => member === model[place]))
         assert.equal(chain.count, model.length)
@@ -52,5 +55,5 @@ test('removing a member twice throws', () => {
   chain.add(one)
   chain.add(other)
   chain.remove(other)
-  assert.throws(() => chain.remove(other), /was not there/)
+  assert.throws(() => chain.remove(other), /was not open/)
 })

@@ -47,7 +47,7 @@ export class OpenOperations<Member extends ChainLink<Member>> {
   /** `member` must be in the list. */
   remove(member: Member): void {
     const { previous, next } = member
-    assert(previous !== null || this.#first === member, 'an operation left that was not there')
+    assert(previous !== null || this.#first === member, 'the removed operation was not open')
     if (previous === null) this.#first = next
     else previous.next = next
     if (next === null) this.#last = previous

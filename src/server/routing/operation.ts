@@ -120,7 +120,7 @@ export class Operation<Command, Reply> implements Responder<Reply> {
   }
 
   begun(): void {
-    assert(!this.isWrite, 'writes are never long')
+    assert(!this.isWrite, 'only a read can be long-running')
     this.isLong = this.state === 'local'
   }
 

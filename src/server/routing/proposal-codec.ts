@@ -53,7 +53,7 @@ export function readProposalHeader(reader: ByteReader, gateway: ReplicaId): Prop
   const incarnation = reader.varint()
   const stream = reader.varint()
   const first = reader.varint()
-  if (first === 0) throw new MalformedBytes('places of a stream begin with 1')
+  if (first === 0) throw new MalformedBytes('stream positions start at 1')
   return { group, id: { gateway, incarnation, term, stream }, first, count: reader.varint() }
 }
 

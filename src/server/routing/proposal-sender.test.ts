@@ -86,7 +86,7 @@ class Hands {
     this.#leader = new ProposalSender({
       ...common,
       self: LEADER,
-      transport: { isConnected: () => true, request: () => assert.fail('the leader asks nobody') },
+      transport: { isConnected: () => true, request: () => assert.fail('the leader must not send requests') },
       localGroup: () => leading as unknown as Group<TinyCommand, string>,
     })
     this.group = group as unknown as Group<TinyCommand, string>
@@ -149,7 +149,7 @@ test('writes of one event loop iteration share a request and are accepted once',
   at.carry(0)
   at.pass(2 * ANSWER_TIMEOUT_MS)
   assert.deepEqual([at.requests.length, at.taken], [1, ['a', 'b', 'c']])
-  assert.equal(at.clock.pendingTimers, 0, 'nothing is left to look at')
+  assert.equal(at.clock.pendingTimers, 0, 'no timer remains')
 })
 
 test('unacknowledged writes are resent in order after a reconnect', () => {
@@ -244,7 +244,7 @@ test('retransmission waits while there is no leader and stops in a later term', 
   at.raft.term = makeTerm(2)
   at.pass(10 * POLL_MS)
   assert.deepEqual([at.requests.length, at.clock.pendingTimers], [2, 0])
-  assert.deepEqual(at.failures, [], 'the log will tell')
+  assert.deepEqual(at.failures, [], 'the outcome is left to the log')
 })
 
 test('a refusal fails no write, but closing the stream fails the unaccepted ones', () => {
@@ -261,7 +261,7 @@ test('a refusal fails no write, but closing the stream fails the unaccepted ones
   at.refusal = null
   at.send('d')
   at.carry(2)
-  assert.deepEqual(at.taken, ['d'], 'in a stream of its own')
+  assert.deepEqual(at.taken, ['d'], 'the next write starts a new stream')
 })
 
 test('an acknowledgement beyond the last position sent is malformed', () => {

@@ -185,7 +185,9 @@ export class ProposalSender<Command, Reply> {
     // The stream's term has ended or is about to. The local log will show the outcome.
     if (taken.kind === 'refused') return
     if (taken.next > stream.lastPlace + 1) {
-      throw new MalformedBytes(`the leader took places up to ${taken.next - 1}, of ${stream.lastPlace}`)
+      throw new MalformedBytes(
+        `the leader accepted positions up to ${taken.next - 1}, of ${stream.lastPlace}`,
+      )
     }
     if (taken.closedBy === 'behind') group.pace.fellBehind()
     group.sent.onTaken(stream, taken.next, taken.closedBy === null ? null : failureOf(taken.closedBy))

@@ -25,7 +25,7 @@ const REUSED_BYTES_MAX = 32 * 1024 * 1024
 
 export type Effect = { readonly args: readonly ByteString[]; readonly database: number }
 
-/** What all steps of one logged command share. */
+/** The state shared by all steps of one logged command. */
 export type EffectsScope = {
   readonly machine: Machine<KvCommand, Reply>
   readonly context: Context

@@ -69,7 +69,7 @@ export class SpaceService implements SpaceGate, DiskPressure {
     return this.monitor.shortage ?? ofDataGroup?.[1] ?? null
   }
 
-  /** What is left of the budget; zero while the disk is full. */
+  /** The remaining disk budget; zero while the disk is full. */
   get availableBytes(): number {
     const { latest, shortage } = this.monitor.budget
     return shortage === null ? (latest?.availableBytes ?? 0) : 0

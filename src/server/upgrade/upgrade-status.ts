@@ -15,7 +15,7 @@ export type ClusterVersions = {
   readonly members: readonly MemberVersions[]
 }
 
-/** What a join reply tells the new member. The first release sends neither field. */
+/** The versions that a new member learns from its join reply. The first release sends neither field. */
 export type InheritedVersions = { readonly clusterVersion: number; readonly v1MaxValueBytes: number }
 
 /** One node's view, in `/status`. */
@@ -37,7 +37,7 @@ export function agreedVersion({ clusterVersion, members }: ClusterVersions): num
   return Math.max(clusterVersion, Math.min(...limits))
 }
 
-/** What prevents the next version. */
+/** Lists the reasons that the cluster version cannot rise. */
 export function upgradeBlockers({ clusterVersion, members }: ClusterVersions): readonly string[] {
   return members.flatMap(({ nodeId, supported, hold }) => {
     if (supported === null) return [`${nodeId} is unreachable`]

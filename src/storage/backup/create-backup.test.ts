@@ -241,7 +241,7 @@ test('a stalled node that lost its lease cannot harm the backup of the new holde
     )
     await new Promise((resolve) => setImmediate(resolve))
     workload.bucket.setFaults(null)
-    assert(calls >= stalls, `it was done after ${calls} calls`)
+    assert(calls >= stalls, `the backup finished after ${calls} calls`)
     workload.edit(0.2, 5)
     const { manifest } = await workload.backup({ holder: 'another' })
     workload.bucket.releaseStalls()
@@ -296,7 +296,7 @@ test('failed attempts do not accumulate key files', async () => {
   const lists = async (): Promise<number> => (await workload.disk.disk().list(BACKUP_DIRECTORY)).length
   const before = await lists()
   const fail = async (): Promise<void> => {
-    throw storageError('engineDamaged', { message: 'the source is damaged' })
+    throw storageError('engineDamaged', { message: 'the source is corrupt' })
   }
   for (let attempt = 0; attempt < 5; attempt++)
     await assert.rejects(workload.backup({ assertSound: fail }), { name: 'engineDamaged' })

@@ -68,7 +68,7 @@ export class JobLease {
       const version = await put(world, { holder, token: makeRunId(world.random), runs }, condition)
       return new JobLease(world, holder, { version, runs })
     } catch (error) {
-      if (isTaken(error)) throw inProgress(store, 'another one', 0)
+      if (isTaken(error)) throw inProgress(store, 'another process', 0)
       throw error
     }
   }
@@ -100,7 +100,7 @@ export class JobLease {
     try {
       this.#version = await put(this.#world, record, { kind: 'ifVersion', version: this.#version })
     } catch (error) {
-      if (isTaken(error)) throw inProgress(this.#world.store, 'another one', 0)
+      if (isTaken(error)) throw inProgress(this.#world.store, 'another process', 0)
       throw error
     }
   }

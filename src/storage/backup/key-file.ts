@@ -184,6 +184,6 @@ async function orUnusable<Result>({ path }: KeyFile, reading: Promise<Result>): 
   try {
     return await reading
   } catch (error) {
-    throw new KeyFileUnusable(`${path} can't be read`, { cause: error })
+    throw new KeyFileUnusable(`${path} cannot be read`, { cause: error })
   }
 }

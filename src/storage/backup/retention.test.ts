@@ -36,7 +36,7 @@ test('old backups expire, except the newest verified one and the newest that sha
   assert.deepEqual(chooseExpired(backups, 100, 99), [])
 })
 
-test('the newest backups are kept even if none was verified, and an unreadable one gets no protection', () => {
+test('the newest backups are kept even if none was verified, and an unreadable one is not protected', () => {
   const unread = { name: 'b9', madeMs: 9, manifest: null }
   const backups = [backup(1, ['a'], 'none'), backup(2, ['b'], 'none'), backup(3, ['b', 'c'], 'none'), unread]
   assert.deepEqual(chooseExpired(backups, 100, 10), ['b2', 'b9'])

@@ -23,7 +23,7 @@ export async function* dumpLog(
   options: { readonly withEntries?: boolean; readonly only?: string } = {},
 ): AsyncGenerator<string, void, undefined> {
   const names = await disk.list(directory)
-  if (names.length === 0) yield `${directory}: no log here`
+  if (names.length === 0) yield `${directory}: no WAL found`
   for (const name of names) {
     if (options.only !== undefined && name !== options.only) continue
     const number = segmentNumber(name)
@@ -84,7 +84,7 @@ function describe(record: FileRecord | GroupRecord): string {
   switch (record.kind) {
     case 'start': {
       const { predecessor, end, floor } = record.start
-      const before = predecessor === 0 ? 'nothing before it' : `continues segment ${predecessor} at ${end}`
+      const before = predecessor === 0 ? 'no predecessor' : `continues segment ${predecessor} at ${end}`
       return `start: ${before}, floor ${floor}`
     }
     case 'seal':

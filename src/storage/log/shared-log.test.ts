@@ -497,7 +497,7 @@ test('dumpLog lists the records and the corrupt regions', async () => {
   sim.kill()
   const lines = await dump()
   for (const expected of [
-    'start: nothing before it, floor 1',
+    'start: no predecessor, floor 1',
     'group 1: base 0 in term 0, membership of 1 bytes',
     'group 1: term 2, vote 3, commit 0',
     'group 1: entry 1, term 2 after term 0, 2 bytes',

@@ -88,7 +88,7 @@ export async function unpackChunk(
   assert(plainBytes <= PLAIN_BYTES_MAX, `${plainBytes} bytes exceed the chunk size limit`)
   let payload = bytes.subarray(HEADER_BYTES)
   if ((flags & Flag.sealed) !== 0) {
-    assert(key !== null, 'sealed, and there is no key')
+    assert(key !== null, 'it is encrypted, and no key was given')
     const nonce = payload.subarray(0, NONCE_BYTES)
     const tag = payload.subarray(NONCE_BYTES, NONCE_BYTES + TAG_BYTES)
     payload = key.open(header, { nonce, tag, payload: payload.subarray(NONCE_BYTES + TAG_BYTES) })

@@ -46,7 +46,7 @@ export class RecordJoiner {
       const key = reader.byteString()
       const kind = reader.u8()
       if (this.#key !== null && (this.#key !== key || kind === RecordKind.tombstone)) {
-        throw new MalformedBytes('a value ends amid its parts')
+        throw new MalformedBytes('a multi-part value is incomplete')
       }
       if (kind === RecordKind.tombstone) records.push({ key, value: null })
       else if (kind === RecordKind.value) records.push({ key, value: this.#join(reader.byteString()) })
@@ -59,7 +59,7 @@ export class RecordJoiner {
   }
 
   expectEnd(): void {
-    if (this.#key !== null) throw new MalformedBytes('the last value has no end')
+    if (this.#key !== null) throw new MalformedBytes('the last value is truncated')
   }
 
   #join(last: ByteString): ByteString {

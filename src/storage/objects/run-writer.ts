@@ -144,7 +144,7 @@ export class RunWriter {
     if (at >= CHUNKS_MAX) {
       throw storageError('overloaded', {
         message: `a group's backup has more than ${CHUNKS_MAX} chunks`,
-        hint: 'This version makes backups of up to about a terabyte per group.',
+        hint: 'This version supports backups of up to about a terabyte per group.',
       })
     }
     this.#chunks.push({ hash: '', storedBytes: 0, plainBytes: 0 })

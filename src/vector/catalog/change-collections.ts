@@ -133,7 +133,10 @@ function createDatabase(
       ? { collections }
       : refuse('databaseExists', `database already exists: ${database}`)
   if (collections.databases.length >= DATABASES_MAX)
-    return refuse('limitExceeded', `there are ${DATABASES_MAX} databases already; drop one first`)
+    return refuse(
+      'limitExceeded',
+      `the cluster has reached its limit of ${DATABASES_MAX} databases; drop one first`,
+    )
   const { nextId } = collections
   const databases = [...collections.databases, { id: nextId, name: database, properties, createdMs, request }]
   return { collections: { ...collections, nextId: nextId + 1, databases } }
@@ -151,7 +154,7 @@ function changeDatabase(
     const databases = collections.databases.map((one) => (one === known ? altered : one))
     return { collections: { ...collections, databases } }
   }
-  if (name === DEFAULT_DATABASE) return refuse('invalid', 'the database "default" can not be dropped')
+  if (name === DEFAULT_DATABASE) return refuse('invalid', 'the database "default" cannot be dropped')
   if (collections.collections.some(({ database }) => database === name))
     return refuse('databaseNotEmpty', `database ${name} has collections; drop them first`)
   return {
@@ -173,7 +176,10 @@ function createCollection(
       : refuse('collectionExists', `collection already exists: ${name}; drop it first, or use another name`)
   }
   if (collections.collections.length >= COLLECTIONS_MAX)
-    return refuse('limitExceeded', `there are ${COLLECTIONS_MAX} collections already; drop one first`)
+    return refuse(
+      'limitExceeded',
+      `the cluster has reached its limit of ${COLLECTIONS_MAX} collections; drop one first`,
+    )
   const refusal = refuseLife(change.properties)
   if (refusal !== null) return refusal
   const id = allocateCollectionId(collections, change.slot)
@@ -251,10 +257,13 @@ function addField(
   const known = collection.schema.fields.find(({ name }) => name === field.name)
   if (known !== undefined) {
     if (isSameField(field, known)) return { collections }
-    return refuse('invalid', `collection ${collection.name} has a field ${field.name} already`)
+    return refuse('invalid', `collection ${collection.name} already has a field ${field.name}`)
   }
   if (collection.schema.fields.filter(({ isDynamic }) => !isDynamic).length >= FIELDS_MAX)
-    return refuse('limitExceeded', `collection ${collection.name} has ${FIELDS_MAX} fields already`)
+    return refuse(
+      'limitExceeded',
+      `collection ${collection.name} has reached its limit of ${FIELDS_MAX} fields`,
+    )
   const added = { ...field, id: collection.nextFieldId }
   return put(collections, {
     ...collection,
@@ -275,9 +284,9 @@ function alterField(
     return refuse('invalid', `collection ${collection.name} has no field ${change.field}`)
   const isText = known.type === DataType.varChar || known.elementType === DataType.varChar
   if (change.maxLength !== null && !isText)
-    return refuse('invalid', `max_length is for texts, and field ${change.field} holds none`)
+    return refuse('invalid', `max_length applies only to strings, and field ${change.field} holds no strings`)
   if (change.maxCapacity !== null && known.type !== DataType.array)
-    return refuse('invalid', `max_capacity is for arrays, and field ${change.field} is none`)
+    return refuse('invalid', `max_capacity applies only to arrays, and field ${change.field} is not an array`)
   const altered = {
     ...known,
     maxLength: change.maxLength ?? known.maxLength,
@@ -298,7 +307,7 @@ function putAlias(collections: Collections, collection: Collection, name: string
   const known = collections.aliases.find(hasName)
   if (known === undefined && mayMove) return refuse('aliasNotFound', `alias not found[alias=${name}]`)
   if (known !== undefined && !mayMove && known.collection !== id)
-    return refuse('aliasExists', `alias ${name} is that of another collection; alter it to move it`)
+    return refuse('aliasExists', `alias ${name} belongs to another collection; use AlterAlias to move it`)
   const aliases = collections.aliases.filter((one) => one !== known)
   return { collections: { ...collections, aliases: [...aliases, { database, name, collection: id }] } }
 }

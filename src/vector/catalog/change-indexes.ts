@@ -36,7 +36,7 @@ export function changeIndex(collections: Collections, collection: Collection, ch
   if (changed !== undefined)
     return refuse(
       'invalid',
-      `${changed} of index ${known.name} can not be changed; drop it, and make another`,
+      `${changed} of index ${known.name} cannot be changed; drop the index and create it again`,
     )
   const altered = { ...known, parameters: withProperties(known.parameters, change.set, change.remove) }
   const problem = field?.bm25 === undefined ? null : checkIndex(field, altered.parameters)
@@ -71,10 +71,10 @@ function createIndex(collections: Collections, collection: Collection, change: C
   )
   if (known !== undefined) {
     if (known.name === name && isSame(known.parameters, change.parameters)) return { collections }
-    return refuse('indexExists', `field ${field.name} has an index already, ${known.name}; drop that first`)
+    return refuse('indexExists', `field ${field.name} already has the index ${known.name}; drop it first`)
   }
   if (collection.indexes.some((index) => index.name === name))
-    return refuse('indexExists', `the name ${name} is that of another index; choose another one`)
+    return refuse('indexExists', `another index is named ${name}; choose a different name`)
   const index: Index = { id: collections.nextId, name, field: field.id, parameters: change.parameters }
   return put(
     { ...collections, nextId: index.id + 1 },

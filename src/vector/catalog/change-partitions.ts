@@ -35,9 +35,15 @@ function createPartition(
 ): Outcome {
   if (partitionNamed(collection, name) !== null) return { collections }
   if (collection.hasPartitionKey)
-    return refuse('invalid', `collection ${collection.name} has a partition key, which makes its partitions`)
+    return refuse(
+      'invalid',
+      `collection ${collection.name} has a partition key, so its partitions are managed automatically`,
+    )
   if (collection.partitions.length >= PARTITIONS_MAX)
-    return refuse('limitExceeded', `collection ${collection.name} has ${PARTITIONS_MAX} partitions already`)
+    return refuse(
+      'limitExceeded',
+      `collection ${collection.name} has reached its limit of ${PARTITIONS_MAX} partitions`,
+    )
   const { loaded, partitions } = collection
   const isFullyLoaded = loaded !== null && loaded.length === partitions.length
   const partition: Partition = { id: collections.nextId, name, createdMs }
@@ -62,7 +68,7 @@ function dropPartition(
   const known = partitionNamed(collection, name)
   if (known === null) return { collections }
   if (name === DEFAULT_PARTITION || collection.hasPartitionKey)
-    return refuse('invalid', `partition ${name} can not be dropped`)
+    return refuse('invalid', `partition ${name} cannot be dropped`)
   if (collection.loaded?.includes(known.id) === true)
     return refuse('collectionLoaded', `partition ${name} is loaded; release it first`)
   const partitions = collection.partitions.filter((partition) => partition !== known)

@@ -74,15 +74,15 @@ export function checkIndex(field: Field, parameters: Properties): string | null 
   const type = parameters['index_type'] ?? ''
   if (!isVector(field.type)) {
     if (SCALAR_INDEXES.includes(type)) return null
-    return `index type ${type} is not for field ${field.name}; use one of ${SCALAR_INDEXES.filter(Boolean).join(', ')}`
+    return `index type ${type} does not apply to field ${field.name}; use one of ${SCALAR_INDEXES.filter(Boolean).join(', ')}`
   }
   const types = Object.keys(indexesOf(field))
   if (type !== '' && !types.includes(type))
-    return `index type ${type} is not for field ${field.name}; use one of ${types.join(', ')}`
+    return `index type ${type} does not apply to field ${field.name}; use one of ${types.join(', ')}`
   const metric = parameters['metric_type']
   const metrics = metricsOf(field)
   if (metric !== undefined && !metrics.includes(metric.toUpperCase()))
-    return `metric type ${metric} is not for field ${field.name}; use one of ${metrics.join(', ')}`
+    return `metric type ${metric} does not apply to field ${field.name}; use one of ${metrics.join(', ')}`
   return field.bm25 === undefined ? null : checkBm25Parameters(parameters)
 }
 

@@ -21,7 +21,7 @@ export function refuseLife(properties: Properties): Refusal | null {
   if (text === undefined || (/^-?\d+$/.test(text) && Number(text) <= LIFE_SECONDS_MAX)) return null
   return refuse(
     'invalid',
-    `${LIFE_PROPERTY} is a whole number of seconds up to ${LIFE_SECONDS_MAX}: "${text}" is not`,
+    `${LIFE_PROPERTY} must be a whole number of seconds up to ${LIFE_SECONDS_MAX}, not "${text}"`,
   )
 }
 

@@ -161,7 +161,7 @@ export class Region {
   }
 
   #freeOf(size: number): Set<number> {
-    return this.#free[size] ?? assert.fail(`not a size of blocks: 2^${size}`)
+    return this.#free[size] ?? assert.fail(`invalid block size: 2^${size}`)
   }
 }
 

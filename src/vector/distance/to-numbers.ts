@@ -18,7 +18,7 @@ export function toNumbers(type: DataType, values: Uint8Array): Float32Array<Arra
     case DataType.binaryVector:
       return fromBits(bytes)
     default:
-      return assert.fail(`not a type of dense vectors: ${type}`)
+      return assert.fail(`not a dense vector type: ${type}`)
   }
 }
 

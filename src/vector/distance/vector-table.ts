@@ -70,7 +70,7 @@ export class VectorTable {
   #count = 0
 
   constructor(arena: VectorArena, type: DataType, dimension: number, storage: VectorStorage | null = null) {
-    const [kind, growth] = KINDS.get(type) ?? assert.fail(`not a type of dense vectors: ${type}`)
+    const [kind, growth] = KINDS.get(type) ?? assert.fail(`not a dense vector type: ${type}`)
     this.#arena = arena
     this.#type = type
     this.#width = vectorBytes({ type, dimension })
@@ -357,7 +357,7 @@ export class VectorTable {
    */
   #loadQuery(metric: Metric, query: Uint8Array): number {
     assert.equal(query.length, this.#width)
-    assert(isMetricOf(metric, this.#type), `${metric} is not for vectors of type ${this.#type}`)
+    assert(isMetricOf(metric, this.#type), `${metric} does not apply to vectors of type ${this.#type}`)
     let inverse = 1
     for (const { bytes, kernel } of this.#regions) {
       const from = this.#isWidened ? WIDE_ADDRESS : QUERY_ADDRESS

@@ -238,5 +238,5 @@ function toNumber(operand: Operand, at: number, operator: string): NumberOperand
     const isInteger = !constant.isFloat
     return { kind: 'number', source, type: operand.type, isInteger, isLong: false, isSingle: false }
   }
-  throw new FilterError(`'${operator}' needs numbers, not ${operand.type}`, at, 'use a field of numbers')
+  throw new FilterError(`'${operator}' needs numbers, not ${operand.type}`, at, 'use a numeric field')
 }

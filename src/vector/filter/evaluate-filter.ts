@@ -27,7 +27,7 @@ import {
   type Truths,
 } from './truth.ts'
 
-/** What a filter yielded for the first `count` rows. */
+/** The result of a filter for the first `count` rows. */
 export type FilterResult = { readonly bitmap: Uint8Array; readonly count: number }
 
 /**
@@ -44,7 +44,11 @@ export function evaluateFilter(
   const first = earlier === undefined ? 0 : earlier.count - (earlier.count % BLOCK_ROWS)
   if (earlier !== undefined) bitmap.set(earlier.bitmap.subarray(0, first / 8))
   for (const field of filter.fields) {
-    assert.equal(columnOf(rows, field).length, rows.count, `column ${field} has another length than the rows`)
+    assert.equal(
+      columnOf(rows, field).length,
+      rows.count,
+      `the length of column ${field} differs from the row count`,
+    )
   }
   for (let start = first; start < rows.count; start += BLOCK_ROWS) {
     checkCancelled?.()

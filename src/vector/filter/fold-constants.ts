@@ -25,7 +25,8 @@ export function foldSign(operator: '-' | '+' | '~', at: number, { value, isFloat
   }
   if (operator === '+') return makeConstant(at, value, isFloat)
   if (isFloat) {
-    if (operator === '~') throw new FilterError("'~' needs an integer", at, 'write a number without a point')
+    if (operator === '~')
+      throw new FilterError("'~' needs an integer", at, 'write a number without a decimal point')
     return makeConstant(at, -Number(value), true)
   }
   return makeConstant(at, toSafe(operator === '-' ? -BigInt(value) : ~BigInt(value)))
@@ -43,7 +44,7 @@ export function foldArithmetic(
   }
   const isFloat = left.isFloat || right.isFloat
   if (isFloat && INTEGER_OPERATORS.has(operator)) {
-    throw new FilterError(`'${operator}' needs integers`, at, 'write numbers without a point')
+    throw new FilterError(`'${operator}' needs integers`, at, 'write numbers without a decimal point')
   }
   const result = isFloat
     ? calculateFloat(operator, Number(left.value), Number(right.value))

@@ -38,5 +38,5 @@ export function functionNamed(written: string, at: number): FunctionName {
     throw new FilterError(`${written} is not supported yet`, at, 'filter by other conditions')
   }
   const near = nearNames(name, [...FUNCTIONS.keys()]).slice(0, 3)
-  throw new FilterError(`there is no function ${written}`, at, `there are ${near.join(', ')} and others`)
+  throw new FilterError(`there is no function ${written}`, at, `the functions include ${near.join(', ')}`)
 }

@@ -129,7 +129,7 @@ describe('templates', () => {
       compileFilter('id in [1, 1152921504606846976] and age > 5', schema),
     )
     assertError('id in {x}', 6, /'in' needs a list/, templates)
-    assertError('id == {y}', 6, /no value for the template \{y\}.*sent were ids, x/, templates)
+    assertError('id == {y}', 6, /no value for the template \{y\}.*the request has ids, x/, templates)
   })
 
   test('with values that no literal could express are rejected', () => {
@@ -166,7 +166,7 @@ describe('mistakes', () => {
     assertError('id == 089', 6, /089 is not a number/)
     assertError('id == 9223372036854775808', 6, /does not fit 64 bits/)
     assertError('id == 99999999999999999999', 6, /does not fit 64 bits/)
-    assertError('1 < age > 2', 8, /cannot turn from '<' to '>'/)
+    assertError('1 < age > 2', 8, /cannot combine '<' with '>'/)
     assertError('age == 1 == 1', 9, /cannot follow another comparison/)
     assertError('name is 5', 8, /expected 'null' after 'is'/)
     assertError('age == 1 / 0', 9, /1 \/ 0 has no result/)

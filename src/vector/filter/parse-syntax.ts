@@ -93,7 +93,7 @@ class Parser {
     if (this.#token.isEnd()) return null
     const syntax = this.#parseExpression(OR)
     if (!this.#token.isEnd()) {
-      const hint = 'join conditions with and/or, and close what is open'
+      const hint = 'join conditions with and/or, and close all parentheses and brackets'
       throw this.#error(`expected an operator, found ${this.#token.describe()}`, hint)
     }
     return syntax
@@ -183,7 +183,7 @@ class Parser {
       if (binding === RELATION) {
         if (direction !== '' && direction !== text.charAt(0)) {
           throw this.#error(
-            `a range cannot turn from '${direction}' to '${text}'`,
+            `a range cannot combine '${direction}' with '${text}'`,
             'write two conditions, with and',
           )
         }
@@ -262,7 +262,11 @@ class Parser {
     }
     token.advance()
     if (operand.kind !== 'name') {
-      throw new FilterError("only a field, or a key of one, is 'null'", operand.at, 'write field is null')
+      throw new FilterError(
+        "'is null' applies only to a field or a JSON key",
+        operand.at,
+        'write field is null',
+      )
     }
     const syntax: Syntax = { kind: 'isNull', at, operand }
     return isNegated ? { kind: 'not', at, operand: syntax } : syntax
@@ -387,7 +391,7 @@ class Parser {
       const item = this.#nested(() => this.#parseExpression(OR))
       if (item.kind !== 'constant') {
         const what =
-          item.kind === 'list' ? 'lists in lists are not supported yet' : 'a list holds constants only'
+          item.kind === 'list' ? 'nested lists are not supported yet' : 'a list holds constants only'
         throw new FilterError(what, item.at, 'write [1, 2] or ["a", "b"]')
       }
       assertFitsInt64(item.value, item.at)
@@ -406,7 +410,7 @@ class Parser {
     const value = this.#templates.get(name)
     if (value === undefined) {
       const known = [...this.#templates.keys()].join(', ')
-      const hint = `send one with the request; ${known === '' ? 'none were sent' : `sent were ${known}`}`
+      const hint = `send one with the request; ${known === '' ? 'none were sent' : `the request has ${known}`}`
       throw new FilterError(`no value for the template {${name}}`, at, hint)
     }
     this.#token.advance()
@@ -451,7 +455,7 @@ function assertScalar(value: unknown, name: string, at: number): void {
     : typeof value === 'object' && value !== null
       ? 'an object'
       : value
-  throw new FilterError(`{${name}} has ${what}`, at, 'send texts, booleans and finite numbers')
+  throw new FilterError(`{${name}} has ${what}`, at, 'send strings, booleans and finite numbers')
 }
 
 function makeSigned(operator: '-' | '+' | '~', at: number, operand: Syntax): Syntax {

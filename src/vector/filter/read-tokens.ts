@@ -9,7 +9,7 @@ export type TokenKind = 'end' | 'number' | 'string' | 'word' | 'symbol'
 
 const SYMBOLS = new Set('== != <= >= && || ** << >> =~ !~ < > + - * / % & | ^ ~ ! ( ) [ ] { } ,'.split(' '))
 
-/** What may follow a backslash in a string, besides digits, x, u and U. */
+/** The characters that may follow a backslash in a string, besides digits, x, u and U. */
 const ESCAPES: Readonly<Record<string, string>> = {
   a: '\x07',
   b: '\b',
@@ -148,7 +148,7 @@ export class TokenReader {
     this.isFloat = true
     this.number = /^(\d+\.\d*|\.\d+|\d+(?=[eE]))([eE][+-]?\d+)?$/.test(written) ? Number(written) : Number.NaN
     if (Number.isFinite(this.number)) return
-    const hint = 'write 12, 0x1f, 017 (octal), 0b11, 1.5 or 1e3, none beyond what a Double holds'
+    const hint = 'write 12, 0x1f, 017 (octal), 0b11, 1.5 or 1e3, within the range of a Double'
     throw new FilterError(`${this.describe()} is not a number`, this.at, hint)
   }
 

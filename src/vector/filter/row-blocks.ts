@@ -57,7 +57,7 @@ export function loadDoubles(source: Source, block: Block): DoubleBlock {
 
 export function sliceDoubles(column: Column, start: number, count: number): DoubleBlock {
   if (column.kind === 'longs') return toDoubles(sliceLongs(column, start, count))
-  assert(column.kind === 'numbers' || column.kind === 'booleans', `not a column of numbers: ${column.kind}`)
+  assert(column.kind === 'numbers' || column.kind === 'booleans', `not a numeric column: ${column.kind}`)
   const isMissing = missingOf(column.validity, start, count)
   const values = column.values.subarray(start, start + count)
   return { values: values instanceof Float64Array ? values : new Float64Array(values), isMissing }
@@ -244,7 +244,7 @@ export function loadTexts(source: Source, block: Block): TextBlock {
 }
 
 export function sliceTexts(column: Column, start: number, count: number): TextBlock {
-  assert(column.kind === 'texts', `not a column of texts: ${column.kind}`)
+  assert(column.kind === 'texts', `not a string column: ${column.kind}`)
   const { offsets, values, validity } = column
   return {
     bytes: values,

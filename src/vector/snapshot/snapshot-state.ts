@@ -44,7 +44,7 @@ export type Snapshot = {
   readonly dropped: (QualifiedName & { readonly atMs: number }) | null
 }
 
-/** What a restore needs besides rows. The counters exceed every id that the collection and its rows use. */
+/** The collection metadata that a restore needs. The counters exceed every id that the collection and its rows use. */
 export type CollectionDescriptor = {
   readonly collection: Collection
   readonly nextId: number

@@ -90,7 +90,7 @@ const ALLOWED_PER_EXPANSION = 1 / 8
 /** Rescoring corrects the order that quantisation disturbs, which moves a candidate by few ranks. */
 const RESCORED_SURPLUS_MIN = 10
 const RESCORED_PER_EXPANSION = 1 / 4
-/** What a scan spends on a row besides comparing it, in vector components. */
+/** The per-row overhead of a scan, excluding the comparison, in vector components. */
 const ROW_COST = 20
 /** For a vector file in the page cache: one read, one checksum call, and each byte that is copied or verified. */
 const READ_COST = 10_000

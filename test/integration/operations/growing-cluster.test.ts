@@ -65,9 +65,9 @@ test('removing the last or an unknown node or group is refused and changes nothi
   await startNodeProcess(t, directory, ['--node-id', 'alone'])
   for (const [words, expected] of [
     [['remove-node', 'alone', '--force'], /alone is the last node of the cluster/],
-    [['remove-node', 'nobody'], /no node "nobody" in the cluster; there are alone/],
-    [['remove-group', '1'], /nobody could take the keys of group 1/],
-    [['remove-group', '4'], /no group 4 for keys; there are 1/],
+    [['remove-node', 'nobody'], /no node "nobody" in the cluster; its nodes are alone/],
+    [['remove-group', '1'], /group 1 cannot be removed: no other group/],
+    [['remove-group', '4'], /no data group 4; the data groups are 1/],
     [['remove-group', 'x'], /not an integer/],
   ] as const) {
     const { code, err } = await runHoldfast(t, ['cluster', ...words, '--data-dir', directory])

@@ -34,7 +34,7 @@ export type VectorShape = {
 }
 
 export class ColumnProfile {
-  /** What the file's own schema says. Files that disagree leave it undefined. */
+  /** The type in the file's own schema. Files that disagree leave it undefined. */
   declared: ColumnType | undefined
   /** The first cell that is a number only under another decimal mark or with grouping. */
   localNumber: { readonly text: string; readonly place: string } | null = null

@@ -1,4 +1,4 @@
-/** What a reader of one file format provides. Readers stream: memory does not grow with the file. */
+/** The interface of a file format reader. Readers stream: memory does not grow with the file. */
 import type { DataType } from '../../../vector/schema.ts'
 
 export const BLOCK_ROWS_MAX = 2_000
@@ -47,7 +47,7 @@ export type FileReader = {
   blocks(skip: number, useOf?: ColumnUses): AsyncIterable<RowBlock>
 }
 
-/** What the importer needs of a column: nothing, 32-bit floats, its JSON text as bytes, or the exact value. */
+/** The form in which the importer needs a column: nothing, 32-bit floats, its JSON text as bytes, or the exact value. */
 export type ColumnUses = (column: string) => 'none' | 'floats' | 'source' | 'value'
 
 /** A CSV cell that is the empty string and not a missing value. */

@@ -31,7 +31,7 @@ export type RankRange = { readonly from: number; readonly to: number }
 
 const EMPTY_LEAF = '\x00'
 const FIRST_SEARCH_ELEMENTS = 16
-/** What a reply needs for an element in addition to its bytes. */
+/** The size of an element in a reply, in addition to its bytes. */
 const ELEMENT_OVERHEAD_BYTES = 32
 
 export class Tree {

@@ -51,7 +51,7 @@ export const HASH_COMMANDS: readonly KvCommandSpec[] = [
     'hexists',
     3,
     READ_FAST,
-    ['2.0.0', ONE, 'Returns 1 when the hash has the field, 0 when not.'],
+    ['2.0.0', ONE, 'Returns 1 if the hash has the field, otherwise 0.'],
     (transaction, args) => Number(hget(transaction, args) !== null),
   ),
   define(

@@ -113,7 +113,7 @@ export const STRING_COMMANDS: readonly KvCommandSpec[] = [
     [
       '7.0.0',
       'O(N*M) where N and M are the lengths of the strings',
-      'Returns the longest common subsequence of two strings, its length, or where it is.',
+      'Returns the longest common subsequence of two strings, its length, or its positions.',
     ],
     answerLcs,
     keysAt(1, 2),
@@ -145,7 +145,13 @@ export const STRING_COMMANDS: readonly KvCommandSpec[] = [
     ['2.6.0', 'O(1)', 'Sets a string value with a time to live in milliseconds.'],
     (transaction, args) => setWithExpiry(transaction, args, { isSeconds: false, isAbsolute: false }),
   ),
-  define('set', -3, GROW, ['1.0.0', 'O(1)', 'Sets a key to a string, whatever it held before.'], setString),
+  define(
+    'set',
+    -3,
+    GROW,
+    ['1.0.0', 'O(1)', 'Sets a key to a string, replacing a value of any type.'],
+    setString,
+  ),
   define(
     'setex',
     4,

@@ -29,7 +29,7 @@ export class ExactPops {
     this.#session = new GatewaySession(clock, random)
   }
 
-  /** `isClientGone`: a repeat could then pop an element that nobody receives. */
+  /** `isClientGone`: a repeat could then pop an element that no client receives. */
   async execute(command: ParsedCommand, execute: Execute, isClientGone: () => boolean): Promise<Reply> {
     // Open pops keep their old session, and a group stores the replies of each session apart.
     if (!this.#session.hasRoom) this.#session.renew()

@@ -38,7 +38,7 @@ test('only abandoned indexes are removed, and a failed removal is retried at the
   })
   abandoned.start()
   await scheduler.run({ untilMs: 6_000 })
-  assert.equal(left.size, 4, 'nothing is known of collections yet')
+  assert.equal(left.size, 4, 'nothing is removed before the catalog is loaded')
   const collections = [RELEASED, MOVED].map((id) => ({ id, loaded: null }) as unknown as Collection)
   known = { ...NO_COLLECTIONS, version: 9, nextId: YOUNG, collections }
   failures = 1

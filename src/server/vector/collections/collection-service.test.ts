@@ -15,7 +15,7 @@ test('a read that is waiting for rows is rejected when the node stops', async ()
     availableMemoryBytes: () => Number.POSITIVE_INFINITY,
     clock: createSimClock(scheduler),
     random: createSimRandom(1),
-    logger: () => assert.fail('nothing to tell'),
+    logger: () => assert.fail('unexpected notification'),
     views: createLocalViews(),
     transport: { handle: () => undefined } as unknown as Transport,
     routers: () => null,

@@ -268,7 +268,7 @@ function piecesOfPartitions(
   }
   const { partitions } = collection
   return spreadRows(columnOf(all, key), partitions.length).flatMap((own, at) => {
-    const { id } = partitions[at] ?? assert.fail('a partition for each place')
+    const { id } = partitions[at] ?? assert.fail('no partition at this position')
     return own.length === 0 ? [] : piecesOf(gatherRows(rows, own), id)
   })
 }

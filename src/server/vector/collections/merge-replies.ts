@@ -103,7 +103,7 @@ export function joinHits(parts: readonly Hits[]): Hits {
 }
 
 function keysOf(schema: Schema, rows: Rows): Column {
-  return rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('rows come with their keys')
+  return rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('the rows lack their primary keys')
 }
 
 function head(rows: Rows, limit: number): Rows {

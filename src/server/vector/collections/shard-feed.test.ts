@@ -53,7 +53,7 @@ test('a merge during or after the load does not change the view', async () => {
   world.pageGate = Promise.withResolvers()
   const feed = world.feed()
   await world.run(10)
-  // Of rows 1, 2, 1, 3 only the last two are live, so the tombstone can be dropped too.
+  // Among rows 1, 2, 1, 3, only the last two are live, so the tombstone can be dropped too.
   world.merge(1, 5, 0b1100)
   assert.equal(world.shard.pieces().length, 1)
   world.pageGate.resolve()

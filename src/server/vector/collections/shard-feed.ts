@@ -344,7 +344,7 @@ export class ShardFeed {
   }
 
   #reach(next: number): void {
-    assert(next >= this.#next, 'pieces come in their order')
+    assert(next >= this.#next, 'record batches must arrive in order')
     this.#next = next
     for (const sequence of this.#late.keys()) if (sequence < next) this.#late.delete(sequence)
   }

@@ -91,8 +91,8 @@ function hastyClock(): Clock {
     setTimer: (delayMs, run) => {
       nowMs += delayMs
       setImmediate(run)
-      return { cancel: () => assert.fail('nobody cancels') }
+      return { cancel: () => assert.fail('unexpected cancellation') }
     },
-    endOfTurn: () => assert.fail('nobody asks'),
+    endOfTurn: () => assert.fail('unexpected call'),
   }
 }

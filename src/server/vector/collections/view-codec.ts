@@ -101,7 +101,7 @@ export function readReply(reader: ByteReader): ViewReply {
       }
     }
     default:
-      throw new MalformedBytes(`answer about a shard of an unknown kind ${kind}`)
+      throw new MalformedBytes(`unknown kind of shard reply: ${kind}`)
   }
 }
 

@@ -1,4 +1,4 @@
-/** What a kind of job, such as a restore, provides to the job runner. */
+/** The interface that a kind of job, such as a restore, implements for the job runner. */
 import type { Job, JobUpdate } from '../../../vector/jobs/job.ts'
 
 export type Task = {

@@ -47,7 +47,7 @@ export class JobRunner<Kind extends Job> {
     return Math.max(0, ...[...this.#liveness.values()].map(({ progressedMs }) => nowMs - progressedMs))
   }
 
-  /** What should be running now, for `Workers.reconcile`. */
+  /** The activities that should be running now, for `Workers.reconcile`. */
   activities(isLeader: boolean): ReadonlyMap<string, Activity> {
     const active = isLeader ? this.#kind.jobs().filter(isActive) : []
     const running = this.#inspect(active)

@@ -50,7 +50,7 @@ export function decodeOperations(
 
 /** Only the last row with a key is stored, which would lose the operations of the others. */
 function refuseRepeatedKeys(schema: Schema, rows: Rows): void {
-  const keys = rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('rows have their keys')
+  const keys = rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('the rows lack their primary keys')
   const seen = createKeyIndex(keys.kind)
   for (let row = 0; row < rows.count; row++) {
     seen.set(keys, row, row)

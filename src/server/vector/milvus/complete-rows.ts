@@ -48,7 +48,7 @@ export async function completeRows(
   const { schema } = collection
   const open = storedFields(collection, all)
   const rows = positions.length === all.count ? all : gatherRows(all, positions)
-  const keys = rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('rows have their keys')
+  const keys = rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('the rows lack their primary keys')
   const fields = [
     ...open.map(({ id }) => id),
     ...operations.keys(),
@@ -125,7 +125,10 @@ export function mergeObjects(field: Field, before: Column, given: Column, positi
     if (members.size === 0) return old[row] as Uint8Array
     const object = joinObject(new Map([...splitObject(old[row] as Uint8Array), ...members]))
     checkJson(field, object, (what) => {
-      throw new MilvusError('parameterInvalid', `row ${positions[row]}, with what it had before: ${what}`)
+      throw new MilvusError(
+        'parameterInvalid',
+        `row ${positions[row]}, merged with its stored values: ${what}`,
+      )
     })
     return object
   })

@@ -55,7 +55,7 @@ export const dropPartition: Method<OfPartition> = async (call, request) => {
     // Report a permanent error. A retry cannot help, because the partition's name no longer resolves.
     throw new MilvusError(
       'internal',
-      `partition ${partition.name} is dropped, but its rows may not all be removed (error ${error.code}); no query or search finds them, and they go with the collection`,
+      `partition ${partition.name} is dropped, but its rows may not all be removed (error ${error.code}); no query or search finds them, and they are deleted with the collection`,
     )
   })
   return OK

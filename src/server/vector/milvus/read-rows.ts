@@ -120,7 +120,7 @@ export async function readForUpdate(
 /** Maps each key to its position in `rows`, or to `NO_ROW` if it is absent. */
 export function placesOfKeys({ schema }: Collection, rows: Rows, keys: Column): Uint32Array {
   const index = createKeyIndex(keys.kind)
-  const own = rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('rows come with their keys')
+  const own = rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('the rows lack their primary keys')
   for (let row = 0; row < rows.count; row++) index.set(own, row, row)
   return Uint32Array.from({ length: keys.length }, (_, row) => index.get(keys, row))
 }
@@ -177,7 +177,7 @@ export function requireLoaded({ name, loaded }: Collection): void {
   if (loaded === null)
     throw new MilvusError(
       'collectionNotLoaded',
-      `collection not loaded[collection=${name}]; load it before you search or query it, or delete by anything but its keys`,
+      `collection not loaded[collection=${name}]; load it before you search or query it, or delete with a filter other than a list of primary keys`,
     )
 }
 

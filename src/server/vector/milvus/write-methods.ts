@@ -262,7 +262,7 @@ function keyColumn({ type }: Field, keys: readonly ScalarValue[]): Column {
 }
 
 function keysOf({ schema }: Collection, rows: Rows): Column {
-  return rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('rows have their keys')
+  return rows.columns.get(primaryKeyOf(schema).id) ?? assert.fail('the rows lack their primary keys')
 }
 
 /** `keys` are those of the written rows, in request order. */

@@ -27,7 +27,7 @@ export function fuse(
   limit: number,
 ): Hits {
   const all = joinRows(lists.map(({ rows }) => rows))
-  const keys = all.columns.get(primaryKeyOf(schema).id) ?? assert.fail('hits come with their keys')
+  const keys = all.columns.get(primaryKeyOf(schema).id) ?? assert.fail('the hits lack their primary keys')
   const begins = lists.map(() => 0)
   let offset = 0
   for (const [at, { rows }] of lists.entries()) {
@@ -69,7 +69,10 @@ export function isLargerFused(ranker: Ranker, metrics: readonly Metric[]): boole
 function scoreOf(ranker: Ranker, worths: readonly number[], { columns }: Rows, row: number): number {
   if (ranker.kind !== 'decay') return combineScores(worths, 'sum')
   const column = columns.get(ranker.field)
-  assert(column?.kind === 'numbers' || column?.kind === 'longs', 'hits come with the field of the decay')
+  assert(
+    column?.kind === 'numbers' || column?.kind === 'longs',
+    'the hits lack the input field of the decay function',
+  )
   if (!hasValue(column.validity, row)) return 0
   return combineScores(worths, ranker.scoreMode) * decayAt(ranker.curve, Number(column.values[row]))
 }

@@ -101,7 +101,7 @@ export function skipHits(hits: Hits, offset: number, groupField: number | null):
 /** In the order of their first hits. Without a field, each hit is its own group. */
 function groupsOf(hits: Hits, rows: readonly number[], field: number | null): number[][] {
   if (field === null) return rows.map((row) => [row])
-  const column = hits.rows.columns.get(field) ?? assert.fail('grouped hits come with their field')
+  const column = hits.rows.columns.get(field) ?? assert.fail('the hits lack the grouping field')
   return [...Map.groupBy(rows, (row) => groupName(column, row)).values()]
 }
 

@@ -265,7 +265,7 @@ function checkRange(metric: Metric, { radius, rangeFilter, iterator, isLegacyPag
   const farther = isLargerCloser(metric) ? 'below' : 'above'
   throw new MilvusError(
     'parameterInvalid',
-    `radius ${radius} must be ${farther} range_filter ${rangeFilter}: it is the far end, and with ${metric} the nearest have the ${isLargerCloser(metric) ? 'largest' : 'smallest'} scores`,
+    `radius ${radius} must be ${farther} range_filter ${rangeFilter}: radius is the outer bound, and with ${metric} the nearest rows have the ${isLargerCloser(metric) ? 'largest' : 'smallest'} scores`,
   )
 }
 
@@ -292,7 +292,7 @@ async function vectorsOf(
   if (absent > 0)
     throw new MilvusError('parameterInvalid', `${absent} of the ids to search by are not in the collection`)
   const vectors = gatherColumn(
-    found.columns.get(source) ?? assert.fail('the field that was asked for'),
+    found.columns.get(source) ?? assert.fail('the reply lacks the requested field'),
     places,
   )
   const empty = places.findIndex((_, row) => !hasValue(vectors.validity, row))

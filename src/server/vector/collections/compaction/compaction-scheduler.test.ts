@@ -47,9 +47,9 @@ test('single-row writes are merged into few records, and all nodes agree, also a
   for (const node of running()) assert.deepEqual(await client.read(node), expected)
   for (const node of cluster.nodes) node.crash('nothing', true)
   for (const node of cluster.nodes) node.start()
-  await cluster.runUntil('all serve again', () => running().length === 3, 30_000)
+  await cluster.runUntil('all nodes serve again', () => running().length === 3, 30_000)
   for (const node of running()) assert.deepEqual(await client.read(node), expected)
-  for (const node of running()) await story.settle('it stops', node.stop())
+  for (const node of running()) await story.settle('the node stops', node.stop())
   for (const node of cluster.nodes) assert.equal(await countPieces(node), 1)
 })
 
@@ -71,13 +71,13 @@ test('expired rows vanish on every node, are compacted away, and stay gone after
   await cluster.run(3_000)
   for (const node of cluster.nodes) node.crash('nothing', true)
   for (const node of cluster.nodes) node.start()
-  await cluster.runUntil('all serve again', () => running().length === 3, 30_000)
+  await cluster.runUntil('all nodes serve again', () => running().length === 3, 30_000)
   for (const node of running()) assert.deepEqual(await client.read(node), young)
   await cluster.run(8_000)
   for (const node of running()) assert.deepEqual(await client.read(node), new Map())
   await client.call(running()[0] as RunningNode, 'ManualCompaction', { db_name: '', collection_name: 'rows' })
   await cluster.run(3_000)
-  for (const node of running()) await story.settle('it stops', node.stop())
+  for (const node of running()) await story.settle('the node stops', node.stop())
   for (const node of cluster.nodes) assert.equal(await countPieces(node), 0)
 })
 
@@ -136,7 +136,7 @@ test('stopping a node during the pause after a merge leaves no timer behind', as
   syncMs = 600
   await story.cluster.run(2_300)
   syncMs = 0
-  await story.settle('it stops', running.stop())
+  await story.settle('the node stops', running.stop())
   assert.equal(node.calls.timers, 0)
   assert.equal(await countPieces(node), 1)
 })
@@ -167,10 +167,10 @@ test('releasing and reloading a collection during a merge loses no row (seed 550
   await call('LoadCollection')
   await story.cluster.run(10_000)
   engineMs = 0
-  await story.settle('it stops', (node.running as RunningNode).stop())
+  await story.settle('the node stops', (node.running as RunningNode).stop())
   node.crash('nothing', true)
   node.start()
-  await story.cluster.runUntil('it serves again', () => node.running !== null, 30_000)
+  await story.cluster.runUntil('the node serves again', () => node.running !== null, 30_000)
   assert.equal((await client.read(node.running as RunningNode)).size, rows)
 })
 

@@ -1,4 +1,4 @@
-/** What clients are told about snapshots and restore jobs. The library returns these, and `--json` prints them. It imports nothing, because the library's public types include it. */
+/** Client-facing descriptions of snapshots and restore jobs. The library returns these, and `--json` prints them. It imports nothing, because the library's public types include it. */
 
 export type SnapshotInfo = {
   readonly id: number

@@ -89,7 +89,7 @@ function weakIndexes(needed: number, expansions: number[]): IndexFolder {
   let rowIds: Uint32Array = new Uint32Array()
   return {
     nearest: {
-      build: () => assert.fail('only the builder builds'),
+      build: () => assert.fail('only the index builder may build'),
       open: () => ({
         rowIds,
         search: ([row = 0], _limit, expansion) => {

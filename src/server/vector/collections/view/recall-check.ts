@@ -55,7 +55,7 @@ export class RecallCheck {
     return this.#pending.length === 0 || this.#factors.length === 0
   }
 
-  /** What searches multiply their expansion by. Null: they must scan the segment. */
+  /** The factor by which searches multiply their expansion. Null: they must scan the segment. */
   get expansionFactor(): number | null {
     return this.#isSuspect && !this.isDone ? null : (this.#factors[0] ?? null)
   }

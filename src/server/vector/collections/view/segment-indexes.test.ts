@@ -261,7 +261,7 @@ test('a large load is indexed in steps that end with a record, and each step ser
     await world.built()
     assert.equal(indexes.proposerOf(SHARD, 3)?.propose(0, PLACE, 'HAMMING', VECTOR, 3)?.covered, covered)
     assert.deepEqual(indexes.pendingRows(SHARD), [{ field: PLACE.id, rows: 500 - covered }])
-    assert.notEqual(world.begin(pieces).indexes.proposerOf(SHARD, 3), null, 'it survives a restart')
+    assert.notEqual(world.begin(pieces).indexes.proposerOf(SHARD, 3), null, 'the index survives a restart')
   }
 })
 
@@ -419,7 +419,7 @@ function createFolder(world: Circumstances): IndexFolder {
     }
   }
   return {
-    nearest: { open, build: () => assert.fail('in a thread of its own') },
+    nearest: { open, build: () => assert.fail('the build must run in its own thread') },
     builder: {
       build: (
         path: string,
@@ -432,7 +432,7 @@ function createFolder(world: Circumstances): IndexFolder {
         if (world.isDiskFull) return Promise.reject(new Error('no space'))
         const { labels: added, rowIds } = takeAll(next)
         const known =
-          base === null ? [] : (files.get(base.path)?.labels ?? assert.fail('an index to begin with'))
+          base === null ? [] : (files.get(base.path)?.labels ?? assert.fail('expected a base index'))
         world.added = added.length
         files.set(path, { labels: [...known, ...added], rowIds })
         if (known.length + added.length !== count) return Promise.reject(new Error('vectors are missing'))

@@ -220,7 +220,7 @@ export class ViewHost {
   }
 
   #hosted(shard: ByteString): Hosted {
-    return this.#shards.get(shard) ?? assert.fail('a shard that is not in memory here')
+    return this.#shards.get(shard) ?? assert.fail('the shard is not loaded on this node')
   }
 }
 

@@ -251,7 +251,7 @@ const ENTRIES: Readonly<Record<string, Requirement>> = {
     'Upsert',
     (subject, { db_name, collection_name: name }) =>
       has(subject, 'Upsert', db_name, name) && has(subject, 'Query', db_name, name),
-    'And `Query`. Only `update()` of the library calls it',
+    'Also needs `Query`. Only `update()` of the library calls it',
   ),
   Delete: onCollection('Delete'),
   Query: onCollection('Query'),
