@@ -6,6 +6,7 @@ import { type TestContext, test } from 'node:test'
 import { errorNames } from '../base/errors/error-catalogue.ts'
 import { HOLDFAST_VERSION } from '../base/version.ts'
 import { OPTION_NAMES, specOf } from '../runtime/options/option-table.ts'
+import { refusal } from './ask-node.ts'
 import type { CommandContext } from './command-context.ts'
 import { collectFlags } from './commands/start.ts'
 import { makeProgram, runProgram } from './program.ts'
@@ -95,6 +96,15 @@ test('every error can be explained by code and by name', async () => {
   }
   const full = await run('explain', '2002')
   assert.match(full.out, /^2002 diskFull \(resourceExhausted\)\n[^]*recovery +automatic/)
+})
+
+test('a request that a node refuses is not explained as the fault of an external service', async () => {
+  const target = { address: { host: '127.0.0.1', port: 6379 }, password: null }
+  const { name } = refusal(target, 'ERR collection books already exists in database default')
+  assert.match(
+    (await run('explain', name)).out,
+    /A Holdfast node or an external service rejected the request/,
+  )
 })
 
 test('explain fails on an unknown code and suggests a close match', async () => {

@@ -35,8 +35,8 @@ export const OBJECT_STORE_ERRORS = {
     healsByItself: false,
     redis: 'ERR',
     httpStatus: 502,
-    what: 'An external service rejected the request as invalid.',
-    hint: 'See the message for the reason. holdfast store check lists the features of an object store.',
+    what: 'A Holdfast node or an external service rejected the request.',
+    hint: 'See the message for the reason. If an object store rejected the request, holdfast store check lists its features.',
   },
   bucketMissing: {
     code: 3016,
