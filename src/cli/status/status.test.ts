@@ -219,6 +219,14 @@ test('groups without a local replica are reported by the nodes that host them', 
   assert.match(renderStatus(whole), /\ngroups 4: no replica is responding\n$/)
 })
 
+test('the Milvus address of another node is taken from that node', async (t) => {
+  const milvus = { host: 'n2.example', port: 19_530 }
+  const body = JSON.stringify({ ...STATUS, nodeId: N2, nodes: [summary(N2, { milvus })] })
+  const http = await serve(t, { status: 200, headers: {}, body })
+  const whole = await withAllGroups({ ...STATUS, nodes: [summary(N1, {}), summary(N2, { http })] })
+  assert.match(renderStatus(whole), /^n2 .* n2\.example:19530 /m)
+})
+
 test('an unresponsive node is skipped; if no node responds, the error names it', async (t) => {
   const dead = await listenHttp({ host: '127.0.0.1', port: 0 }, async () => assert.fail(), silent)
   await dead.close()
