@@ -33,7 +33,7 @@ groups:
           description: A quorum formed without those writes, usually because another node started from an old
             copy of its disk. This node quarantined its data, which still holds them, and rejoined.
           action: Find the data with `holdfast quarantine list` and recover the writes that you need from it.
-            `holdfast quarantine release` deletes it and clears the alert.
+            `holdfast quarantine delete` deletes it and clears the alert.
       - alert: HoldfastNodeRolledBack
         expr: holdfast_stale_data_quarantined{cause="rollback"} > 0
         labels:
@@ -42,7 +42,7 @@ groups:
           summary: This node started from an old copy of its data directory
           description: The node quarantined the copy and rejoined as a new replica. The copy still takes disk
             space.
-          action: Do not restore disk snapshots of single members. `holdfast quarantine release` deletes the
+          action: Do not restore disk snapshots of single members. `holdfast quarantine delete` deletes the
             copy and clears the alert.
       - alert: HoldfastRecoveryFailed
         expr: holdfast_storage_state{state="degraded"} > 0

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
-import { mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { errorNames } from '../base/errors/error-catalogue.ts'
 import { HOLDFAST_VERSION } from '../base/version.ts'
@@ -170,6 +170,21 @@ test('status reports that no node is running, and where it looked', async () => 
   assert.match(err, /3002 connectionFailed: no node is running in \/nonexistent/)
   const wrong = await run('status', '--http', 'no where')
   assert.match(wrong.err, /--http: "no where" is not an address/)
+})
+
+test('quarantine delete removes a quarantined file, and so does its alias release', async (t) => {
+  const directory = dirname(await temporaryFile(t, ''))
+  const name = 'log/evidence/0000000001.segment'
+  await mkdir(join(directory, dirname(name)), { recursive: true })
+  for (const verb of ['delete', 'release']) {
+    await writeFile(join(directory, name), 'corrupt')
+    assert.deepEqual(await run('quarantine', verb, directory, name), {
+      code: 0,
+      out: `deleted ${name}\n`,
+      err: '',
+    })
+    assert.equal((await run('quarantine', 'list', directory)).out, 'no quarantined files\n')
+  }
 })
 
 test('demo rejects an invalid node count', async () => {

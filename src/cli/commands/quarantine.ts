@@ -1,4 +1,4 @@
-/** `holdfast quarantine list|inspect|release`: manages the corrupt files that a node has replaced. */
+/** `holdfast quarantine list|inspect|delete`: manages the corrupt files that a node has replaced. */
 import type { Command } from 'commander'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import { type DirectoryFlags, withDirectoryFlags } from './node-flags.ts'
@@ -28,11 +28,12 @@ export function addQuarantineCommand(
     .action((dataDir: string | undefined, flags: DirectoryFlags) =>
       run(dataDir, flags, (directory) => list(directory, context)),
     )
-  for (const [verb, description, work] of [
-    ['inspect', 'Locate the corruption in a quarantined file.', inspect],
-    ['release', 'Permanently delete a quarantined file.', release],
+  for (const [verb, aliases, description, work] of [
+    ['inspect', [], 'Locate the corruption in a quarantined file.', inspect],
+    ['delete', ['release'], 'Permanently delete a quarantined file.', remove],
   ] as const) {
     withDirectoryFlags(quarantine.command(`${verb} <dir-or-name> [name]`))
+      .aliases(aliases)
       .usage('[options] [dir] <name>')
       .description(description)
       .action((first: string, name: string | undefined, flags: DirectoryFlags) =>
@@ -62,7 +63,7 @@ async function inspect(directory: string, name: string, context: CommandContext)
   return EXIT_OK
 }
 
-async function release(directory: string, name: string, context: CommandContext): Promise<number> {
+async function remove(directory: string, name: string, context: CommandContext): Promise<number> {
   const { releaseEvidence } = await import('../quarantine/evidence.ts')
   if (!(await isThere(directory, name, context))) return EXIT_FAILED
   await releaseEvidence(directory, name)

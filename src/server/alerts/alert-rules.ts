@@ -62,7 +62,7 @@ const RULE_TABLE: readonly AlertRule[] = [
     meaning:
       'A quorum formed without those writes, usually because another node started from an old copy of its disk. This node quarantined its data, which still holds them, and rejoined.',
     action:
-      'Find the data with `holdfast quarantine list` and recover the writes that you need from it. `holdfast quarantine release` deletes it and clears the alert.',
+      'Find the data with `holdfast quarantine list` and recover the writes that you need from it. `holdfast quarantine delete` deletes it and clears the alert.',
   },
   {
     name: 'HoldfastNodeRolledBack',
@@ -75,7 +75,7 @@ const RULE_TABLE: readonly AlertRule[] = [
     summary: 'This node started from an old copy of its data directory',
     meaning: 'The node quarantined the copy and rejoined as a new replica. The copy still takes disk space.',
     action:
-      'Do not restore disk snapshots of single members. `holdfast quarantine release` deletes the copy and clears the alert.',
+      'Do not restore disk snapshots of single members. `holdfast quarantine delete` deletes the copy and clears the alert.',
   },
   {
     name: 'HoldfastRecoveryFailed',
