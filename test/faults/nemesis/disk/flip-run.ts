@@ -65,7 +65,8 @@ export class FlipRun {
     const startMs = performance.now()
     // A node that repairs corruption at startup logs it before it serves.
     const neededManualRestore = this.#options.isStopped && !(await this.#tryStart(node, corruption))
-    const wasRepaired = this.#options.isStopped && /damage|rotten|unreadable/.test(node.log)
+    const wasRepaired =
+      this.#options.isStopped && /damage|corruption detected|(is|are) corrupt|unreadable/.test(node.log)
     const client = await connectResp(node.redis)
     const readError = await this.#read(client)
     const scrubbed = await ask(client, 'SCRUB')
