@@ -10,7 +10,7 @@ case "${1:-}" in
   '') ;;
   bench) packages+=(etcd-server etcd-client) ;;
   *)
-    echo "setup: unknown word $1; there is only: bench" >&2
+    echo "setup: unknown argument $1; the only argument is bench" >&2
     exit 2
     ;;
 esac

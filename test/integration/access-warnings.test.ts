@@ -1,4 +1,4 @@
-/** What a node reports about access control whatever its configuration: audit events, and users without a password. */
+/** Access control reports that no configuration can disable: audit events, and users without a password. */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { test } from 'node:test'

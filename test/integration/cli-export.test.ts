@@ -13,7 +13,7 @@ import { connectMilvus, startMilvusNode, succeeded } from './milvus-client.ts'
 /** More than one page. */
 const ROWS = 1_500
 
-test('a collection is exported whole, and its files need nothing of ours', async (t) => {
+test('a collection is exported completely, and its files are readable without Holdfast', async (t) => {
   const node = await startMilvusNode(t, ['--password', 'secret'])
   const to = join(await temporaryDirectory(t), 'films')
   const client = await connectMilvus(t, node, { username: 'root', password: 'secret' })

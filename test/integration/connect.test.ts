@@ -1,4 +1,4 @@
-/** What is particular to `connect()`: its URL, TLS, databases, footprint and handling of bad input. */
+/** Behaviour specific to `connect()`: its URL, TLS, databases, footprint and handling of bad input. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { once } from 'node:events'

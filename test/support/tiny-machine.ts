@@ -37,7 +37,7 @@ export type TinyCommand =
   /** Increments a counter in the metadata. */
   | { readonly kind: 'count' }
   | { readonly kind: 'time' }
-  /** As a query: answered once logical time has reached `timeMs`, if the clock has. */
+  /** A query. If the clock has reached `timeMs`, it waits until logical time has too. */
   | { readonly kind: 'after'; readonly timeMs: number }
   | { readonly kind: 'throw' }
   /** As a query: all records of the prefix, as a walk that waits for `timeMs` when the clock has reached it. */

@@ -9,7 +9,7 @@ export type ClockUnderTest = {
   readonly run: <T>(body: () => Promise<T>) => Promise<T>
 }
 
-/** Sums of binary fractions are off by less than this. */
+/** The tolerance for floating-point rounding errors. */
 const ROUNDING_MS = 1e-6
 
 export function describeClock(name: string, make: () => ClockUnderTest): void {

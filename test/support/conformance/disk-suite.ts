@@ -1,7 +1,6 @@
 /**
- * What every `Disk` must do, apart from crashes (which only the simulated one can show):
- * contents, names, errors, and order of completion. Call it inside a test file with a factory that
- * gives an empty data directory.
+ * The conformance suite for `Disk`: contents, names, errors and order of completion. Crashes are not covered, because
+ * only the simulated disk supports them. Call it in a test file with a factory that returns an empty data directory.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'

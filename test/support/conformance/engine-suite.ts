@@ -1,6 +1,6 @@
 /**
- * What every engine must do, whatever it is made of. An implementation's test calls `engineSuite`
- * with a way to make an empty store; faults and crashes of its own it tests beside that.
+ * The conformance suite for storage engines. An implementation's test calls `engineSuite` with a factory for an empty
+ * store, and tests its own faults and crashes separately.
  */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'

@@ -1,6 +1,6 @@
 /**
- * What every `Network` must do, apart from faults (which only the simulated one can order). Call it in
- * a test file with a factory that gives two ends of one network.
+ * The conformance suite for `Network`. Faults are not covered, because only the simulated network can inject them.
+ * Call it in a test file with a factory that returns two hosts on one network.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -18,7 +18,7 @@ import {
 export type NetworkUnderTest = {
   readonly server: Network
   readonly client: Network
-  /** Where `server` listens and `client` finds it. */
+  /** The address on which `server` listens and to which `client` connects. */
   readonly host: string
   readonly clock: Clock
   /** Runs `body`, and lets time pass until it has settled. */
@@ -53,7 +53,7 @@ type Check = (title: string, body: (world: World) => Promise<void>) => void
 const WAIT_TIMEOUT_MS = 10_000
 const TIMEOUT_MS = 5_000
 
-/** One end of a connection, and everything it was told. */
+/** One end of a connection, and the events that it received. */
 class End {
   readonly connection: Connection
   readonly chunks: Buffer[] = []

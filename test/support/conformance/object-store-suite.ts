@@ -1,6 +1,6 @@
 /**
- * What every `ObjectStore` must do. Call it inside a test file with a factory that gives an empty store:
- * a folder, a bucket, or a prefix of its own in one.
+ * The conformance suite for `ObjectStore`. Call it in a test file with a factory that returns an empty store: a
+ * directory, a bucket, or a private prefix in a bucket.
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
@@ -22,7 +22,7 @@ export type ObjectStoreUnderTest = {
 }
 
 const RACERS = 20
-/** More than one part of any adapter, and no multiple of one. */
+/** Larger than the part size of every adapter, and not a multiple of any. */
 const LARGE_BYTES = 19 * 1024 * 1024 + 17
 
 type Check = (title: string, run: (store: ObjectStore, other: ObjectStore) => Promise<void>) => void
@@ -51,7 +51,7 @@ export const named = (name: ErrorName) => (error: unknown) => {
   return true
 }
 
-/** Clocks of services tick in seconds in one answer and in milliseconds in another. */
+/** A service may report a time in seconds in one response and in milliseconds in another. */
 const TICK_MS = 2_000
 
 function assertSame(actual: ObjectInfo | null | undefined, expected: ObjectInfo | null): void {

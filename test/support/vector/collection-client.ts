@@ -81,7 +81,7 @@ export class CollectionClient {
     await this.call(node, 'LoadCollection', { ...OF_COLLECTION })
   }
 
-  /** One row each, with `number` beside them. */
+  /** Upserts one row per ID, each with the given `number`. */
   async upsert(node: RunningNode, ids: readonly number[], number: number): Promise<void> {
     const longs = (values: readonly number[]): Buffer =>
       Buffer.from(packLongs(BigInt64Array.from(values, (value) => BigInt(value))))
