@@ -33,7 +33,7 @@ export const linksKey = (document: string): string => `{rag}:links:${document}`
 /** Embedding models are trained on short texts, so a long section is split between paragraphs. */
 const CHUNK_CHARS = 1_000
 /** Scoring a passage is more accurate than comparing vectors, but too slow for more than a few. */
-const CANDIDATES = 16
+const CANDIDATES = 32
 const RELATED_MAX = 3
 
 type Passage = { readonly document: string; readonly text: string; readonly score: number }
