@@ -40,7 +40,7 @@ export function renderMonitoringReference(): string {
 
 <!-- Written by \`npm run generate\` from src/server/alerts/alert-rules.ts and the metrics themselves. Do not edit. -->
 
-For setup, see [docs/operations/monitoring.md](../operations/monitoring.md).
+For setup, see [Monitoring](../operations/monitoring.md).
 
 ## Alerts
 

@@ -27,7 +27,7 @@ password-file: /etc/holdfast/password
 max-memory: 2GiB
 \`\`\`
 
-For a three-node cluster, see [first-cluster.md](../operations/first-cluster.md).
+For a three-node cluster, see [Deployment](../operations/first-cluster.md).
 
 \`holdfast config check FILE\` validates a file, and the files that it refers to, without starting a node.
 
