@@ -79,7 +79,7 @@ test('an invalid move is rejected entirely, with the reason', () => {
   assert.match(refusal(moveSlots(catalog, 7, 6, two)), /not a valid slot range/)
   assert.match(refusal(moveSlots(catalog, 0, 1, makeGroupId(9))), /the data groups are 1, 2/)
   const busy = placed(moveSlots(catalog, 100, 200, two))
-  assert.match(refusal(moveSlots(busy, 200, 300, two)), /moving to group 2 already \(move 1\)/)
+  assert.match(refusal(moveSlots(busy, 200, 300, two)), /already moving to group 2 \(move 1\)/)
   assert.match(refusal(cancelMove(busy, 9)), /not in progress/)
 })
 
