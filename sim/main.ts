@@ -62,11 +62,11 @@ async function main(): Promise<number> {
       'keep-going': { type: 'boolean', default: false },
     },
   })
-  const whole: PlanLimits = Object.fromEntries(
+  const forced: PlanLimits = Object.fromEntries(
     EXTRAS.filter((extra) => values[extra]).map((extra) => [extra, true]),
   )
   const limits = {
-    ...whole,
+    ...forced,
     ...limit('strikes', values.strikes),
     ...limit('clients', values.clients),
     ...limit('durationMs', values['duration-ms']),
@@ -75,8 +75,8 @@ async function main(): Promise<number> {
   if (values.seed !== undefined) {
     if (values.twice) return usageError(`--twice needs a range: --seeds ${values.seed}..${values.seed}`)
     // A run that the flags have already reduced is not shrunk.
-    const isWhole = Object.keys(limits).length === Object.keys(whole).length
-    return runOne(numberOption('--seed', values.seed), limits, values.trace, isWhole ? shrinkMs : 0)
+    const isFullRun = Object.keys(limits).length === Object.keys(forced).length
+    return runOne(numberOption('--seed', values.seed), limits, values.trace, isFullRun ? shrinkMs : 0)
   }
   const range = /^(\d+)\.\.(\d+)$/.exec(values.seeds ?? '')
   if (range === null) return usageError('specify --seed or --seeds')
@@ -176,12 +176,12 @@ async function runMany(
 
 async function printSmallest(
   seed: number,
-  whole: PlanLimits,
+  forced: PlanLimits,
   lines: number,
   shrinkMs: number,
 ): Promise<void> {
   const endMs = performance.now() + shrinkMs
-  const smallest = await shrink(seed, () => performance.now() < endMs, whole)
+  const smallest = await shrink(seed, () => performance.now() < endMs, forced)
   if (smallest === null) return
   console.log(`\nthe smallest of ${smallest.runs} runs that fails in the same way:`)
   printFailure(failureOf(smallest.failure), lines, smallest.limits)

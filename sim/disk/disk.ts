@@ -383,10 +383,10 @@ class IncarnationFile implements DiskFile {
     const bytes = chunks.length === 1 && only !== undefined ? only : Buffer.concat(chunks)
     const random = this.#disk.owner.options.random
     const begin = ({ fault }: Plan): void => {
-      const room = this.#disk.owner.freeBytes()
+      const freeBytes = this.#disk.owner.freeBytes()
       const growth = Math.max(0, offset + bytes.length - this.#inode.size)
-      if (growth > room) {
-        this.#inode.write(bytes.subarray(0, Math.max(0, bytes.length - growth + room)), offset)
+      if (growth > freeBytes) {
+        this.#inode.write(bytes.subarray(0, Math.max(0, bytes.length - growth + freeBytes)), offset)
         throw new DiskFault('write', this.path, 'ENOSPC')
       }
       if (fault?.kind === 'lose') this.#loseWrite(bytes, offset, fault.elsewhere)
@@ -438,8 +438,8 @@ class IncarnationFile implements DiskFile {
 
   #loseWrite(bytes: Uint8Array, offset: number, elsewhere: number | null): void {
     if (elsewhere !== null) {
-      const room = Math.max(0, this.#inode.size - elsewhere)
-      this.#inode.write(bytes.subarray(0, room), elsewhere)
+      const fitBytes = Math.max(0, this.#inode.size - elsewhere)
+      this.#inode.write(bytes.subarray(0, fitBytes), elsewhere)
     }
     this.#disk.owner.silent.add(this.#inode, Buffer.from(bytes), offset)
   }

@@ -18,7 +18,8 @@ describe('WAL corruption', () => {
   test('is detected, or loses nothing', async () => {
     for (let seed = 1; seed <= LOGS; seed++) {
       const built = await buildLog(seed, 14, false)
-      for (let at = 0; at < CORRUPTIONS; at++) await recordLoss(built, built.sim, `${seed}, damage ${at}`)
+      for (let at = 0; at < CORRUPTIONS; at++)
+        await corruptAndVerify(built, built.sim, `${seed}, damage ${at}`)
     }
   })
 
@@ -29,7 +30,7 @@ describe('WAL corruption', () => {
         const sim = built.sim.fork(createSimRandom(`${seed} ${write}`))
         if (!(await crashDuringWrite(sim, write))) break
         for (let at = 0; at < CORRUPTIONS; at++)
-          await recordLoss(built, sim, `${seed}, write ${write}, damage ${at}`)
+          await corruptAndVerify(built, sim, `${seed}, write ${write}, damage ${at}`)
       }
     }
   })
@@ -47,7 +48,7 @@ describe('WAL corruption', () => {
 })
 
 /** Applies several corruptions with no read in between, and checks the recovery. */
-async function recordLoss(built: Built, sim: SimDisk, what: string): Promise<void> {
+async function corruptAndVerify(built: Built, sim: SimDisk, what: string): Promise<void> {
   const random = createSimRandom(what)
   const copy = sim.fork(random.fork('disk'))
   // A segment quarantined earlier is not part of the WAL, and must not count as proof of its length.

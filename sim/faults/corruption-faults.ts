@@ -16,7 +16,7 @@ export const CORRUPTION_FAULTS: Injectors = {
     const isAtRest = context.random.chance(0.5)
     return corrupt(isAtRest, (node) => {
       context.atlas.recordLoss(node, true)
-      context.note(node, 'has a corrupt WAL', { damage: corruptLog(node.disk, context.random) })
+      context.note(node, 'has a corrupt WAL', { corruption: corruptLog(node.disk, context.random) })
     })(context)
   },
   corruptIdentity: atRest((context, node) => {
@@ -70,7 +70,7 @@ export function destroyHost(context: FaultContext, node: SimNode): void {
   atlas.recordLoss(node, true)
   switch (random.pick(['log', 'log', 'entire WAL', 'engines', 'identity'] as const)) {
     case 'log':
-      context.note(node, 'is destroyed', { damage: corruptLog(node.disk, random) })
+      context.note(node, 'is destroyed', { corruption: corruptLog(node.disk, random) })
       return
     case 'entire WAL':
       context.note(node, 'is destroyed: its WAL is lost')
@@ -89,16 +89,16 @@ export function destroyHost(context: FaultContext, node: SimNode): void {
 }
 
 /** Corruption at rest, which is applied while the process is down. */
-function atRest(recordLoss: (context: FaultContext, node: SimNode) => void): Injector {
-  return (context) => corrupt(true, (node) => recordLoss(context, node))(context)
+function atRest(applyFault: (context: FaultContext, node: SimNode) => void): Injector {
+  return (context) => corrupt(true, (node) => applyFault(context, node))(context)
 }
 
-function corrupt(isAtRest: boolean, recordLoss: (node: SimNode) => void): Injector {
+function corrupt(isAtRest: boolean, applyFault: (node: SimNode) => void): Injector {
   return (context) => {
     const node = context.random.pick(context.cluster.nodes)
     if (!context.atlas.permits(node)) return false
     if (isAtRest && node.isUp) context.crash(node, context.random.chance(0.5), context.downMs())
-    recordLoss(node)
+    applyFault(node)
     return true
   }
 }

@@ -73,7 +73,7 @@ export class Nemesis implements FaultContext {
   #wasFirstWiped = false
   /** The hosts that stay faulty while only a majority is healed. */
   #abandoned: ReadonlySet<SimNode> = new Set()
-  #phase: 'harming' | 'partly healed' | 'healed' = 'harming'
+  #phase: 'injecting' | 'partly healed' | 'healed' = 'injecting'
 
   constructor(cluster: SimCluster, plan: FaultPlan, random: SimRandom) {
     this.cluster = cluster
@@ -92,7 +92,7 @@ export class Nemesis implements FaultContext {
   }
 
   get isHealing(): boolean {
-    return this.#phase !== 'harming'
+    return this.#phase !== 'injecting'
   }
 
   /** The cluster is healed, and no stop or restart is still pending. */

@@ -157,13 +157,13 @@ function cut(choose: (shuffled: readonly string[], context: FaultContext) => rea
 
 function onPair(
   kind: string,
-  recordLoss: (context: FaultContext, one: string, other: string) => void,
+  applyFault: (context: FaultContext, one: string, other: string) => void,
 ): Injector {
   return (context) => {
     const [one, other] = twoHosts(context)
     if (one === undefined || other === undefined) return false
     note(context, kind, [one, other])
-    recordLoss(context, one, other)
+    applyFault(context, one, other)
     return true
   }
 }

@@ -42,7 +42,7 @@ function lose(context: FaultContext, node: SimNode): void {
   if (random.chance(0.3)) {
     context.note(node, 'loses its engines')
     node.loseEngines()
-  } else context.note(node, 'has a corrupt WAL', { damage: corruptTail(node.disk, random) })
+  } else context.note(node, 'has a corrupt WAL', { corruption: corruptTail(node.disk, random) })
   const isRepairing = (): boolean => node.isUp && node.replicas.some(({ raft }) => raft.isRepairing)
   context.undoAfter(downMs, () => asSoonAs(context, isRepairing, () => injectFollowUps(context, node)))
 }
@@ -75,7 +75,7 @@ function injectFollowUps(context: FaultContext, node: SimNode): void {
 const corruptWal: FollowUpFault = (context, node) => {
   if (!context.atlas.permits(node)) return
   context.atlas.recordLoss(node, true)
-  context.note(node, 'has further WAL corruption', { damage: corruptTail(node.disk, context.random) })
+  context.note(node, 'has further WAL corruption', { corruption: corruptTail(node.disk, context.random) })
 }
 
 const failWrite: FollowUpFault = (context, node) => {

@@ -99,19 +99,19 @@ export function assertSame(
 
 /** Asserts that each group is intact or reported as corrupt, and returns the number reported. */
 export function checkRecovery(built: Built, log: SharedLog, found: readonly RecoveredGroup[]): number {
-  let damaged = 0
+  let corruptGroups = 0
   for (const [group, expected] of built.model) {
     const recovered = found.find((one) => one.group === group)
     if (recovered === undefined) {
       assert(log.losses.length > 0, `group ${group} is missing and no loss was reported`)
-      damaged++
+      corruptGroups++
       continue
     }
     if (recovered.damage === null) {
       assertSame(recovered, group, expected)
       continue
     }
-    damaged++
+    corruptGroups++
     assert(recovered.damage.detail.length > 0 && recovered.damage.path.startsWith('log/'))
     assert(recovered.hardState.commit <= recovered.base.index + recovered.entries.length)
     for (const [at, entry] of recovered.entries.entries()) {
@@ -123,7 +123,7 @@ export function checkRecovery(built: Built, log: SharedLog, found: readonly Reco
     }
   }
   for (const one of found) assert(built.model.has(one.group), `group ${one.group} never existed`)
-  return damaged
+  return corruptGroups
 }
 
 /** Corrupts a copy, opens it and checks the result, then checks that a restart finds the same. */
@@ -131,13 +131,13 @@ export async function corruptAndCheck(
   built: Built,
   what: string,
   act: (copy: SimDisk) => void,
-): Promise<{ damaged: number; losses: number }> {
+): Promise<{ corruptGroups: number; losses: number }> {
   const copy = built.sim.fork(createSimRandom(what))
   act(copy)
   try {
     const log = await openLogOn(copy)
     const found = log.takeRecovered()
-    const damaged = checkRecovery(built, log, found)
+    const corruptGroups = checkRecovery(built, log, found)
     copy.kill()
     const again = await openLogOn(copy)
     const text = (groups: readonly RecoveredGroup[]): string =>
@@ -147,7 +147,7 @@ export async function corruptAndCheck(
         .join('\n')
     assert.equal(text(again.takeRecovered()), text(found), 'the same after a restart')
     copy.kill()
-    return { damaged, losses: log.losses.length }
+    return { corruptGroups, losses: log.losses.length }
   } catch (error) {
     throw new Error(what, { cause: error })
   }
@@ -173,7 +173,7 @@ export async function runLogCorruption(seed: number): Promise<void> {
     )
     const isUnused = path === paths.at(-1)
     if (kind === 'lose' && isUnused) continue
-    const { damaged, losses } = await corruptAndCheck(
+    const { corruptGroups, losses } = await corruptAndCheck(
       built,
       `seed ${seed}: ${kind} at ${offset} of ${path}`,
       (copy) => {
@@ -183,6 +183,9 @@ export async function runLogCorruption(seed: number): Promise<void> {
         else copy.loseFile(path)
       },
     )
-    assert(kind !== 'lose' || damaged + losses > 0, `seed ${seed}: the loss of ${path} was not reported`)
+    assert(
+      kind !== 'lose' || corruptGroups + losses > 0,
+      `seed ${seed}: the loss of ${path} was not reported`,
+    )
   }
 }

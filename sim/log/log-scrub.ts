@@ -62,7 +62,7 @@ export async function runLogScrub(seed: number, corruptions: number): Promise<Sc
       run.armed()
       await run.open()
     } catch (error) {
-      throw new Error(`seed ${seed}, damage ${at}: ${what}`, { cause: error })
+      throw new Error(`seed ${seed}, corruption ${at}: ${what}`, { cause: error })
     }
   }
   return counts

@@ -42,7 +42,7 @@ const TIMEOUT_MS = 150
 const NODE_TICK_MS = 50
 
 /** `newest` belongs to no node and never lags. It serves the clients and the checks. */
-type KeyGroup = { readonly log: IdealGroup; readonly newest: IdealReplica; readonly founded: Scope }
+type KeyGroup = { readonly log: IdealGroup; readonly newest: IdealReplica; readonly initialScope: Scope }
 type Node = { readonly clock: SimClock; readonly replicas: Map<GroupId, IdealReplica>; catalog: Catalog }
 
 export class MoveWorld {
@@ -62,7 +62,7 @@ export class MoveWorld {
     this.clock = createSimClock(scheduler)
     this.log = createSimLog(scheduler)
     this.groups = Array.from({ length: groups }, (_, at) => makeGroupId(at + 1))
-    const nobody = {
+    const emptyCatalog = {
       clusterId: 'moves',
       replicationFactor: NODES,
       nextReplicaId: 1,
@@ -70,7 +70,7 @@ export class MoveWorld {
       displacedTokens: [],
     }
     const placement = { groups: shareSlots(this.groups, []), configuration: 1, moves: [], nextMove: 1 }
-    this.catalog = { ...nobody, ...placement, nextGroup: groups + 1 }
+    this.catalog = { ...emptyCatalog, ...placement, nextGroup: groups + 1 }
   }
 
   async start(): Promise<void> {
@@ -78,7 +78,7 @@ export class MoveWorld {
     for (const { group, slots } of this.catalog.groups) {
       const log = new IdealGroup()
       const newest = new IdealReplica(log, await engines.open(`group-${group}`), this.clock)
-      this.#groups.set(group, { log, newest, founded: scopeFoundedWith(slots) })
+      this.#groups.set(group, { log, newest, initialScope: scopeFoundedWith(slots) })
     }
     for (let number = 1; number <= NODES; number++) {
       const node: Node = {
@@ -99,8 +99,8 @@ export class MoveWorld {
 
   /** The scope that the group itself has stored. */
   scopeOf(group: GroupId): Scope {
-    const { newest, founded } = this.#groupOf(group)
-    return scopeOf(newest.store.scope) ?? founded
+    const { newest, initialScope } = this.#groupOf(group)
+    return scopeOf(newest.store.scope) ?? initialScope
   }
 
   recordsOf(group: GroupId): ReturnType<IdealReplica['records']> {
@@ -109,9 +109,9 @@ export class MoveWorld {
 
   /** Sends a command as a client. Resolves to undefined if the outcome is unknown. */
   ask(group: GroupId, command: KvCommand): Promise<Reply | undefined> {
-    const { newest, founded } = this.#groupOf(group)
+    const { newest, initialScope } = this.#groupOf(group)
     // A group that has never moved a slot does not check its scope, because gateways never send it other groups' keys.
-    const refusal = newest.store.scope === '' ? outOfScope(founded, command) : null
+    const refusal = newest.store.scope === '' ? outOfScope(initialScope, command) : null
     if (refusal !== null) return Promise.resolve(refusal)
     return new Promise((reply) =>
       this.#call<Reply>(this.clock, { reply, fail: () => reply(undefined) }, (answer) =>

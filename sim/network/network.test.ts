@@ -136,12 +136,12 @@ describe('partitions', () => {
     ] as const) {
       lab.network.block(from, to)
       const early = lab.connect('a', 'b', 500)
-      const patient = lab.connect('a', 'b', 20_000)
+      const longTimeout = lab.connect('a', 'b', 20_000)
       await lab.until(lab.scheduler.nowMs + 600)
       assert.deepEqual([early.opened, early.closes], [false, ['ETIMEDOUT']])
       lab.network.heal()
       await lab.until(lab.scheduler.nowMs + 20_000)
-      assert.deepEqual([patient.opened, patient.closes], [true, []])
+      assert.deepEqual([longTimeout.opened, longTimeout.closes], [true, []])
     }
   })
 
@@ -198,9 +198,9 @@ describe('death', () => {
     const [client] = await lab.pair()
     lab.kill('b', 'nothing')
     client.connection.write('anyone?')
-    const hopeless = lab.connect('a', 'b', 3_000)
+    const shortTimeout = lab.connect('a', 'b', 3_000)
     await lab.until(lab.scheduler.nowMs + 60_000)
-    assert.deepEqual([client.closes, hopeless.closes], [[], ['ETIMEDOUT']])
+    assert.deepEqual([client.closes, shortTimeout.closes], [[], ['ETIMEDOUT']])
     lab.start('b')
     client.connection.write('and now?')
     await lab.until(lab.scheduler.nowMs + 1_000)

@@ -15,17 +15,17 @@ import { FlakyService } from './flaky-service.ts'
 const SEEDS = 300
 
 type Outcome = 'written' | 'refused' | 'unknown'
-type Write = { readonly text: string; readonly told: Outcome }
+type Write = { readonly text: string; readonly outcome: Outcome }
 
 async function write(store: ObjectStore, text: string, condition: PutCondition): Promise<Write> {
   try {
     await store.put('a', Buffer.from(text), condition)
-    return { text, told: 'written' }
+    return { text, outcome: 'written' }
   } catch (error) {
     assert(error instanceof StorageError)
-    if (error.name === 'objectExists' || error.name === 'objectChanged') return { text, told: 'refused' }
+    if (error.name === 'objectExists' || error.name === 'objectChanged') return { text, outcome: 'refused' }
     if (error.name === 'outcomeUnknown' || error.name === 'breakerOpen' || error.name === 'retriesExhausted')
-      return { text, told: 'unknown' }
+      return { text, outcome: 'unknown' }
     throw error
   }
 }
@@ -45,18 +45,18 @@ async function runSeed(
   const writes = await driveUntilSettled(scheduler, () => body(store, service))
   // Deliver the requests that are still delayed.
   await scheduler.run()
-  for (const { text, told } of writes) {
+  for (const { text, outcome } of writes) {
     const times = service.history.filter((each) => each === text).length
-    const about = `seed ${seed}: "${text}" returned ${told} and took effect ${times} times`
-    if (told === 'written') assert.equal(times, 1, about)
-    if (told === 'refused') assert.equal(times, 0, about)
+    const about = `seed ${seed}: "${text}" returned ${outcome} and took effect ${times} times`
+    if (outcome === 'written') assert.equal(times, 1, about)
+    if (outcome === 'refused') assert.equal(times, 0, about)
     assert(times <= 1, about)
   }
   return writes
 }
 
-function count(writes: readonly Write[], told: Outcome): number {
-  return writes.filter((each) => each.told === told).length
+function count(writes: readonly Write[], outcome: Outcome): number {
+  return writes.filter((each) => each.outcome === outcome).length
 }
 
 describe('a guarded store on a service that loses replies', () => {

@@ -126,7 +126,7 @@ test('a restored cluster has every write acknowledged before the backup, and acc
   assert.equal(made.length, 3)
   const [first, second, third] = made
   assert(second?.fullMs === first?.madeMs, 'the second backup is incremental')
-  assert(third !== undefined && third.fullMs === third.madeMs, 'another node begins anew')
+  assert(third !== undefined && third.fullMs === third.madeMs, 'another node makes a full backup')
 
   const next = await restoredCluster(bucket, third, 3)
   for (const node of next.nodes.slice(1)) node.start()
@@ -184,8 +184,8 @@ test('a backup of a newer state machine version is refused before anything is wr
   assert.match(String(nodeAt(next, 0).startFailure), /^newerFormat: .* group 1$/)
   assert.deepEqual(nodeAt(next, 0).disk.paths(), [])
   const source = { store: bucket.connect(), codec: CODEC }
-  const nobody = { address: { host: '127.0.0.1', port: 1 }, password: null }
-  await assert.rejects(replayBackup(source, manifest, nobody, 'old:'), { name: 'newerFormat' })
+  const unreachable = { address: { host: '127.0.0.1', port: 1 }, password: null }
+  await assert.rejects(replayBackup(source, manifest, unreachable, 'old:'), { name: 'newerFormat' })
 })
 
 test('a backup during a slot move includes the target group, but no group still being created', async () => {

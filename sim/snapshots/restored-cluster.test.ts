@@ -34,9 +34,9 @@ async function restoredFrom(old: SnapshotWorld, manifest: Manifest): Promise<Sna
   return { ...next, shards: old.shards }
 }
 
-for (const fate of ['exported', 'dropped with its collection'] as const) {
-  test(`a backup that overlaps an unpin leaves no orphaned pin: the snapshot is ${fate}`, async () => {
-    const old = await createSnapshotWorld(fate, 1)
+for (const ending of ['exported', 'dropped with its collection'] as const) {
+  test(`a backup that overlaps an unpin leaves no orphaned pin: the snapshot is ${ending}`, async () => {
+    const old = await createSnapshotWorld(ending, 1)
     const { user, bucket, settle } = old
     await settle('a collection', user.createCollection(2))
     await settle('rows', user.insert())
@@ -44,14 +44,14 @@ for (const fate of ['exported', 'dropped with its collection'] as const) {
     const { ref } = await settle('a snapshot', user.snapshot())
     const pinned = await backUp(old)
     bucket.setFaults(null)
-    if (fate !== 'exported')
+    if (ending !== 'exported')
       await settle(
         'a drop',
         user.insist((api) => api.drop(ref)),
       )
     bucket.releaseStalls()
     await old.cluster.run(5_000)
-    if (fate !== 'exported')
+    if (ending !== 'exported')
       await settle('a drop', user.admin.insist('DropCollection', ofCollection(user.collection)))
     const unpinned = await backUp(old)
 

@@ -216,9 +216,9 @@ async function checkConsistent(
   const [stored] = (await engines.get(CONTROL_GROUP)?.getMany([key])) ?? []
   const catalog = decodeCatalog(stored ?? assert.fail('no catalog'))
   assert.deepEqual(catalog.moves, [], 'a restored catalog has a slot move')
-  const founded = catalog.groups.filter(({ founding }) => founding === null)
-  assert.deepEqual([...engines.keys()], [CONTROL_GROUP, ...founded.map(({ group }) => group)])
-  for (const { group, slots } of founded) {
+  const bootstrapped = catalog.groups.filter(({ founding }) => founding === null)
+  assert.deepEqual([...engines.keys()], [CONTROL_GROUP, ...bootstrapped.map(({ group }) => group)])
+  for (const { group, slots } of bootstrapped) {
     const scope = scopeOf(records.get(group)?.scope ?? '')
     if (scope !== null)
       assert.equal(servedSlots(scope), formatSlots(slots), `the slots of restored group ${group}`)

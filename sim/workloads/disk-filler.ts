@@ -12,7 +12,7 @@ const RETRY_MS = 100
 const ATTEMPTS_MAX = 10
 
 export class DiskFiller {
-  readonly #story: Scenario
+  readonly #scenario: Scenario
   readonly #random: SimRandom
   readonly #values = new Map<string, string>()
   readonly #foreignKeys: readonly string[]
@@ -22,7 +22,7 @@ export class DiskFiller {
   /** `foreignKeys` belong to another workload, and are left alone. */
   constructor(scenario: Scenario, random: SimRandom, foreignKeys: readonly string[] = []) {
     this.#foreignKeys = foreignKeys
-    this.#story = scenario
+    this.#scenario = scenario
     this.#random = random
   }
 
@@ -80,7 +80,7 @@ export class DiskFiller {
 
   /** Retries across elections and restarts. */
   async #call(...words: string[]): Promise<ClientReply> {
-    const { cluster, client, settle } = this.#story
+    const { cluster, client, settle } = this.#scenario
     const what = words.slice(0, 2).join(' ')
     for (let attempt = 1; ; attempt++) {
       if (this.#client?.isConnected !== true) this.#client = await client(this.#random.pick(cluster.nodes))

@@ -69,8 +69,8 @@ test('forty concurrent changes in any order are decided within the limit (seed 5
   const random = createSimRandom(2)
   for (let round = 0; round < 200; round++) {
     const changes = Array.from({ length: 40 }, (_, at) => drawChange(random, at))
-    const told = perform([...changes, { kind: 'read', partition: null, near: null }])
-    const calls = random.shuffle(told).map(({ input, output }): RowCall => {
+    const performed = perform([...changes, { kind: 'read', partition: null, near: null }])
+    const calls = random.shuffle(performed).map(({ input, output }): RowCall => {
       const invokedAt = output === DONE ? 0 : 2
       return { client: 'a', input, invokedAt, answer: { at: invokedAt + 1, output } }
     })

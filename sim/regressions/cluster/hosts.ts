@@ -34,7 +34,7 @@ export async function increment(scenario: Scenario, node: SimNode, times = 1): P
 
 /** Every node is connected to every other one, and every group has a leader and three voters that exist. */
 export async function untilRecovered({ cluster }: Scenario): Promise<void> {
-  const isWhole = ({ running, failure }: SimNode): boolean => {
+  const isRecovered = ({ running, failure }: SimNode): boolean => {
     const status = running?.status()
     if (status === undefined || failure !== null) return false
     const ids = status.nodes.map(({ id }) => id)
@@ -48,7 +48,7 @@ export async function untilRecovered({ cluster }: Scenario): Promise<void> {
       )
     )
   }
-  for (let waitedMs = 0; !cluster.nodes.every(isWhole); waitedMs += 100) {
+  for (let waitedMs = 0; !cluster.nodes.every(isRecovered); waitedMs += 100) {
     assert(waitedMs < 20_000, `the cluster has not recovered: ${diagnose(cluster.nodes).join('; ')}`)
     await cluster.run(100)
   }

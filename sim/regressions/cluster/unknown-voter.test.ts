@@ -8,8 +8,8 @@ const TIMEOUT_MS = 30_000
 
 test('a voter gives its vote to a node that joined while it was away (seed 617499)', async () => {
   const cluster = createSimCluster({ seed: 'unknown voter', nodes: 4 })
-  const [founder, leaver, absent, newcomer] = cluster.nodes as [SimNode, SimNode, SimNode, SimNode]
-  await formCluster({ ...cluster, nodes: [founder, leaver, absent] })
+  const [first, leaver, absent, newcomer] = cluster.nodes as [SimNode, SimNode, SimNode, SimNode]
+  await formCluster({ ...cluster, nodes: [first, leaver, absent] })
   absent.crash('reset', true)
   newcomer.start()
   await cluster.runUntil('the new node has joined', () => newcomer.running !== null, TIMEOUT_MS)
@@ -18,7 +18,7 @@ test('a voter gives its vote to a node that joined while it was away (seed 61749
     newcomer.running?.status().nodes.every(({ id }) => id !== leaver.host) === true
   await cluster.runUntil('it has replaced another voter', hasTakenOver, TIMEOUT_MS)
   leaver.crash('reset', true)
-  founder.crash('reset', true)
+  first.crash('reset', true)
 
   absent.start()
   const leadsAll = (): boolean =>

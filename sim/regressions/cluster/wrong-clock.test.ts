@@ -50,9 +50,9 @@ test('the clock of the leader jumps by a year, and back', async () => {
     leader.clock?.jump(-byMs)
     await assertTimeIsRight(scenario)
     assert(leadsKeys(leader), 'it was the leader throughout')
-    const told = scenario.cluster.log.lines.filter(({ message }) => message.includes('clock skew'))
+    const logged = scenario.cluster.log.lines.filter(({ message }) => message.includes('clock skew'))
     assert.deepEqual(
-      told.map(({ node, level }) => `${node} ${level}`),
+      logged.map(({ node, level }) => `${node} ${level}`),
       [`${leader.host} warning`, `${leader.host} info`],
     )
   }

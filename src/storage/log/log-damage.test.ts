@@ -38,14 +38,14 @@ describe('a flipped bit', () => {
           const stride = offset % SECTOR_BYTES < 48 ? 7 : 83
           if (!IS_FULL_SWEEP && (offset + seed) % stride !== 0) continue
           const bit = (offset * 7) % 8
-          const { damaged } = await corruptAndCheck(
+          const { corruptGroups } = await corruptAndCheck(
             built,
             `seed ${seed}: bit ${bit} of ${offset} in ${path}`,
             (copy) => {
               copy.flipBit(path, offset, bit)
             },
           )
-          if (damaged === 0) harmless++
+          if (corruptGroups === 0) harmless++
           else reported++
         }
       }
