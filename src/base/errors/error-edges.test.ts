@@ -1,19 +1,14 @@
-/** Every error in each protocol's format: one line for Redis, problem+json for HTTP. */
+/** Every error as a Redis error line. */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { bytesToUtf8, isByteString } from '../bytes.ts'
 import { errorNames, errorRow } from './error-catalogue.ts'
-import {
-  errorTypeOfRedisLine,
-  httpProblem,
-  REDIS_ERROR_LINE_BYTES_MAX,
-  redisErrorLine,
-} from './error-edges.ts'
+import { errorTypeOfRedisLine, REDIS_ERROR_LINE_BYTES_MAX, redisErrorLine } from './error-edges.ts'
 import { retriesExhausted, storageError } from './errors.ts'
 
 describe('protocol errors', () => {
   for (const name of errorNames()) {
-    it(`${name} has a Redis line and an HTTP problem`, () => {
+    it(`${name} has a Redis line`, () => {
       const error = storageError(name)
       const row = errorRow(name)
       const line = redisErrorLine(error)
@@ -21,18 +16,6 @@ describe('protocol errors', () => {
       assert(line.length <= REDIS_ERROR_LINE_BYTES_MAX)
       assert(isByteString(line))
       assert.equal(errorTypeOfRedisLine(line), row.type)
-      assert.deepEqual(httpProblem(error), {
-        type: `urn:holdfast:error:${row.code}`,
-        title: row.what,
-        status: row.httpStatus,
-        detail: row.what,
-        code: row.code,
-        name,
-        errorType: row.type,
-        retryable: error.retryable,
-        healsByItself: row.healsByItself,
-        hint: row.hint,
-      })
     })
   }
 
@@ -51,11 +34,10 @@ describe('protocol errors', () => {
     }
   })
 
-  it('for exhausted retries use the Redis prefix and HTTP status of their cause', () => {
+  it('for exhausted retries use the Redis prefix of their cause', () => {
     const full = storageError('diskFull')
     const error = retriesExhausted(retriesExhausted(full, 3), 2)
     assert(redisErrorLine(error).startsWith('MISCONF 4001 '))
-    assert.equal(httpProblem(error).status, 507)
     assert(redisErrorLine(storageError('retriesExhausted')).startsWith('ERR 4001 '))
   })
 })

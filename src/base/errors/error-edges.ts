@@ -1,12 +1,7 @@
-/**
- * Pure functions that format an error for each protocol. The caller sends the result.
- *
- * - Redis: `MISCONF 2002 diskFull: <message>. <hint>` (the error line without `-` and CRLF).
- * - HTTP: problem+json (RFC 9457), with Holdfast's code, type and flags added to the standard members.
- */
+/** Formats an error as a Redis error line, without `-` and CRLF: `MISCONF 2002 diskFull: <message>. <hint>`. */
 import assert from 'node:assert/strict'
 import { type ByteString, utf8ToBytes } from '../bytes.ts'
-import { type ErrorName, errorNameOfCode, errorRow } from './error-catalogue.ts'
+import { errorNameOfCode, errorRow } from './error-catalogue.ts'
 import { type ErrorRow, type ErrorType } from './error-row.ts'
 import { StorageError } from './errors.ts'
 
@@ -34,35 +29,6 @@ export function errorTypeOfRedisLine(line: ByteString): ErrorType | null {
 function edgeRow(error: StorageError): ErrorRow {
   const row = errorRow(error.name)
   return row.inheritsType === true && error.cause instanceof StorageError ? edgeRow(error.cause) : row
-}
-
-export type HttpProblem = {
-  /** Identifies the kind of problem. It is not a fetchable URL. */
-  readonly type: string
-  readonly title: string
-  readonly status: number
-  readonly detail: string
-  readonly code: number
-  readonly name: ErrorName
-  readonly errorType: ErrorType
-  readonly retryable: boolean
-  readonly healsByItself: boolean
-  readonly hint: string
-}
-
-export function httpProblem(error: StorageError): HttpProblem {
-  return {
-    type: `urn:holdfast:error:${error.code}`,
-    title: errorRow(error.name).what,
-    status: edgeRow(error).httpStatus,
-    detail: error.message,
-    code: error.code,
-    name: error.name,
-    errorType: error.type,
-    retryable: error.retryable,
-    healsByItself: error.healsByItself,
-    hint: error.hint,
-  }
 }
 
 function sentence(text: string): string {

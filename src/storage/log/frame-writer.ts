@@ -47,14 +47,9 @@ export type SegmentStart = {
 export class FrameWriter {
   #buffer = Buffer.allocUnsafeSlow(INITIAL_BYTES)
   #at = FRAME_HEADER_BYTES
-  #records = 0
   readonly #groups = new Set<number>()
   #lastGroup = -1
   #frameCrc = 0
-
-  get recordCount(): number {
-    return this.#records
-  }
 
   get recordBytes(): number {
     return this.#at - FRAME_HEADER_BYTES
@@ -72,7 +67,6 @@ export class FrameWriter {
 
   reset(): void {
     this.#at = FRAME_HEADER_BYTES
-    this.#records = 0
     this.#groups.clear()
     this.#lastGroup = -1
     if (this.#buffer.length > KEPT_BYTES_MAX) this.#buffer = Buffer.allocUnsafeSlow(INITIAL_BYTES)
@@ -160,7 +154,6 @@ export class FrameWriter {
   /** Appends an already encoded record of `group`, read from another frame. */
   copy(group: number, record: Uint8Array): void {
     this.#list(group)
-    this.#records++
     this.#reserve(record.length)
     this.#buffer.set(record, this.#at)
     this.#at += record.length
@@ -208,7 +201,6 @@ export class FrameWriter {
 
   #begin(tag: number): void {
     this.#reserve(RECORD_NUMBERS_BYTES_MAX)
-    this.#records++
     this.#buffer[this.#at++] = tag
   }
 
