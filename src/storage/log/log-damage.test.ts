@@ -128,7 +128,7 @@ describe('a missing file', () => {
       const unused = await corruptAndCheck(built, 'the prepared segment lost', (copy) =>
         copy.loseFile(paths.at(-1) as string),
       )
-      assert.deepEqual(unused, { damaged: 0, losses: 0 })
+      assert.deepEqual(unused, { corruptGroups: 0, losses: 0 })
     }
   })
 })
