@@ -40,7 +40,7 @@ describe('a misdirected read', () => {
           const found = await corruptAndCheck(built, `read ${number} is ${shift} sectors off`, (copy) => {
             misreadOnce(copy, number, shift)
           })
-          assert.deepEqual(found, { damaged: 0, losses: 0 }, `read ${number}, shift ${shift}`)
+          assert.deepEqual(found, { corruptGroups: 0, losses: 0 }, `read ${number}, shift ${shift}`)
         }
       }
     })
