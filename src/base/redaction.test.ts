@@ -77,9 +77,11 @@ describe('redaction', () => {
   })
 
   it('runs in time linear in the length of the text', () => {
-    const started = performance.now()
+    const before = process.cpuUsage()
     for (const unit of ['x', 'a://', 'a:', '@', 'a://x@']) redactText(unit.repeat(200_000))
-    assert(performance.now() - started < 5_000, 'quadratic')
+    // CPU time does not grow with the host's load. Linear matching takes milliseconds, and quadratic far more than this.
+    const { user } = process.cpuUsage(before)
+    assert(user < 5_000_000, `redaction used ${user} µs of CPU time`)
   })
 
   it('keeps a key named __proto__ as an own property', () => {

@@ -4,6 +4,7 @@ import { createEventLoopMonitor } from './event-loop-monitor.ts'
 import { createNodeClock } from './node-clock.ts'
 
 test('the lateness of timers measures event loop delay', async () => {
+  const startedMs = performance.now()
   const monitor = createEventLoopMonitor()
   const clock = createNodeClock((lateMs) => monitor.timerFired(lateMs))
   const fired = new Promise<void>((resolve) => void clock.setTimer(20, resolve))
@@ -11,9 +12,11 @@ test('the lateness of timers measures event loop delay', async () => {
   while (performance.now() < end);
   await fired
   const reading = monitor.read()
-  assert(reading.maxMs > 80 && reading.maxMs < 5_000, `max ${reading.maxMs}`)
+  const elapsedMs = performance.now() - startedMs
+  // The histogram rounds up by less than 1 %.
+  assert(reading.maxMs > 80 && reading.maxMs < 1.01 * elapsedMs, `max ${reading.maxMs}`)
   assert(reading.p50Ms <= reading.p99Ms && reading.p99Ms <= reading.maxMs + 1)
-  assert(reading.busyRatio > 0.3 && reading.busyRatio <= 1, `busy ${reading.busyRatio}`)
+  assert(reading.busyRatio > 100 / elapsedMs && reading.busyRatio <= 1, `busy ${reading.busyRatio}`)
 })
 
 test('a delay is visible to every reader for at least 30 s and at most 60 s', () => {

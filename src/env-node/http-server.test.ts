@@ -8,7 +8,7 @@ import type { Logger } from '../env/logger.ts'
 import { NetworkFault } from '../env/network.ts'
 import { HTTP_LIMITS, type HttpLimits, listenHttp } from './http-server.ts'
 
-const LIMITS: HttpLimits = { ...HTTP_LIMITS, bodyBytesMax: 100, handlerTimeoutMs: 100, closeGraceMs: 50 }
+const LIMITS: HttpLimits = { ...HTTP_LIMITS, bodyBytesMax: 100, closeGraceMs: 50 }
 const ANY = { host: '127.0.0.1', port: 0 }
 
 type Answer = { readonly status: number; readonly headers: Record<string, unknown>; readonly body: string }
@@ -125,7 +125,10 @@ test('a handler error returns 500 and is logged, but not exposed', async (t) => 
 })
 
 test('a handler that does not respond in time is abandoned', async (t) => {
-  const { listener } = await listen(t, () => new Promise(() => undefined))
+  const { listener } = await listen(t, () => new Promise(() => undefined), {
+    ...LIMITS,
+    handlerTimeoutMs: 100,
+  })
   assert.equal((await ask(listener, { path: '/' })).status, 504)
 })
 
@@ -145,8 +148,9 @@ test('a client that disconnects in the middle of a request is not a server error
   const { listener, errors } = await listen(t, ok)
   const socket = connect(listener.address.port, listener.address.host)
   await once(socket, 'connect')
-  socket.write('POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 50\r\n\r\nhalf')
-  await new Promise((resolve) => setTimeout(resolve, 20))
+  socket.write('POST / HTTP/1.1\r\nhost: a\r\nexpect: 100-continue\r\ncontent-length: 50\r\n\r\nhalf')
+  // The interim response shows that the server has begun the request.
+  assert.match(String(await once(socket, 'data')), /^HTTP\/1\.1 100 /)
   socket.destroy()
   assert.equal((await ask(listener, { path: '/' })).status, 200)
   assert.deepEqual(errors, [])
@@ -164,7 +168,9 @@ test('a port in use is reported as a network fault', async (t) => {
 })
 
 test('close ends idle connections at once, and stuck ones after the grace period', async (t) => {
-  const { listener } = await listen(t, () => new Promise(() => undefined), {
+  const handling = Promise.withResolvers<void>()
+  const stuck: HttpHandler = () => new Promise(() => handling.resolve())
+  const { listener } = await listen(t, stuck, {
     ...LIMITS,
     handlerTimeoutMs: 60_000,
   })
@@ -173,7 +179,7 @@ test('close ends idle connections at once, and stuck ones after the grace period
   socket.write('GET / HTTP/1.1\r\nhost: a\r\n\r\n')
   socket.on('error', () => undefined)
   const closed = once(socket, 'close')
-  await new Promise((resolve) => setTimeout(resolve, 20))
+  await handling.promise
   await listener.close()
   await closed
   await assert.rejects(ask(listener, { path: '/' }), /ECONNREFUSED/)

@@ -117,14 +117,17 @@ describe('external peers', () => {
     await listener.close()
   })
 
-  test('connecting to a frozen server with a full backlog times out exactly once', async () => {
+  test('connecting to a frozen server with a full backlog times out exactly once', {
+    timeout: 60_000,
+  }, async (t) => {
     const program = `require('node:net').createServer().listen({ port: 0, host: '127.0.0.1', backlog: 1 },
-      function () { console.log(this.address().port) })`
+      function () {
+        require('node:fs').writeSync(1, String(this.address().port))
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 120_000)
+      })`
     const child = spawn(process.execPath, ['-e', program], { stdio: ['ignore', 'pipe', 'inherit'] })
     try {
       const [line] = (await once(child.stdout, 'data')) as [Buffer]
-      child.kill('SIGSTOP')
-      await sleep(clock, 50)
       const closes: string[] = []
       const connections = Array.from({ length: 8 }, () => {
         const address = { host: '127.0.0.1', port: Number(line.toString()) }
@@ -135,11 +138,12 @@ describe('external peers', () => {
         })
         return connection
       })
-      await sleep(clock, 500)
-      assert(closes.length >= 1, 'nothing timed out')
+      while (closes.length === 0 && !t.signal.aborted) await sleep(clock, 10)
       assert.deepEqual([...new Set(closes)], ['ETIMEDOUT'])
       for (const connection of connections) connection.destroy()
-      await sleep(clock, 20)
+      while (closes.length < 8 && !t.signal.aborted) await sleep(clock, 1)
+      // A duplicate close would follow within the connect timeout.
+      await sleep(clock, 300)
       assert.equal(closes.length, 8)
     } finally {
       child.kill('SIGKILL')

@@ -10,13 +10,14 @@ import { NetworkFault } from '../env/network.ts'
 import { startWatchdog } from './watchdog.ts'
 
 const PROGRAM = `
+import { readSync } from 'node:fs'
 import { startWatchdog } from ${JSON.stringify(new URL('./watchdog.ts', import.meta.url).href)}
 const dog = await startWatchdog({
   listen: { host: '127.0.0.1', port: 0 }, mainLimitMs: 600, logLimitMs: 600, onDeath: (error) => { throw error },
 })
 console.log(dog.address.port)
 process.on('message', (order) => {
-  if (order === 'block') { const end = Date.now() + 2000; while (Date.now() < end); }
+  if (order === 'block') readSync(0, Buffer.alloc(1))
   if (order === 'begin') dog.logBegun()
   if (order === 'finish') dog.logFinished()
 })
@@ -28,7 +29,7 @@ type Watched = { readonly child: ChildProcess; readonly port: number; stderr: st
 
 async function start(): Promise<Watched> {
   const child = spawn(process.execPath, ['--input-type=module', '-e', PROGRAM], {
-    stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
+    stdio: ['pipe', 'pipe', 'pipe', 'ipc'],
   })
   const exited = once(child, 'exit').then(() => assert.fail('the program ended early'))
   exited.catch(() => undefined)
@@ -50,7 +51,7 @@ async function livez(port: number): Promise<Live> {
 }
 
 async function until(port: number, isIt: (live: Live) => boolean): Promise<Live> {
-  for (let tries = 0; tries < 200; tries++) {
+  for (let tries = 0; tries < 3_000; tries++) {
     const live = await livez(port)
     if (isIt(live)) return live
     await new Promise((go) => setTimeout(go, 20))
@@ -67,6 +68,8 @@ describe('watchdog', () => {
       const wedged = await until(watched.port, (live) => live.status === 503)
       assert.equal(wedged.body.part, 'main loop')
       assert.match(wedged.body.reason ?? '', /blocked for \d+ ms/)
+      // The event loop stays blocked until the program has read a byte.
+      watched.child.stdin?.write('x')
       await until(watched.port, (live) => live.status === 200)
       watched.child.send('begin')
       const stuck = await until(watched.port, (live) => live.status === 503)

@@ -17,7 +17,7 @@ import {
 } from './holdfast-process.ts'
 
 const MIB = 1024 * 1024
-const WAIT_TIMEOUT_MS = 10_000
+const HANG_TIMEOUT_MS = 60_000
 const SEED = 20_261_121
 
 type Place = { readonly host: string; readonly port: number }
@@ -136,7 +136,13 @@ test('the process survives random bytes on every port with bounded memory', asyn
 })
 
 test('the peer port closes on oversized frames, wrong checksums and silence', async (t) => {
-  const { peer, assertAlive } = await startTarget(t)
+  const { peer, http, assertAlive } = await startTarget(t)
+  const helloTimeouts = async (): Promise<string | undefined> => {
+    const metrics = await (await fetch(`http://${http.host}:${http.port}/metrics`)).text()
+    return /^holdfast_listener_refusals_total\{port="peer",limit="handshake-timeout"\} (\d+)$/m.exec(
+      metrics,
+    )?.[1]
+  }
   const unauthenticatedInputs = [
     ['a frame of 300 MB', frameHeader(300 * MIB)],
     ['a wrong checksum', Buffer.concat([frameHeader(20), Buffer.alloc(16, 1)])],
@@ -146,18 +152,16 @@ test('the peer port closes on oversized frames, wrong checksums and silence', as
     const socket = await open(peer)
     socket.write(bytes)
     // The node sends its own hello before it closes the connection.
-    const beforeMs = performance.now()
     await readToEnd(socket)
-    assert.ok(performance.now() - beforeMs < 2_000, `${what}: closed at once`)
+    assert.equal(
+      await helloTimeouts(),
+      '0',
+      `${what}: the node closed the connection only at the hello timeout`,
+    )
     await assertAlive(what)
   }
-  const silent = await open(peer)
-  const beforeMs = performance.now()
-  await readToEnd(silent)
-  assert.ok(
-    performance.now() - beforeMs < WAIT_TIMEOUT_MS,
-    'a peer that never identifies itself is disconnected',
-  )
+  await readToEnd(await open(peer))
+  assert.equal(await helloTimeouts(), '1', 'the hello timeout closes a silent connection')
 })
 
 test('slow senders are served once their request is complete, and block no other client', async (t) => {
@@ -292,7 +296,7 @@ function readToEnd(socket: Socket, end: string | null = null): Promise<string> {
     const timer = setTimeout(() => {
       socket.destroy()
       reject(new Error(`no reply and no close; received so far: ${JSON.stringify(received.slice(0, 200))}`))
-    }, WAIT_TIMEOUT_MS)
+    }, HANG_TIMEOUT_MS)
     const finish = (): void => {
       clearTimeout(timer)
       resolve(end !== null && received.endsWith(end) ? received.slice(0, -end.length) : received)

@@ -14,6 +14,9 @@ import {
   temporaryDirectory,
 } from './holdfast-process.ts'
 
+/** Shorter than the longest drain timeout, so that a node that waits for that timeout fails the test. */
+const HANG_TIMEOUT_MS = 45_000
+
 test('a node prints its endpoints once and writes them to endpoints.json', async (t) => {
   const directory = join(await temporaryDirectory(t), 'made', 'on', 'the', 'way')
   const node = await startNodeProcess(t, directory, ['--node-id', 'alpha'])
@@ -37,8 +40,8 @@ test('a node prints its endpoints once and writes them to endpoints.json', async
     return [response.status, await response.text()]
   }
   // The node serves a few milliseconds before its groups have elected leaders.
-  for (const endMs = performance.now() + 5_000; (await ask('readyz'))[0] !== 200; ) {
-    assert.ok(performance.now() < endMs, 'it is ready')
+  for (const endMs = performance.now() + HANG_TIMEOUT_MS; (await ask('readyz'))[0] !== 200; ) {
+    assert.ok(performance.now() < endMs, 'the node did not become ready')
     await setTimeout(10)
   }
   for (const path of ['livez', 'readyz', 'healthz'])
@@ -46,14 +49,13 @@ test('a node prints its endpoints once and writes them to endpoints.json', async
 })
 
 for (const signal of ['SIGTERM', 'SIGINT'] as const) {
-  test(`${signal} stops a node within five seconds, with exit code 0, and removes endpoints.json`, async (t) => {
+  test(`${signal} stops an idle node before the drain timeout, with exit code 0, and removes endpoints.json`, async (t) => {
     const directory = await temporaryDirectory(t)
-    const node = await startNodeProcess(t, directory)
+    const node = await startNodeProcess(t, directory, ['--drain-timeout=1m'])
     const { redis } = await readEndpointsJson(directory)
-    const before = performance.now()
     node.kill(signal)
-    assert.deepEqual(await node.exited, { code: 0, signal: null })
-    assert.ok(performance.now() - before < 5_000)
+    const hang = setTimeout(HANG_TIMEOUT_MS, 'still running', { ref: false })
+    assert.deepEqual(await Promise.race([node.exited, hang]), { code: 0, signal: null })
     assert.ok(!hasEndpoints(directory))
     assert.ok(!(await isListening(redis.port)))
   })

@@ -1,6 +1,7 @@
 /**
  * Three real processes under continuous writes, with a leader that is killed, stopped or frozen. Safety is asserted for
- * every write, and the time limits only catch hangs. test/faults/nemesis/kill-test.ts measures failover times.
+ * every write, and `runKills` rejects unless every client resumes writing while the old leader is down.
+ * test/faults/nemesis/kill-test.ts measures failover times.
  */
 import assert from 'node:assert/strict'
 import { after, before, describe, test } from 'node:test'
@@ -12,7 +13,9 @@ import {
 } from '../faults/nemesis/power-loss/power-loss-cluster.ts'
 import { type RealCluster, startCluster } from '../faults/nemesis/real-cluster.ts'
 
-const GAP_MS_MAX = 15_000
+/** The longest allowed, so that a node that waits for this timeout cannot be mistaken for a slow one. */
+const DRAIN_TIMEOUT_MS = 60_000
+const CLUSTER = { nodes: 3, flags: [`--drain-timeout=${DRAIN_TIMEOUT_MS}ms`] }
 
 const noPowerLoss = await powerLossUnavailable()
 
@@ -20,15 +23,14 @@ function assertDurable(result: KillResult): void {
   assert.deepEqual([result.lost, result.doubled, result.stale], [[], [], []])
   assert.ok(result.acknowledged > 100, `only ${result.acknowledged} writes were acknowledged`)
   assert.ok(result.keysRead > 0)
-  assert.ok(result.gapMs.cluster.max < GAP_MS_MAX, `no write for ${result.gapMs.cluster.max} ms`)
 }
 
 describe('failover', () => {
   let cluster: RealCluster
   let powerLoss: PowerLossCluster | null = null
   before(async () => {
-    powerLoss = noPowerLoss === null ? await startPowerLossCluster({ nodes: 3, seed: 1 }) : null
-    cluster = powerLoss?.cluster ?? (await startCluster({ nodes: 3 }))
+    powerLoss = noPowerLoss === null ? await startPowerLossCluster({ ...CLUSTER, seed: 1 }) : null
+    cluster = powerLoss?.cluster ?? (await startCluster(CLUSTER))
   })
   after(() => cluster?.destroy())
 
@@ -42,20 +44,17 @@ describe('failover', () => {
     assert.deepEqual(result.exits, { SIGKILL: 3 })
   })
 
-  test('on SIGTERM the leader exits with 0 within 5 s, and clients of other nodes see no error', async () => {
+  test('on SIGTERM the leader exits with 0 before the drain timeout, and clients of other nodes see no error', async () => {
     const result = await runKills(cluster, { kills: 1, signal: 'SIGTERM', clients: 8, seed: 2 })
     assertDurable(result)
     assert.deepEqual(result.exits, { 'code 0': 1 })
-    assert.ok(result.stopMs.max < 5_000, `it took ${result.stopMs.max} ms`)
+    assert.ok(result.stopMs.max < DRAIN_TIMEOUT_MS, 'the leader waited for the drain timeout')
     assert.equal(result.survivorErrors, 0)
   })
 
   test('a frozen leader is replaced, and serves no stale read after it resumes', async () => {
     const result = await runKills(cluster, { kills: 1, signal: 'SIGSTOP', clients: 8, seed: 3 })
     assertDurable(result)
-    assert.ok(
-      result.gapMs.cluster.max < 3_000,
-      `no write for ${result.gapMs.cluster.max} ms: no follower took over`,
-    )
+    assert.deepEqual(result.exits, { SIGSTOP: 1 })
   })
 })

@@ -8,8 +8,8 @@ import { createConnection } from 'node:net'
 import { test } from 'node:test'
 import { readEndpointsJson, startNodeProcess, temporaryDirectory } from './holdfast-process.ts'
 
-/** Far below the timeout for half-closed connections. */
-const PROMPT_CLOSE_MS = 5_000
+/** Below the timeout of 30 s for half-closed connections, so a node that waits for it fails the test. */
+const HANG_TIMEOUT_MS = 25_000
 
 test('a client that half-closes after its requests gets all replies before the connection closes', async (t) => {
   const directory = await temporaryDirectory(t)
@@ -23,7 +23,7 @@ test('a client that half-closes after its requests gets all replies before the c
     })
     await once(socket, 'connect')
     socket.end(text)
-    await once(socket, 'close', { signal: AbortSignal.timeout(PROMPT_CLOSE_MS) })
+    await once(socket, 'close', { signal: AbortSignal.timeout(HANG_TIMEOUT_MS) })
     return answer
   }
   assert.equal(await ask('SET a 1\r\nGET a\r\nINCR a\r\n'), '+OK\r\n$1\r\n1\r\n:2\r\n')

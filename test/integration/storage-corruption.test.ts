@@ -10,7 +10,7 @@ import { ANY_PORTS, readEndpointsJson, startHoldfast, temporaryDirectory } from 
 
 const VALUE = 'v'.repeat(1_000)
 const KEYS = 5_000
-const HEALS_MS = 10_000
+const HANG_TIMEOUT_MS = 60_000
 
 async function startNode(t: TestContext, directory: string): Promise<TestConnection> {
   const node = startHoldfast(t, ['start', ...ANY_PORTS, '--data-dir', directory])
@@ -77,7 +77,7 @@ test('a node detects and repairs corrupt files while it serves', async (t) => {
     await ask(client, 'SCRUB'),
     /corruption in engine 1: .*\.sst: its bytes changed .*no other replica/,
   )
-  const endMs = Date.now() + HEALS_MS
+  const endMs = Date.now() + HANG_TIMEOUT_MS
   for (;;) {
     const answer = await ask(client, 'GET', 'k1')
     assert(answer === VALUE || /^(MISCONF|CLUSTERDOWN) /.test(answer), answer.slice(0, 80))

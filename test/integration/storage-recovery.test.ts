@@ -32,8 +32,7 @@ import {
 
 const skip =
   (await powerLossUnavailable()) ?? (process.getuid?.() === 0 ? false : 'needs root to mount a small disk')
-/** The longest backoff between recovery attempts is five seconds. */
-const RECOVERY_TIMEOUT_MS = 8_000
+const HANG_TIMEOUT_MS = 60_000
 const VALUE = 'v'.repeat(16_000)
 
 type Node = {
@@ -99,7 +98,7 @@ async function untilWritable({ client }: Node): Promise<number> {
   for (;;) {
     const answer = await ask(client, 'SET', 'probe', '1')
     if (answer === 'OK') return Date.now() - startMs
-    assert(Date.now() - startMs < RECOVERY_TIMEOUT_MS, `still refused: ${String(answer)}`)
+    assert(Date.now() - startMs < HANG_TIMEOUT_MS, `still refused: ${String(answer)}`)
     await sleep(20)
   }
 }
@@ -163,7 +162,8 @@ for (const [what, fault] of FAULTS) {
     const node = await startNode(t)
     for (let at = 0; at < 3; at++) await ask(node.client, 'SET', 'a', VALUE)
     node.disk.fail(fault)
-    const refusal = await Promise.race([node.writeUntilRefused(), sleep(15_000, 'no write was rejected')])
+    const hang = sleep(HANG_TIMEOUT_MS, 'no write was rejected', { ref: false })
+    const refusal = await Promise.race([node.writeUntilRefused(), hang])
     assert.match(refusal, /^(MISCONF|CLUSTERDOWN|ERR|TRYAGAIN) \d{4} /)
     assert.equal(await ask(node.client, 'GET', 'a'), VALUE)
     assert.deepEqual(await ask(node.client, 'KEYS', 'a*'), ['a'])
@@ -179,23 +179,22 @@ for (const [what, fault] of FAULTS) {
 
 test('during a five-second disk stall, reads continue and writes wait and then succeed', {
   skip,
+  timeout: 2 * HANG_TIMEOUT_MS,
 }, async (t) => {
   const node = await startNode(t)
   assert.equal(await ask(node.client, 'SET', 'a', VALUE), 'OK')
-  node.disk.fail({ syncDelayMs: 5_000 })
   const { redis } = await readEndpointsJson(node.disk.directory)
   const writer = await connectResp(redis)
-  const startMs = Date.now()
+  node.disk.fail({ syncDelayMs: Number.POSITIVE_INFINITY })
   const write = ask(writer, 'SET', 'b', VALUE)
+  const stall = sleep(5_000, 'pending')
+  while (node.disk.affectedCalls === 0) await sleep(20, null, { signal: t.signal })
+  // No sync completes until the fault is removed, so a read that waited for one would hang.
   await sleep(1_000)
-  node.disk.fail({})
-  const readMs = Date.now()
   assert.equal(await ask(node.client, 'GET', 'a'), VALUE)
-  assert(Date.now() - readMs < 1_000, 'a read must not block')
+  assert.equal(await Promise.race([write, stall]), 'pending')
+  node.disk.fail({})
   assert.equal(await write, 'OK')
-  const tookMs = Date.now() - startMs
-  assert(tookMs > 4_000, `it took ${tookMs} ms`)
   assert.equal(await ask(node.client, 'SET', 'c', VALUE), 'OK')
-  t.diagnostic(`answered after ${tookMs} ms`)
   writer.close()
 })

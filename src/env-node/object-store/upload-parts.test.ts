@@ -72,11 +72,14 @@ test('a failed part fails the upload, even while other parts succeed and the sou
   }
 })
 
-test('the number of parts in flight is limited', async () => {
+test('the number of parts in flight is limited', { timeout: 60_000 }, async () => {
   let inFlight = 0
   let most = 0
+  const overlap = Promise.withResolvers<void>()
   await upload(100, async () => {
     most = Math.max(most, ++inFlight)
+    if (inFlight >= 2) overlap.resolve()
+    await overlap.promise
     await sleep(30)
     inFlight--
   })

@@ -55,6 +55,26 @@ test('a group missing from the reopened WAL is intact if the WAL reports no loss
   assert.deepEqual(damageOf(gone), null)
 })
 
+test('the pause between failed attempts doubles up to its limit', async () => {
+  const scheduler = createScheduler()
+  const attemptsMs: number[] = []
+  const log = {
+    status: { kind: 'failed' },
+    reopen: () => {
+      attemptsMs.push(Math.round(scheduler.nowMs))
+      return Promise.reject(new Error('EIO'))
+    },
+  } as unknown as SharedLog
+  const reopener = new LogReopener(
+    { clock: createSimClock(scheduler), logger: recordingLogger([]), log },
+    { pauseMsMax: 1_000, attemptsMax: 0 },
+    { onLogHealth: () => {}, onReopened: () => {} },
+  )
+  reopener.onFailure(new Error('EIO'))
+  await scheduler.run({ untilMs: 5_000 })
+  assert.deepEqual(attemptsMs, [100, 300, 700, 1_500, 2_500, 3_500, 4_500])
+})
+
 test('concurrent manual retries share one attempt', async () => {
   const scheduler = createScheduler()
   let status: { readonly kind: string } = { kind: 'failed' }

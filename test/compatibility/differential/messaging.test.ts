@@ -38,7 +38,7 @@ function connect({ host, port }: Endpoint) {
     if (replies === 0) await sleep(50)
     let end = 0
     for (let count = 0, waitedMs = 0; count < replies; waitedMs += 2) {
-      assert(waitedMs < 10_000, `port ${port}, "${line}": only ${JSON.stringify(received)}`)
+      assert(waitedMs < 60_000, `port ${port}, "${line}": only ${JSON.stringify(received)}`)
       // A push has the layout of an array.
       const parsed = parseReply(received.slice(end).replace(/^>/, '*'), 0)
       if (parsed === null) await sleep(2)

@@ -1,12 +1,13 @@
-/** Faults of a real object store must surface as the correct error, within the deadline. */
+/** Faults of a real object store must surface as the correct error, and no call may hang. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { readdirSync, readFileSync } from 'node:fs'
 import { test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { ErrorName } from '../../../src/base/errors/error-catalogue.ts'
 import { StorageError } from '../../../src/base/errors/errors.ts'
 import type { ObjectStore } from '../../../src/env/object-store.ts'
-import type { GuardEvent } from '../../../src/env-node/object-store/endpoint-guard.ts'
+import { GUARD_DEFAULTS, type GuardEvent } from '../../../src/env-node/object-store/endpoint-guard.ts'
 import { named } from '../../support/conformance/object-store-suite.ts'
 import { openForTest } from './open-for-test.ts'
 
@@ -23,8 +24,8 @@ export type ServiceUnderTest = {
 }
 
 const DEADLINE = { attemptsMax: 3, deadlineMs: 3_000, firstPauseMs: 100 }
-/** An allowance for overhead on a busy host. */
-const SLACK_MS = 2_000
+/** Half the default deadline, so a call that ignores `DEADLINE` or `close` fails the test. */
+const HANG_TIMEOUT_MS = GUARD_DEFAULTS.deadlineMs / 2
 
 export function describeServiceFaults(service: () => ServiceUnderTest): void {
   describeRefusals(service)
@@ -34,14 +35,19 @@ export function describeServiceFaults(service: () => ServiceUnderTest): void {
 function describeRefusals(service: () => ServiceUnderTest): void {
   test('a wrong secret is not retried, and does not appear in the message', async () => {
     await service().withWrongSecret(async () => {
-      const store = await openForTest(service().url, DEADLINE)
-      await rejectsWithin(500, store.put('a', Buffer.from('a')), (error) => {
+      const events: GuardEvent[] = []
+      const store = await openForTest(service().url, DEADLINE, (event) => events.push(event))
+      await rejectsWith(store.put('a', Buffer.from('a')), (error) => {
         assert.equal(error.name, service().errorOfWrongSecret, error.message)
         assert.doesNotMatch(
           JSON.stringify([error.message, error.context, String(error.cause)]),
           /wrongsecret/i,
         )
       })
+      assert.deepEqual(
+        events.filter(({ kind }) => kind === 'retry'),
+        [],
+      )
       await store.close()
     })
   })
@@ -64,7 +70,7 @@ function describeOutages(service: () => ServiceUnderTest): void {
     const store = await openForTest(service().urlAt('http://127.0.0.1:9'), DEADLINE, (event) =>
       events.push(event),
     )
-    await rejectsWithin(DEADLINE.deadlineMs, store.get('a'), (error) => {
+    await rejectsWith(store.get('a'), (error) => {
       assert.deepEqual([error.name, error.type], ['retriesExhausted', 'network'], error.message)
       assert.equal((error.cause as StorageError).name, 'connectionRefused')
     })
@@ -79,17 +85,13 @@ function describeOutages(service: () => ServiceUnderTest): void {
     const store = await openForTest(service().url, DEADLINE)
     await store.put('hang/before', Buffer.from('before'))
     await whileFrozen(service().processId, async () => {
-      await rejectsWithin(DEADLINE.deadlineMs, store.get('hang/before'), (error) => {
+      await rejectsWith(store.get('hang/before'), (error) => {
         assert.deepEqual([error.name, error.type], ['retriesExhausted', 'network'], error.message)
       })
       const condition = { kind: 'ifAbsent' } as const
-      await rejectsWithin(
-        DEADLINE.deadlineMs,
-        store.put('hang/new', Buffer.from('x'), condition),
-        (error) => {
-          assert.equal(error.name, 'outcomeUnknown', error.message)
-        },
-      )
+      await rejectsWith(store.put('hang/new', Buffer.from('x'), condition), (error) => {
+        assert.equal(error.name, 'outcomeUnknown', error.message)
+      })
     })
     assert.equal((await store.get('hang/before')).toString(), 'before')
     await store.delete(['hang/before', 'hang/new'])
@@ -121,26 +123,20 @@ function describeOutages(service: () => ServiceUnderTest): void {
     const store = await openForTest(service().url)
     await store.head('warm')
     await whileFrozen(service().processId, async () => {
-      const hanging = rejectsWithin(300, store.get('a'), (error) => assert.equal(error.name, 'cancelled'))
+      const hanging = rejectsWith(store.get('a'), (error) => assert.equal(error.name, 'cancelled'))
       setTimeout(() => void store.close(), 200)
       await hanging
     })
   })
 }
 
-async function rejectsWithin(
-  limitMs: number,
-  promise: Promise<unknown>,
-  check: (error: StorageError) => void,
-): Promise<void> {
-  const startedMs = performance.now()
-  await assert.rejects(promise, (error: unknown) => {
+async function rejectsWith(promise: Promise<unknown>, check: (error: StorageError) => void): Promise<void> {
+  const hang = sleep(HANG_TIMEOUT_MS, null, { ref: false }).then(() => assert.fail('the call hangs'))
+  await assert.rejects(Promise.race([promise, hang]), (error: unknown) => {
     assert(error instanceof StorageError, `not a StorageError: ${String(error)}`)
     check(error)
     return true
   })
-  const tookMs = performance.now() - startedMs
-  assert(tookMs < limitMs + SLACK_MS, `took ${Math.round(tookMs)} ms of ${limitMs}`)
 }
 
 async function whileFrozen<Result>(processId: number, body: () => Promise<Result>): Promise<Result> {

@@ -63,6 +63,8 @@ const CALL_MS_MAX = 20_000
 const CALL_MS_MAX_FREEZE = 500
 const FROZEN_MS = 3_000
 const POLL_MS = 2
+/** On a slow host, a run continues until it has more than this many acknowledged writes to check. */
+const WRITES_MIN = 100
 
 type Gaps = { cluster: number[]; survivors: number[]; attached: number[]; rejoin: number[] }
 
@@ -121,6 +123,8 @@ class KillRun {
       await this.#killOnce(kill)
     }
     await sleep(PAUSE_MS_MIN)
+    this.#startWatching()
+    while (sum(this.#clients.map((client) => client.acknowledged)) <= WRITES_MIN) await this.#untilAllWrite()
   }
 
   async stopClients(): Promise<void> {

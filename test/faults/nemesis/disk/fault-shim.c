@@ -34,7 +34,7 @@ struct control {
   uint32_t name_errno;
   uint32_t fail_ppm;      /* The share of those calls that fail. */
   uint32_t write_delay_us;
-  uint32_t sync_delay_us;
+  uint32_t sync_delay_us; /* UINT32_MAX: block until this field changes. */
   uint32_t failed;        /* Incremented by the shim. */
   uint32_t delayed;
 };
@@ -88,7 +88,8 @@ static int is_drawn(void) {
 static int judge(uint32_t number, uint32_t delay_us) {
   if (delay_us != 0) {
     __atomic_add_fetch(&control->delayed, 1, __ATOMIC_RELAXED);
-    usleep(delay_us);
+    if (delay_us != UINT32_MAX) usleep(delay_us);
+    else while (control->sync_delay_us == UINT32_MAX) usleep(1000);
   }
   if (number == 0 || !is_drawn()) return 0;
   __atomic_add_fetch(&control->failed, 1, __ATOMIC_RELAXED);

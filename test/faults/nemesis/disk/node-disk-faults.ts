@@ -51,6 +51,7 @@ export type DiskFaultSpec = {
   /** The share of those calls that fail. */
   readonly share?: number
   readonly writeDelayMs?: number
+  /** `Infinity` blocks every sync until the fault is removed. */
   readonly syncDelayMs?: number
 }
 
@@ -84,7 +85,7 @@ export class NodeDiskFaults {
       errnoOf(name),
       share * PPM,
       writeDelayMs * 1_000,
-      syncDelayMs * 1_000,
+      Math.min(syncDelayMs * 1_000, 0xffff_ffff),
     )
     writeSync(this.#control, Buffer.from(words.buffer), 0, words.byteLength, 0)
   }

@@ -10,6 +10,7 @@ import { type PowerLossReport, shimEnvironment, simulatePowerLoss } from './powe
 export type PowerLossClusterOptions = {
   readonly nodes: number
   readonly seed: number
+  readonly flags?: readonly string[]
   /** Makes fsync and fdatasync no-ops on the nodes, which the test must then detect. */
   readonly ignoresFsync?: boolean
 }
@@ -36,6 +37,7 @@ export async function startPowerLossCluster(options: PowerLossClusterOptions): P
   })
   const cluster = await startCluster({
     nodes: options.nodes,
+    flags: options.flags ?? [],
     environment: (_id, directory) => {
       journals.push(pathsOf(directory).journal)
       return shimEnvironment(shim, pathsOf(directory), { ignoresFsync: options.ignoresFsync ?? false })
