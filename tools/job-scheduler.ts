@@ -1,5 +1,5 @@
 /**
- * Orders the jobs of `npm test` so that two cores stay busy.
+ * Orders the jobs of `npm test` and `npm run test:long` so that two cores stay busy.
  *
  * Jobs that depend on real time mostly wait, but fail if they are starved, so at most two of them run at once. A third
  * worker fills the idle CPU time with the other jobs, and the first two join it when their own queue is empty.

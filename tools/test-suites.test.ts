@@ -19,5 +19,6 @@ it('each test file is in one suite, or has a command of its own', () => {
     .map((file) => file.path)
     .filter((file) => file.endsWith('.test.ts'))
     .filter((file) => !commands.some((pattern) => path.matchesGlob(file, pattern)))
-  assert.deepEqual(Object.values(findTestSuites()).flat().sort(), withoutCommand)
+  const suites = [findTestSuites('quick'), findTestSuites('long')].flatMap((each) => Object.values(each))
+  assert.deepEqual(suites.flat().sort(), withoutCommand)
 })

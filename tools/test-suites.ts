@@ -1,7 +1,11 @@
 /**
- * Assigns test files to suites. `npm test` must finish within five minutes on two cores, so the least essential slow
- * files are listed here and run with `npm run test:long`. Every other file belongs to the suite of its folder.
+ * Assigns test files to `npm test` and `npm run test:long`.
+ *
+ * `npm test` runs the unit tests under `src` and the process tests in `SMOKE_TESTS`. The long run has everything else:
+ * the other files of `test/integration`, the tests under `sim`, `tools` and `bench`, and the files in `SLOW_UNIT_TESTS`
+ * and `SWEEPS`.
  */
+import assert from 'node:assert/strict'
 import { globSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { PROJECT_ROOT } from './source-files.ts'
@@ -12,12 +16,10 @@ export type TestSuites = {
   readonly virtualTime: readonly string[]
   /** All other unit tests. */
   readonly realTime: readonly string[]
+  /** Tests that inject a fault at every position in turn, or hundreds at random positions. Each gets its own process. */
+  readonly sweeps: readonly string[]
   /** Tests that start real nodes. */
   readonly process: readonly string[]
-  /** Tests that inject a fault at every position in turn, or hundreds at random positions. */
-  readonly sweeps: readonly string[]
-  /** Longer scenarios with real nodes. */
-  readonly scenarios: readonly string[]
 }
 
 /** Directories whose code runs on a simulated environment or needs none. */
@@ -74,84 +76,64 @@ const SWEEPS = [
   'sim/regressions/cluster/strong-reads.test.ts',
 ]
 
-const SCENARIOS = [
-  'test/integration/access-warnings.test.ts',
-  'test/integration/alerts.test.ts',
-  'test/integration/backup-fallback.test.ts',
-  'test/integration/point-in-time.test.ts',
-  'test/integration/bad-input.test.ts',
-  'test/integration/balancing.test.ts',
-  'test/integration/busy-nodes.test.ts',
-  'test/integration/changed-hosts.test.ts',
-  'test/integration/cli-backup.test.ts',
-  'test/integration/cli-data.test.ts',
-  'test/integration/cli-demo.test.ts',
-  'test/integration/cli-diagnostics.test.ts',
-  'test/integration/cli-export.test.ts',
-  'test/integration/cli-import.test.ts',
-  'test/integration/cli-offline.test.ts',
-  'test/integration/cli-snapshot.test.ts',
-  'test/integration/cli-start-refused.test.ts',
-  'test/integration/cli-start.test.ts',
-  'test/integration/cli-target.test.ts',
-  'test/integration/cli-tls.test.ts',
-  'test/integration/client-reconnect.test.ts',
-  'test/integration/client-tls.test.ts',
-  'test/integration/connect-privileges.test.ts',
-  'test/integration/connect.test.ts',
-  'test/integration/doctor.test.ts',
-  'test/integration/eraft.test.ts',
-  'test/integration/exits.test.ts',
-  'test/integration/failover.test.ts',
-  'test/integration/full-disk.test.ts',
-  'test/integration/full-text.test.ts',
-  'test/integration/history-checker.test.ts',
-  'test/integration/inherited-snapshots.test.ts',
-  'test/integration/large-commands.test.ts',
-  'test/integration/library-api.test.ts',
-  'test/integration/library-lifecycle.test.ts',
-  'test/integration/library-manual.test.ts',
-  'test/integration/library-snapshots.test.ts',
-  'test/integration/limits-under-load.test.ts',
-  'test/integration/limits.test.ts',
-  'test/integration/milvus-answers.test.ts',
-  'test/integration/milvus-failover.test.ts',
-  'test/integration/milvus-rbac.test.ts',
-  'test/integration/milvus-rest-sdk.test.ts',
-  'test/integration/milvus-rest-transport.test.ts',
-  'test/integration/milvus-rest.test.ts',
-  'test/integration/milvus-snapshots.test.ts',
-  'test/integration/milvus-tools.test.ts',
-  'test/integration/milvus-writes.test.ts',
-  'test/integration/moving-slots.test.ts',
-  'test/integration/overload.test.ts',
-  'test/integration/power-loss.test.ts',
-  'test/integration/privilege-matrix.test.ts',
-  'test/integration/release-fixtures.test.ts',
-  'test/integration/storage-recovery.test.ts',
-  'test/integration/storage-corruption.test.ts',
-  'test/integration/users-recovery.test.ts',
-  'test/integration/users-secrets.test.ts',
-  'test/integration/vectors-on-disk.test.ts',
-  'test/integration/wiped-node.test.ts',
+/** Unit tests under `src` that use more than about 1.5 s of CPU time. */
+const SLOW_UNIT_TESTS = [
+  'src/cli/export/round-trip.test.ts',
+  'src/env-node/engine/rocksdb-engine.test.ts',
+  'src/env-node/lua/node-lua.test.ts',
+  'src/env-node/object-store/directory-store.test.ts',
+  'src/env-node/vector-index/usearch-index.test.ts',
+  'src/env-node/watchdog.test.ts',
+  'src/kv/bounded-reads.test.ts',
+  'src/raft/raft-random.test.ts',
+  'src/redis/resp-parser.test.ts',
+  'src/replica/applier.test.ts',
+  'src/replica/catching-up.test.ts',
+  'src/replica/recovery/recovery.test.ts',
+  'src/replica/recovery/scrub-log.test.ts',
+  'src/replica/recovery/unfit.test.ts',
+  'src/server/cluster-stories.test.ts',
+  'src/server/control/growing.test.ts',
+  'src/server/moves/moving-slots.test.ts',
+  'src/server/vector/collections/compaction/compaction-scheduler.test.ts',
+  'src/server/vector/collections/view/segment-indexes.test.ts',
+  'src/storage/backup/create-backup.test.ts',
+  'src/storage/log/log-crash.test.ts',
+  'src/storage/log/log-scrub.test.ts',
+  'src/storage/log/log-second-loss.test.ts',
+  'src/vector/distance/vector-table.test.ts',
+  'src/vector/shard/merge-run.test.ts',
 ]
 
-export function findTestSuites(): TestSuites {
-  const unit = findShort(['{src,sim,tools,bench}/**/*.test.ts'])
+/** The embedded library, and a node process with a Redis client. */
+const SMOKE_TESTS = ['test/integration/half-closed-client.test.ts', 'test/integration/library.test.ts']
+
+/** Throws if a list names a file that does not exist. */
+export function findTestSuites(run: 'quick' | 'long'): TestSuites {
+  const patterns = [
+    '{src,sim,tools,bench}/**/*.test.ts',
+    'test/integration/*.test.ts',
+    'test/faults/fuzz/*.test.ts',
+  ]
+  const all = globSync(patterns, { cwd: PROJECT_ROOT }).sort()
+  const missing = [...SWEEPS, ...SLOW_UNIT_TESTS, ...SMOKE_TESTS].filter((file) => !all.includes(file))
+  assert(missing.length === 0, `tools/test-suites.ts lists files that do not exist: ${missing.join(', ')}`)
+  const files = all.filter((file) => isQuick(file) === (run === 'quick'))
+  const others = files.filter((file) => !SWEEPS.includes(file))
+  const unit = others.filter((file) => !file.startsWith('test/'))
   return {
     virtualTime: unit.filter(usesVirtualTime),
     realTime: unit.filter((file) => !usesVirtualTime(file)),
-    process: findShort(['test/integration/*.test.ts']),
-    sweeps: SWEEPS,
-    scenarios: SCENARIOS,
+    sweeps: files.filter((file) => SWEEPS.includes(file)),
+    process: others.filter((file) => file.startsWith('test/')),
   }
 }
 
-function usesVirtualTime(file: string): boolean {
+export function usesVirtualTime(file: string): boolean {
   return SIMULATED.test(file) && !REAL_TIME.test(readFileSync(path.join(PROJECT_ROOT, file), 'utf8'))
 }
 
-function findShort(patterns: readonly string[]): readonly string[] {
-  const found = globSync(patterns, { cwd: PROJECT_ROOT }).sort()
-  return found.filter((file) => !SWEEPS.includes(file) && !SCENARIOS.includes(file))
+function isQuick(file: string): boolean {
+  if (!file.startsWith('src/')) return SMOKE_TESTS.includes(file)
+  return !SWEEPS.includes(file) && !SLOW_UNIT_TESTS.includes(file)
 }

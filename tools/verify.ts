@@ -1,7 +1,8 @@
 /**
- * `npm test`: format, lint, types, layers, house style, dead code, unit tests and process tests. Changes no source file.
+ * `npm test`: the type check, and the quick tests of test-suites.ts. Changes no source file.
  *
- *   --long         the slow suites instead (`npm run test:long`)
+ *   --long         the other static checks and the long tests instead (`npm run test:long`)
+ *   --static       all static checks and no tests (`npm run lint`)
  *   --only REGEXP  only the checks and test files whose names match
  *   --timings      also print the duration of each job
  *
@@ -17,7 +18,7 @@ import { parseArgs } from 'node:util'
 import { V8_FLAGS } from '../sim/seeds/v8-flags.ts'
 import { runJobs } from './job-scheduler.ts'
 import { PROJECT_ROOT } from './source-files.ts'
-import { findTestSuites } from './test-suites.ts'
+import { findTestSuites, usesVirtualTime } from './test-suites.ts'
 import { parseTestSummary } from './test-summary.ts'
 
 type Outcome = {
@@ -43,34 +44,45 @@ const JOB_TIMEOUT_MS = 600_000
 const LOW_PRIORITY = ['nice', '-n', '5']
 const NODE_TEST = [process.execPath, '--test', '--test-reporter=spec']
 /** Enough for the workers to finish together; each further batch repeats module loading and JIT warm-up. */
-const VIRTUAL_TIME_BATCHES = 10
+const VIRTUAL_TIME_BATCHES = 4
 const COMPILE_CACHE = path.join(PROJECT_ROOT, 'node_modules/.cache/holdfast')
 
 const { values: flags } = parseArgs({
-  options: { long: { type: 'boolean' }, only: { type: 'string' }, timings: { type: 'boolean' } },
+  options: {
+    long: { type: 'boolean' },
+    static: { type: 'boolean' },
+    only: { type: 'string' },
+    timings: { type: 'boolean' },
+  },
 })
 const isSelected = (name: string): boolean => new RegExp(flags.only ?? '').test(name)
 
 function planJobs(): readonly Job[] {
-  const suites = findTestSuites()
-  if (flags.long === true)
-    return [...perFile('sweeps', suites.sweeps), ...perFile('scenarios', suites.scenarios)]
+  const checks = staticChecks().filter(({ step }) => isSelected(step))
+  if (flags.static === true) return checks
+  const suites = findTestSuites(flags.long === true ? 'long' : 'quick')
+  return [
+    ...checks,
+    ...unitBatches(suites.virtualTime, VIRTUAL_TIME_BATCHES, false),
+    ...unitBatches(suites.realTime, 1, true),
+    ...perFile('sweeps', suites.sweeps),
+    ...perFile('process tests', suites.process),
+  ]
+}
+
+function staticChecks(): readonly Job[] {
   const bin = (name: string): string => path.join(PROJECT_ROOT, 'node_modules/.bin', name)
-  const checks = [
+  const quick = [check('types', [bin('tsc'), '-p', '.', '--pretty', 'false'])]
+  const long = [
     check('format', [bin('biome'), 'check'], /Checked (\d+ files)/),
     check('lint', [bin('oxlint'), '--type-aware', '--format=default'], /on (\d+ files with \d+ rules)/),
-    check('types', [bin('tsc'), '-p', '.', '--pretty', 'false']),
     check('browser types', [bin('tsc'), '-p', 'src/dashboard', '--pretty', 'false']),
     check('layers', [process.execPath, 'tools/layers.ts'], /^(\d+ modules, \d+ imports)/m),
     check('tidy', [process.execPath, 'tools/tidy.ts'], /^(\d+ files)/m),
     check('dead code', [bin('knip'), '--no-progress', '--no-config-hints']),
   ]
-  return [
-    ...checks.filter(({ step }) => isSelected(step)),
-    ...unitBatches(suites.virtualTime, VIRTUAL_TIME_BATCHES, false),
-    ...unitBatches(suites.realTime, 1, true),
-    ...perFile('process tests', suites.process),
-  ]
+  if (flags.static === true) return [...quick, ...long]
+  return flags.long === true ? long : quick
 }
 
 function check(step: string, command: readonly string[], coverageIn?: RegExp): Job {
@@ -107,7 +119,7 @@ function perFile(step: string, files: readonly string[]): readonly Job[] {
       step,
       label,
       isRealTime: true,
-      command: [...NODE_TEST, label],
+      command: [...NODE_TEST, ...(usesVirtualTime(label) ? V8_FLAGS : []), label],
       evaluate: evaluateTests,
     }))
 }
